@@ -60,7 +60,8 @@ use elpis_access::{Access, Permission};
 use elpis_node_api::{Method, NodeApiError};
 use elpis_store::secrets::redact_stored_target;
 use elpis_store::{
-    Applied, AuditContext, Command, CommandResult, DeliverySettings, NotificationChannel, ScopedStore, Store,
+    Applied, AuditContext, CommandResult, DeliverySettings, DynCommand, NotificationChannel, ScopedStore,
+    Store,
 };
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -245,11 +246,11 @@ impl Caller {
     }
 
     /// Executes a command and writes its audit log entry.
-    pub(crate) async fn execute<C: Command>(
+    pub(crate) async fn execute<T: Send>(
         &self,
         app: &App,
-        command: &C,
-    ) -> Result<CommandResult<C::Output>, ApiError> {
+        command: &dyn DynCommand<Output = T>,
+    ) -> Result<CommandResult<T>, ApiError> {
         let (audit, now) = (&self.audit_context()?, app.now());
         let cluster = &Arc::new(app.cluster_nodes());
         let result = app
@@ -264,10 +265,10 @@ impl Caller {
 
     /// Executes a delete command. "Not found" on a retry counts as success, because the first attempt deleted
     /// the object.
-    pub(crate) async fn execute_delete<C: Command<Output = ()>>(
+    pub(crate) async fn execute_delete(
         &self,
         app: &App,
-        command: &C,
+        command: &dyn DynCommand<Output = ()>,
     ) -> Result<(), ApiError> {
         let (audit, now) = (&self.audit_context()?, app.now());
         let deletion = app.db.delete(|store, writer| async move {
@@ -279,11 +280,11 @@ impl Caller {
     }
 
     /// Returns the objects that a command would change, without changing them.
-    pub(crate) async fn dry_run<C: Command>(
+    pub(crate) async fn dry_run<T: Send>(
         &self,
         app: &App,
-        command: &C,
-    ) -> Result<Applied<C::Output>, ApiError> {
+        command: &dyn DynCommand<Output = T>,
+    ) -> Result<Applied<T>, ApiError> {
         self.audit_context()?;
         let (cluster, now) = (&Arc::new(app.cluster_nodes()), app.now());
         app.db

@@ -47,8 +47,9 @@ fn new_provisioner(holds_new_agents: bool) -> Provisioner {
         if holds_new_agents && !migrate && !accounts.is_empty() {
             hold_new_agents_by_default(&admin).await.map_err(|error| error.to_string())?;
         }
-        // Monitoring must start without the views. The console shows why they are missing.
         if migrate || !accounts.is_empty() {
+            elpis_store::record_schema_complete(&admin).await.map_err(|error| error.to_string())?;
+            // Monitoring must start without the views. The console shows why they are missing.
             let task = tokio::spawn(install_views(admin, accounts, existing));
             if tokio::time::timeout_at(views_deadline, task).await.is_err() {
                 tracing::info!("the views for SQL reports are still being installed");

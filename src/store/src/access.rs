@@ -25,9 +25,9 @@ pub use passwords::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
 pub use roles::{DeleteRole, RoleUpdate, SaveRole};
 pub(crate) use write::{replace_provider_grants, update_legacy_flags};
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::ungrouped_reads;
 use crate::{ScopedStore, StoreError};
 use elpis_access::PasswordPolicy;

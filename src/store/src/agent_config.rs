@@ -23,7 +23,7 @@ pub(crate) use versions::{delete_agent, identity_changed};
 use crate::StoreError;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use sqlx::mysql::MySqlConnection;
 

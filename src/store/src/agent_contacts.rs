@@ -4,9 +4,9 @@
 use crate::batch::fenced;
 use crate::bulk::Bulk;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
-use crate::{CommitError, ServerKind, Store, StoreError, Writer};
+use crate::schema_state::or_default_before_migration;
+use crate::{CommitError, ServerKind, Store, StoreError, Writer, boxed};
 use elpis_monitor::AgentId;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -105,6 +105,7 @@ pub(crate) async fn delete_agent(c: &mut MySqlConnection, agent: AgentId) -> Res
 
 impl Store {
     /// Returns the retained contacts of an agent.
+    #[boxed]
     pub async fn agent_contacts(&self, agent: AgentId, now: i64) -> Result<StoredContacts, StoreError> {
         let period = now - i64::from(CONTACT_RETENTION_DAYS) * 24 * HOUR_S..now;
         let is_enabled = self.settings().await?.record_contacts;
@@ -127,6 +128,7 @@ impl Store {
 
     /// Marks the minute of `now` as one in which all nodes record contacts, unless the setting `agentaccess` is off. A
     /// missing contact counts against an agent only in such a minute.
+    #[boxed]
     pub async fn mark_contacts_recorded(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
         if !self.settings().await.map_err(CommitError::NotCommitted)?.record_contacts {
             return Ok(());

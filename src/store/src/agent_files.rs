@@ -13,12 +13,12 @@ pub(crate) use uploads::delete_uploads;
 pub use uploads::{MAX_UPLOAD_BYTES, MAX_UPLOADS_PER_BATCH, NewUpload, Upload, UploadOutcome};
 
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::PUBLISHED_CONFIG;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{MySql, QueryBuilder};
@@ -188,6 +188,7 @@ fn published_file((name, agent, sha256, size, required): IndexRow) -> PublishedF
 
 impl Store {
     /// Returns a value that changes whenever the published files do; empty = none has ever been published.
+    #[boxed]
     pub async fn agent_files_revision(&self) -> Result<String, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "checking for changes of the agents' files", |c| {
@@ -196,6 +197,7 @@ impl Store {
     }
 
     /// Returns all published files, sorted by name.
+    #[boxed]
     pub async fn published_files(&self) -> Result<Vec<PublishedFile>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the agents' files", |c| {
@@ -206,6 +208,7 @@ impl Store {
 
     /// Returns the name and content of each of these files that is published and can be decrypted, in any order. See
     /// [`batches`].
+    #[boxed]
     pub async fn published_contents(&self, names: &[&str]) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the agents' files", |c| {

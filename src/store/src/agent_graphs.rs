@@ -8,7 +8,7 @@ use crate::module_events::newest;
 use crate::pool::run;
 use crate::statements::statements;
 use crate::unknown_periods::AgentOutages;
-use crate::{ModuleHistory, SampleReader, StoreError};
+use crate::{ModuleHistory, SampleReader, StoreError, boxed};
 use elpis_monitor::graph::{Graph, GraphBuilder, MAX_CARRY_OVER_S, Window, unknown_periods};
 use elpis_monitor::{AgentId, Module};
 use std::collections::HashMap;
@@ -52,6 +52,7 @@ type EventRow = (i64, u64, String, u32);
 impl SampleReader<'_> {
     /// Returns the history of each of up to 50 numeric modules of `agent`, in the same order. `last` and `p95` are not
     /// set.
+    #[boxed]
     pub async fn agent_graphs(
         &self,
         agent: AgentId,

@@ -4,11 +4,11 @@
 
 use crate::bulk::Bulk;
 use crate::columns::Reader;
-use crate::error::{DENIED, NO_TABLE, number};
 use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::{AgentId, AgentInfo};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
@@ -47,12 +47,6 @@ pub(crate) fn sql_texts() -> Vec<String> {
         DELETE_REPORT_KEYS.sql(2),
         INSERT_REPORT_KEYS.sql(2),
     ]
-}
-
-/// Returns whether the error means that the table does not exist yet, or that this account has no access to
-/// it yet.
-pub(crate) fn is_schema_outdated(error: &sqlx::Error) -> bool {
-    matches!(number(error), Some(NO_TABLE | DENIED))
 }
 
 fn read(row: &sqlx::mysql::MySqlRow) -> Result<(AgentId, AgentInfo), sqlx::Error> {
@@ -146,6 +140,7 @@ impl Store {
     }
 
     /// Returns the information that an agent has reported.
+    #[boxed]
     pub async fn agent_info(&self, agent: AgentId) -> Result<AgentInfo, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading agent information", |c| {

@@ -1,14 +1,14 @@
 //! Agent overrides: the settings that operators make beyond the agent's row. The table was added in schema 4;
 //! see [`crate::agent_info`] for how a missing table is handled.
 
-use crate::agent_info::is_schema_outdated;
 use crate::bulk::{Binder, Bulk};
 use crate::columns::Reader;
 use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::{BindScope, agent_in_scope};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::{AgentId, AgentOverrides};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
@@ -101,6 +101,7 @@ pub(crate) async fn write(
 
 impl Store {
     /// Returns the overrides of all agents.
+    #[boxed]
     pub async fn all_agent_overrides(&self) -> Result<HashMap<AgentId, AgentOverrides>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading agents", |c| Ok(read_or_empty(
@@ -109,6 +110,7 @@ impl Store {
     }
 
     /// Returns the overrides of one agent.
+    #[boxed]
     pub async fn agent_overrides(&self, agent: AgentId) -> Result<AgentOverrides, StoreError> {
         let mut conn = self.acquire().await?;
         let ids = format!("[{agent}]");

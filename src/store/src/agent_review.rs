@@ -9,7 +9,7 @@ pub use pending::{Decision, PendingAgentRow, ReviewAgents, ReviewState};
 pub use records::{AddressChangeRow, InventorySectionRow, LogFilter, LogLineRow, MAX_LOG_LINES_PER_READ};
 
 use crate::scoped::reads;
-use crate::{Endpoint, ScopedStore, StoreError};
+use crate::{Endpoint, ScopedStore, StoreError, boxed};
 use sqlx::ConnectOptions;
 
 /// The console creates the first user as soon as the database is ready.
@@ -18,6 +18,7 @@ const HOLD_NEW_AGENTS: &str = "INSERT IGNORE INTO tconfig (token, value) VALUES 
 
 impl ScopedStore {
     /// Returns the number of agents that wait for a decision. They belong to no group yet, so a limited scope has none.
+    #[boxed]
     pub async fn count_undecided_agents(&self) -> Result<u64, StoreError> {
         if self.scope.is_all() { self.store.count_undecided_agents().await } else { Ok(0) }
     }
@@ -30,6 +31,7 @@ impl ScopedStore {
 
 /// Makes a database without users and agents hold new agents for approval, unless it has a policy. Call it after every
 /// migration, because the first one may have been interrupted.
+#[boxed]
 pub async fn hold_new_agents_by_default(admin: &Endpoint) -> Result<(), StoreError> {
     let mut conn = admin.options()?.connect().await?;
     if sqlx::query_scalar::<_, bool>(IS_UNUSED).fetch_one(&mut conn).await? {

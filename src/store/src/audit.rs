@@ -5,15 +5,15 @@ pub mod chain;
 pub(crate) mod erase;
 pub(crate) mod values;
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::command::{AuditAction, AuditChange};
 use crate::pool::run;
 use crate::read::contains_pattern;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::setting::compat::current_name;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection};
 use sqlx::query::Query;
@@ -244,6 +244,7 @@ async fn write(
 
 impl Store {
     /// Records a command that was rejected.
+    #[boxed]
     pub async fn record_rejection(
         &self,
         w: &Writer,
@@ -258,6 +259,7 @@ impl Store {
     }
 
     /// Records an operation that was executed outside the database, such as a cluster action.
+    #[boxed]
     pub async fn record_operation(
         &self,
         w: &Writer,
@@ -272,6 +274,7 @@ impl Store {
     }
 
     /// Returns audit log entries, newest first.
+    #[boxed]
     pub async fn audit(&self, f: &AuditFilter) -> Result<Vec<AuditRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the audit log", |c| {
@@ -300,6 +303,7 @@ impl Store {
     }
 
     /// Returns the number of audit log entries that match, regardless of the limit and the offset.
+    #[boxed]
     pub async fn audit_count(&self, f: &AuditFilter) -> Result<u64, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "counting audit log entries", |c| match f.bind(COUNT).fetch_one(&mut *c).await {
@@ -309,6 +313,7 @@ impl Store {
     }
 
     /// Returns the objects that the command of this entry affected, with their changes.
+    #[boxed]
     pub async fn audit_detail(&self, id: u64) -> Result<Vec<AuditChange>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the audit log", |c| detail(c, id).await)

@@ -2,7 +2,7 @@
 
 use crate::error::{DEADLOCK, DUPLICATE, LOCK_WAIT, READ_ONLY, number};
 use crate::pool::{Conn, run};
-use crate::{CommitError, States, Store, StoreError, Writer, fence};
+use crate::{CommitError, States, Store, StoreError, Writer, boxed, fence};
 use elpis_monitor::{AgentId, AgentInfo, Event, ModuleId, StatusCounts, Value};
 use sqlx::Executor;
 use std::collections::BTreeMap;
@@ -308,6 +308,7 @@ impl Store {
     }
 
     /// Begins a transaction and checks the writer's fence.
+    #[boxed]
     pub(crate) async fn begin(&self, w: &Writer) -> Result<Conn, TxAbort> {
         let mut conn = self.acquire().await?;
         let is_current = run!(conn, "checking the fence", |c| {
@@ -318,12 +319,11 @@ impl Store {
         match is_current {
             Ok(true) => Ok(conn),
             Ok(false) => {
-                roll_back(&mut conn).await;
-                drop(conn);
+                roll_back(conn).await;
                 Err(self.restore_lost_fence(w).await)
             }
             Err(error) => {
-                roll_back(&mut conn).await;
+                roll_back(conn).await;
                 Err(error.into())
             }
         }
@@ -335,27 +335,31 @@ impl Store {
     /// transaction error.
     pub(crate) async fn end<T>(
         &self,
-        mut conn: Conn,
+        conn: Conn,
         w: &Writer,
         result: Result<Result<T, TxAbort>, StoreError>,
     ) -> Result<T, TxAbort> {
-        let checked = match result? {
-            Ok(value) => self.check_lease(w).map(|()| value),
-            Err(abort) => Err(abort),
-        };
-        let value = match checked {
-            Ok(value) => value,
+        match result? {
+            Ok(value) => self.commit_under_lease(conn, w).await.map(|()| value),
             Err(abort) => {
-                roll_back(&mut conn).await;
-                return Err(abort);
+                roll_back(conn).await;
+                Err(abort)
             }
-        };
+        }
+    }
+
+    #[boxed]
+    async fn commit_under_lease(&self, mut conn: Conn, w: &Writer) -> Result<(), TxAbort> {
+        if let Err(abort) = self.check_lease(w) {
+            roll_back(conn).await;
+            return Err(abort);
+        }
         let sent = run!(conn, "committing", |c| {
             c.execute(crate::transaction::COMMIT).await?;
             Ok(())
         });
         match sent {
-            Ok(()) => Ok(value),
+            Ok(()) => Ok(()),
             Err(error) => {
                 conn.discard();
                 // These errors prove that the commit did not happen. After any other error or a timeout, the
@@ -377,7 +381,8 @@ impl Store {
     }
 }
 
-async fn roll_back(conn: &mut Conn) {
+#[boxed]
+async fn roll_back(mut conn: Conn) {
     let result = run!(conn, "rolling back", |c| {
         c.execute(crate::transaction::ROLLBACK).await?;
         Ok(())
@@ -391,7 +396,7 @@ async fn roll_back(conn: &mut Conn) {
 /// it after a lock conflict. The work is a block that may use `?` and evaluates to `Result<_, TxAbort>`.
 macro_rules! fenced {
     ($store:expr, $w:expr, $doing:expr, |$c:ident| $body:expr) => {{
-        let mut ties = 0;
+        let mut conflicts = 0;
         loop {
             let result = match $store.begin($w).await {
                 Ok(mut conn) => {
@@ -407,16 +412,25 @@ macro_rules! fenced {
                 Err(stop) => Err(stop),
             };
             match result {
-                Err(crate::batch::TxAbort::Error(error)) if error.is_lock_conflict() && ties < crate::batch::MAX_CONFLICT_RETRIES => {
-                    ties += 1;
-                    tracing::debug!(writer = %$w.name, ties, %error, "retrying the transaction after a lock conflict");
-                }
+                Err(abort) if crate::batch::should_retry(&abort, $w, &mut conflicts) => {}
                 other => break other,
             }
         }
     }};
 }
 pub(crate) use fenced;
+
+/// Returns whether a failed transaction should be repeated, and counts it in `conflicts` if so.
+pub(crate) fn should_retry(abort: &TxAbort, w: &Writer, conflicts: &mut u32) -> bool {
+    match abort {
+        TxAbort::Error(error) if error.is_lock_conflict() && *conflicts < MAX_CONFLICT_RETRIES => {
+            *conflicts += 1;
+            tracing::debug!(writer = %w.name, conflicts, %error, "retrying the transaction after a lock conflict");
+            true
+        }
+        _ => false,
+    }
+}
 
 /// Separates connection errors (outer) from transaction errors (inner).
 pub(crate) fn split_connection_error<T>(

@@ -1,13 +1,13 @@
 //! Custom console certificates and their private keys, stored in the database so that backups include them.
 //! They are rows of `tdelivery`, which only consoles and workers may read.
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::CERTIFICATE;
 use crate::statements::statements;
-use crate::{CommitError, Secret, Store, StoreError, Writer};
+use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 
 statements! {
     CERTIFICATES = "SELECT SUBSTRING(token, 13), value FROM tdelivery WHERE token LIKE 'certificate:%' AND value<>'' ORDER BY token";
@@ -17,6 +17,7 @@ statements! {
 
 impl Store {
     /// Returns each node's name with the certificate chain and key of its console, as PEM.
+    #[boxed]
     pub async fn certificates(&self) -> Result<Vec<(String, Secret)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading certificates", |c| {
@@ -34,6 +35,7 @@ impl Store {
     }
 
     /// Stores a node's certificate. Pass an empty `pem` when the node reverts to its default certificate.
+    #[boxed]
     pub async fn save_certificate(&self, w: &Writer, node: &str, pem: &Secret) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "storing a certificate", |c| {
             let stored = Codec::default()

@@ -2,7 +2,7 @@
 
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 
 /// The limit in `SINCE`.
@@ -35,6 +35,7 @@ impl Store {
     /// Returns the sequence number from which to follow changes. Call it **before** loading agents. The
     /// number may be slightly older than the newest one, so that a change that is being committed is not
     /// missed.
+    #[boxed]
     pub async fn last_change(&self) -> Result<u64, StoreError> {
         let mut conn = self.acquire().await?;
         let newest: u64 =
@@ -45,11 +46,13 @@ impl Store {
     /// Returns the changes after `seq`. Sequence numbers are assigned before their transaction commits, so
     /// `last_seq` does not advance past a gap that is less than 10 s old. Changes after such a gap may
     /// therefore be returned more than once.
+    #[boxed]
     pub async fn changes_since(&self, seq: u64) -> Result<Changes, StoreError> {
         self.changes_after(seq, &[]).await
     }
 
     /// Like [`Store::changes_since`], but omits the changes that an earlier call returned (`delivered`).
+    #[boxed]
     pub async fn changes_after(&self, seq: u64, delivered: &[u64]) -> Result<Changes, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(u64, u16, u32, bool)> = run!(conn, "reading changes", |c| Ok(sqlx::query_as(SINCE)

@@ -58,6 +58,7 @@ pub(crate) mod delete;
 mod delivery;
 mod downtimes;
 mod events;
+mod execute;
 mod export;
 mod groups;
 mod history;
@@ -93,6 +94,7 @@ pub use delete::{DeleteAgent, DeleteModule};
 pub use delivery::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
 pub use downtimes::{AddDowntime, EndDowntime, EndOccurrence, ExtendDowntime, SetDowntime};
 pub use events::{EventStatus, UpdateEvents};
+pub use execute::DynCommand;
 pub use export::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget, find_export_target};
 pub use groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, GroupSettings, SetGroup};
 pub use history::{
@@ -121,10 +123,11 @@ pub use undo::Undo;
 pub use users::{AddUser, DeleteUser, SetPassword, SetUserTimeZone};
 pub(crate) use users::{derive_user_name, validate_user_name};
 
-use crate::audit::{self, AuditContext};
-use crate::batch::{TxAbort, fenced};
+use crate::StoreError;
+use crate::audit;
+use crate::batch::TxAbort;
 use crate::create::record_change;
-use crate::{CommitError, Store, StoreError, Writer};
+use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::SettingChange;
 use serde::{Deserialize, Serialize};
@@ -177,6 +180,7 @@ pub(crate) fn test_statements() -> Vec<String> {
 }
 
 /// A change that the store can execute.
+#[async_trait]
 pub trait Command: Sync {
     /// The command's return value.
     type Output: Send;
@@ -197,11 +201,7 @@ pub trait Command: Sync {
     }
 
     /// Applies the command within a transaction. `now` is the server clock.
-    fn apply(
-        &self,
-        c: &mut MySqlConnection,
-        now: i64,
-    ) -> impl Future<Output = Result<Applied<Self::Output>, TxAbort>> + Send;
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort>;
 }
 
 /// What a command did to an object.
@@ -377,56 +377,6 @@ impl<Id> SettingsUpdate<Id> {
                 "{subject} changed in the meantime: {name} is now {:?}; nothing was saved, review the \
                  current values and try again",
                 current(name).unwrap_or_default()
-            ))),
-        }
-    }
-}
-
-impl Store {
-    /// Executes a command and writes its audit log entry. A command whose outcome is unknown may be retried
-    /// with the same audit context.
-    pub async fn execute<C: Command>(
-        &self,
-        w: &Writer,
-        context: &AuditContext,
-        command: &C,
-        now: i64,
-    ) -> Result<CommandResult<C::Output>, CommitError> {
-        command.check().map_err(CommitError::NotCommitted)?;
-        Ok(fenced!(self, w, C::DESCRIPTION, |c| {
-            let Applied { output, affected } = match command.apply(c, now).await {
-                // The first attempt was committed, but the primary changed before it could confirm that.
-                Err(TxAbort::Error(_)) if audit::is_recorded(c, context).await? => {
-                    let text =
-                        "the first attempt already applied this change; check the current state".to_owned();
-                    return Err(StoreError::Conflict(text).into());
-                }
-                applied => applied?,
-            };
-            let audit_id =
-                if affected.is_empty() { None } else { audit::record(c, w, context, &affected, now).await? };
-            Ok(CommandResult { output, affected, audit_id })
-        })?)
-    }
-
-    /// Applies a command and rolls it back. Returns what the command would affect, and changes nothing.
-    pub async fn dry_run<C: Command>(
-        &self,
-        w: &Writer,
-        command: &C,
-        now: i64,
-    ) -> Result<Applied<C::Output>, CommitError> {
-        command.check().map_err(CommitError::NotCommitted)?;
-        let mut dry_run_result = None;
-        let result: Result<(), TxAbort> = fenced!(self, w, C::DESCRIPTION, |c| {
-            dry_run_result = Some(command.apply(c, now).await?);
-            Err(TxAbort::DuplicateKey)
-        });
-        match (result, dry_run_result) {
-            (Err(TxAbort::DuplicateKey), Some(applied)) => Ok(applied),
-            (Err(stop), _) => Err(stop.into()),
-            (Ok(()), _) => Err(CommitError::NotCommitted(StoreError::Invalid(
-                "the dry run produced no result".to_owned(),
             ))),
         }
     }

@@ -10,7 +10,7 @@ use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::pool::run;
 use crate::secrets::{decrypt_modules, encrypt_modules};
 use crate::statements::statements;
-use crate::{CommitError, LoadedAgent, Store, StoreError, Writer};
+use crate::{CommitError, LoadedAgent, Store, StoreError, Writer, boxed};
 use elpis_monitor::{
     Agent, AgentId, Event, EventType, Module, ModuleId, ModuleState, Severity, Shard, StatusCounts,
     effective_interval, normalize_name,
@@ -141,6 +141,7 @@ impl Store {
     ///
     /// A request that cannot be fulfilled does not affect the others, which are then created in several
     /// transactions. After an error, some objects may already exist; retrying is safe.
+    #[boxed]
     pub async fn create(
         &self,
         w: &Writer,
@@ -191,6 +192,7 @@ impl Store {
     }
 
     /// Returns the id of the agent with this name.
+    #[boxed]
     pub async fn agent_id_by_name(&self, name: &str) -> Result<Option<AgentId>, StoreError> {
         let mut conn = self.acquire().await?;
         let id: Option<u32> = run!(conn, "looking up an agent", |c| {

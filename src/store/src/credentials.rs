@@ -16,11 +16,11 @@ pub(crate) use read::{load, load_for_agents, lock_for_use, lock_shared, read_one
 pub use references::{CredentialSet, is_only_references, referenced_names};
 pub use targets::AllowedTargets;
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::scoped_reads;
-use crate::{Owner, ScopedStore, Secret, StoreError};
+use crate::{Owner, ScopedStore, Secret, StoreError, boxed};
 
 const MAX_NAME_BYTES: usize = 64;
 
@@ -91,6 +91,7 @@ impl ScopedStore {
     }
 
     /// Returns the credentials that a check refers to, as far as the caller may use them.
+    #[boxed]
     pub async fn credentials_of(&self, check: &elpis_monitor::Check) -> Result<CredentialSet, StoreError> {
         let store = self.store.with_scope(self.write_scope.intersection(&self.scope));
         store.credentials_of(check).await

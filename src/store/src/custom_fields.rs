@@ -3,11 +3,12 @@
 
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::ungrouped_reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::custom_field::{
     CustomFieldType, FieldDefinition, is_same_name, new_errors, parse_list, parse_name,
 };
@@ -88,6 +89,7 @@ impl DefineCustomField {
     }
 }
 
+#[async_trait]
 impl Command for DefineCustomField {
     type Output = ();
     const DESCRIPTION: &'static str = "defining a custom field";
@@ -117,6 +119,7 @@ impl Command for DefineCustomField {
 #[derive(Clone, Debug)]
 pub struct DeleteCustomField(pub String);
 
+#[async_trait]
 impl Command for DeleteCustomField {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a custom field";
@@ -136,6 +139,7 @@ impl Command for DeleteCustomField {
 
 impl Store {
     /// Lists the definitions of custom fields by name.
+    #[boxed]
     pub async fn custom_field_definitions(&self) -> Result<Vec<FieldDefinition>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the custom fields", |c| Ok(read_definitions(c).await?.unwrap_or_default()))

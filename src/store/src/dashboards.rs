@@ -9,12 +9,12 @@ pub(crate) use edit::{Container, Editor};
 pub use edit::{WidgetChange, WidgetContent, WidgetInput};
 
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
 use crate::widgets::{SourceNames, SourceResolver, WidgetSource};
-use crate::{Scope, ScopedStore, Store, StoreError};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -155,6 +155,7 @@ pub(crate) async fn names_in_group(
 
 impl Store {
     /// Lists the dashboards by name; `None` = their table does not exist yet.
+    #[boxed]
     pub async fn dashboard_summaries(&self) -> Result<Option<Vec<DashboardSummary>>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Option<Vec<Row<i64>>> = run!(conn, "listing the dashboards", |c| {
@@ -168,6 +169,7 @@ impl Store {
     }
 
     /// Returns all dashboards with their widgets, or only the one with this ID.
+    #[boxed]
     pub async fn dashboards(&self, id: Option<u32>) -> Result<Vec<Dashboard>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading dashboards", |c| Ok(read(c, self.scope(), id).await?.0))

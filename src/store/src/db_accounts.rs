@@ -9,12 +9,14 @@ mod reporting;
 
 pub use error::DbAccountError;
 pub(crate) use grants::TablePrivileges;
+pub(crate) use grants::for_role as grants_of;
 #[cfg(feature = "testdb")]
 pub(crate) use grants::privileges;
 pub(crate) use reporting::{provision_reporting_accounts, reporting_login};
 
 use crate::Endpoint;
 use crate::Secret;
+use crate::boxed;
 use crate::error::number;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use error::Step;
@@ -67,6 +69,7 @@ pub struct DbAccount {
 
 /// Creates the accounts in `to_create`, or sets their password and privileges if they exist, and drops the
 /// accounts in `to_drop`. `admin` is the admin account. The schema must exist.
+#[boxed]
 pub async fn provision_accounts(
     admin: &Endpoint,
     to_create: &[DbAccount],
@@ -88,6 +91,7 @@ pub async fn provision_accounts(
 /// Grants existing accounts the privileges that a newer version needs, and creates the accounts that it
 /// introduces. The database stores a fingerprint of the accounts and privileges last applied. This avoids
 /// repeated writes without reading the accounts' privileges, which not every user may do.
+#[boxed]
 pub async fn upgrade_accounts(admin: &Endpoint, accounts: &[DbAccount]) -> Result<(), DbAccountError> {
     let mut provisioner = Provisioner::connect(admin).await?;
     let mut hasher = Context::new(&SHA256);
@@ -123,6 +127,7 @@ pub async fn upgrade_accounts(admin: &Endpoint, accounts: &[DbAccount]) -> Resul
 }
 
 /// Returns the number of agents other than the built-in one, using the admin account. The schema must exist.
+#[boxed]
 pub async fn count_agents(admin: &Endpoint) -> Result<u64, DbAccountError> {
     let invalid_endpoint = |error: crate::StoreError| DbAccountError::Endpoint(error.to_string());
     let (_, database) = admin.server_options().map_err(invalid_endpoint)?;

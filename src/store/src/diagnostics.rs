@@ -2,7 +2,7 @@
 
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 
 statements! {
     SERVER_VERSION = "SELECT VERSION()";
@@ -38,6 +38,7 @@ pub struct TableSize {
 
 impl Store {
     /// Collects the database diagnostics.
+    #[boxed]
     pub async fn diagnostics(&self) -> Result<DatabaseDiagnostics, StoreError> {
         let mut conn = self.acquire().await?;
         let server: String =

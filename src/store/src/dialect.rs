@@ -4,6 +4,7 @@
 //! `/*M! … */` runs only on MariaDB, and `/*!80000 … */` only on MySQL.
 
 use crate::StoreError;
+use crate::boxed;
 use sqlx::mysql::MySqlConnection;
 
 /// The SQL dialect of a database server.
@@ -17,6 +18,7 @@ pub enum Dialect {
 
 impl Dialect {
     /// Returns the dialect of the connected server.
+    #[boxed]
     pub async fn detect(c: &mut MySqlConnection) -> Result<Dialect, StoreError> {
         Ok(Dialect::of_version(&server_version(c).await?))
     }

@@ -3,7 +3,7 @@
 
 use crate::batch::fenced;
 use crate::statements::statements;
-use crate::{CommitError, Store, Writer};
+use crate::{CommitError, Store, Writer, boxed};
 
 statements! {
     /// Decodes the values in the same way as the view `tagent_status`.
@@ -21,6 +21,7 @@ statements! {
 impl Store {
     /// Writes the last values of these shards' modules to their state rows. Returns the number of rows
     /// updated.
+    #[boxed]
     pub async fn unpack_values(&self, w: &Writer, shards: &[u16]) -> Result<u64, CommitError> {
         if shards.is_empty() {
             return Ok(0);

@@ -12,12 +12,12 @@ pub use settings::{CompactionSettings, CompactionSkipReason, SetCompaction};
 
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::{Bulk, finite};
-use crate::error::or_default_before_migration;
 use crate::jobs::SAVE_JOB_STATE;
 use crate::late_samples::delete_samples_sql;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, downsample_rows};
 use elpis_monitor::{Module, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
@@ -130,6 +130,7 @@ struct BatchOutcome {
 
 impl Store {
     /// Downsamples the samples that are old enough, running for about `time` at most.
+    #[boxed]
     pub async fn compact(
         &self,
         w: &Writer,

@@ -5,7 +5,8 @@ use crate::batch::{TxAbort, fenced, write};
 use crate::pool::run;
 use crate::secrets::SecretStatus;
 use crate::statements::statements;
-use crate::{Applied, Command, CommitError, Store, StoreError, Writer};
+use crate::{Applied, Command, CommitError, Store, StoreError, Writer, boxed};
+use async_trait::async_trait;
 use elpis_monitor::{AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -91,6 +92,7 @@ pub struct WithEvent<C> {
     pub text: String,
 }
 
+#[async_trait]
 impl<C: Command> Command for WithEvent<C> {
     type Output = C::Output;
     const DESCRIPTION: &'static str = C::DESCRIPTION;
@@ -111,6 +113,7 @@ impl<C: Command> Command for WithEvent<C> {
 impl Store {
     /// Returns the latest summary, or `None` if there is none. A corrupt row is treated as missing, and a console
     /// replaces it.
+    #[boxed]
     pub async fn encryption_summary(&self) -> Result<Option<EncryptionSummary>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the encryption summary", |c| {
@@ -120,6 +123,7 @@ impl Store {
     }
 
     /// Replaces the summary.
+    #[boxed]
     pub async fn save_encryption_summary(
         &self,
         w: &Writer,

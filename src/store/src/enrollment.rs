@@ -13,9 +13,9 @@ pub use identities::Identity;
 pub use identity_list::{IdentityFilter, IdentityRow};
 pub use tokens::{CreateToken, RevokeToken, Token, TokenState};
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::scoped_reads;
 use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
 

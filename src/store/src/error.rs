@@ -35,6 +35,12 @@ pub enum StoreError {
     /// The schema migration failed.
     #[error("cannot migrate the database schema: {0}")]
     Migrate(String),
+    /// A table, column or privilege is missing, although no migration is pending. Holds the server's message.
+    #[error(
+        "the database lacks a table, column or privilege that Elpis has set up ({0}); undo any manual change to the \
+         database, or restore a backup"
+    )]
+    SchemaDamaged(String),
     /// The history database failed. The message gives the cause and the remedy.
     #[error("{0}")]
     History(String),
@@ -169,7 +175,7 @@ const IDLE_TIMEOUT: u16 = 4031;
 pub(crate) const DUPLICATE: u16 = 1062;
 pub(crate) const NO_DATABASE: u16 = 1049;
 pub(crate) const NO_TABLE: u16 = 1146;
-const NO_COLUMN: u16 = 1054;
+pub(crate) const NO_COLUMN: u16 = 1054;
 /// The account lacks a privilege on a table.
 pub(crate) const DENIED: u16 = 1142;
 pub(crate) const NO_VARIABLE: u16 = 1193;
@@ -203,16 +209,5 @@ pub(crate) fn number(error: &sqlx::Error) -> Option<u16> {
     match error {
         sqlx::Error::Database(error) => error.try_downcast_ref::<MySqlDatabaseError>().map(|e| e.number()),
         _ => None,
-    }
-}
-
-/// Replaces the result of a read with the default if its table or column does not exist yet, or has not been granted
-/// yet. During a rolling update, a new version runs before the master has migrated the schema.
-pub(crate) fn or_default_before_migration<T: Default>(
-    result: Result<T, sqlx::Error>,
-) -> Result<T, sqlx::Error> {
-    match result {
-        Err(error) if matches!(number(&error), Some(NO_TABLE | NO_COLUMN | DENIED)) => Ok(T::default()),
-        result => result,
     }
 }

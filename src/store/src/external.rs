@@ -8,7 +8,7 @@ mod settings;
 use crate::error::{NO_DATABASE, NO_TABLE, number};
 use crate::jobs::LOAD_JOB_STATE;
 use crate::pool::ServerState;
-use crate::{DbAccount, DbAccountError, DbRole, Endpoint, SELF_MONITORING_JOB, Secret, StoreError};
+use crate::{DbAccount, DbAccountError, DbRole, Endpoint, SELF_MONITORING_JOB, Secret, StoreError, boxed};
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use std::time::Duration;
@@ -46,6 +46,7 @@ pub struct ExternalInspection {
 }
 
 /// Inspects the server and the database, which need not exist yet. Fails unless the server is writable.
+#[boxed]
 pub async fn inspect_external(admin: &Endpoint) -> Result<ExternalInspection, StoreError> {
     let (mut conn, exists) = match connect(&admin.options()?).await {
         Err(error) if error.number() == Some(NO_DATABASE) => {
@@ -82,6 +83,7 @@ async fn read_usage(c: &mut MySqlConnection, inspection: &mut ExternalInspection
 }
 
 /// Records that the database belongs to the cluster with this UUID.
+#[boxed]
 pub async fn claim_external(admin: &Endpoint, cluster: &str) -> Result<(), StoreError> {
     let mut conn = connect(&admin.options()?).await?;
     with_timeout("recording the database's cluster", async move {
@@ -94,6 +96,7 @@ pub async fn claim_external(admin: &Endpoint, cluster: &str) -> Result<(), Store
 
 /// Deletes the state of the previous cluster's processes and its console sessions, so that a new cluster can use the
 /// database. The previous cluster must not be running.
+#[boxed]
 pub async fn release_external(admin: &Endpoint) -> Result<(), StoreError> {
     let mut conn = connect(&admin.options()?).await?;
     for statement in RELEASE {
@@ -109,6 +112,7 @@ pub async fn release_external(admin: &Endpoint) -> Result<(), StoreError> {
 }
 
 /// Tests that the admin account can manage the nodes' accounts, by creating and dropping one. The schema must exist.
+#[boxed]
 pub async fn test_account_management(admin: &Endpoint) -> Result<(), DbAccountError> {
     let mut random = [0; 28];
     aws_lc_rs::rand::fill(&mut random).map_err(|_| {

@@ -3,7 +3,7 @@
 use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -48,6 +48,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Superseded`] if a newer session or process is already registered.
+    #[boxed]
     pub async fn register(&self, w: &Writer) -> Result<(), StoreError> {
         let retry = Retry::until(RETRY_TIMEOUT, "registering the writer");
         loop {
@@ -86,6 +87,7 @@ impl Store {
     /// Fences out all sessions of these writers below the given session, for a takeover. Waits for their
     /// in-flight transactions and retries until the outcome is known, for at most 5 s per row. State must not
     /// be read until this has succeeded.
+    #[boxed]
     pub async fn raise(&self, rows: &[(String, u64)]) -> Result<(), StoreError> {
         let mut rows: Vec<&(String, u64)> = rows.iter().collect();
         rows.sort();

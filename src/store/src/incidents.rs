@@ -19,11 +19,10 @@ pub use read::{IncidentFilter, IncidentRecord, RelatedEvent, RelatedNotification
 pub use settings::{CLOSED, INCIDENT_SETTINGS, IncidentRow, PRIORITIES, STATUSES};
 pub use sources::{AddSource, DeleteSource};
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::command::CommandScope;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::scoped::{scoped_reads, ungrouped_reads};
 use crate::statements::statements;
 use crate::{AuditAction, AuditChange, ScopedStore, StoreError};

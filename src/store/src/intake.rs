@@ -4,12 +4,12 @@
 //! During a rolling update the tables may not exist yet. Each node then counts crashes on its own, and new
 //! agents are not limited.
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::{Bulk, truncate};
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{AgentId, GlobalSettings};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -118,6 +118,7 @@ impl fmt::Display for LimitHit {
 
 impl Store {
     /// Returns the recent crashes on all nodes.
+    #[boxed]
     pub async fn report_crashes(&self, now: i64) -> Result<Vec<ReportCrash>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(Vec<u8>, u64, i64)> = run!(conn, "reading crashes", |c| {
@@ -132,6 +133,7 @@ impl Store {
     }
 
     /// Stores crashes and limit hits, and deletes expired ones. Idempotent.
+    #[boxed]
     pub async fn record_intake(
         &self,
         w: &Writer,
@@ -144,6 +146,7 @@ impl Store {
 
     /// Counts up to `requested` new agents against the cluster's hourly `limit`, and returns how many may be
     /// created.
+    #[boxed]
     pub async fn reserve_new_agents(
         &self,
         w: &Writer,
@@ -158,6 +161,7 @@ impl Store {
     }
 
     /// Returns the limits that reports currently exceed.
+    #[boxed]
     pub async fn limit_hits(&self, now: i64) -> Result<Vec<LimitHit>, StoreError> {
         let settings = self.settings().await?;
         let mut conn = self.acquire().await?;

@@ -1,13 +1,13 @@
 //! The state of singleton jobs (`tjob`), one row per job. The worker that owns a job writes the row under the
 //! job's own fence, so a previous owner can no longer change it.
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::{fenced, write};
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::Event;
 use serde::de::DeserializeOwned;
 use sqlx::mysql::MySqlRow;
@@ -112,6 +112,7 @@ impl Writer {
 impl Store {
     /// Makes this node the owner of the job. Fences out the previous owner and marks an unfinished run as
     /// failed.
+    #[boxed]
     pub async fn acquire_job(&self, w: &Writer, description: &str, node: &str) -> Result<(), CommitError> {
         self.register(w).await.map_err(CommitError::NotCommitted)?;
         Ok(fenced!(self, w, "acquiring a job", |c| {
@@ -126,6 +127,7 @@ impl Store {
 
     /// Returns the state that earlier runs of the job saved, on any node; empty = nothing saved yet. Returns
     /// `None` if the schema has no table for it yet.
+    #[boxed]
     pub async fn saved_state_text(&self, w: &Writer) -> Result<Option<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job's saved state", |c| {
@@ -158,6 +160,7 @@ impl Store {
     }
 
     /// Writes events and the job's new saved state atomically.
+    #[boxed]
     pub async fn record_events(&self, w: &Writer, events: &[Event], saved: &str) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "writing events", |c| {
             write::events(c, events).await?;
@@ -167,6 +170,7 @@ impl Store {
     }
 
     /// Returns the row of a job that has been acquired.
+    #[boxed]
     pub async fn job(&self, w: &Writer) -> Result<JobRow, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job", |c| {
@@ -178,6 +182,7 @@ impl Store {
     }
 
     /// Sets the time of the job's next run.
+    #[boxed]
     pub async fn schedule_job(&self, w: &Writer, next_run: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "scheduling a job", |c| {
             sqlx::query(SET_NEXT_RUN).bind(next_run).bind(w.job()).execute(&mut *c).await?;
@@ -186,6 +191,7 @@ impl Store {
     }
 
     /// Records the start of a run, which also clears any pending run request.
+    #[boxed]
     pub async fn begin_job(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "recording the start of a job", |c| {
             sqlx::query(BEGIN_RUN).bind(now).bind(w.job()).execute(&mut *c).await?;
@@ -194,6 +200,7 @@ impl Store {
     }
 
     /// Records the end of a run, with its result or the reason why it failed.
+    #[boxed]
     pub async fn end_job(
         &self,
         w: &Writer,
@@ -213,6 +220,7 @@ impl Store {
     }
 
     /// Returns all jobs, or none if the schema has no job table yet.
+    #[boxed]
     pub async fn jobs(&self) -> Result<Vec<JobRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading jobs", |c| {

@@ -44,7 +44,7 @@ mod tests {
         let db = TestDb::fresh().await.unwrap();
         let store = db.store().await.unwrap();
         let (mut busy, mut stalled) = (store.acquire().await.unwrap(), store.acquire().await.unwrap());
-        let (busy, stalled) = (busy.parts().unwrap().0, stalled.parts().unwrap().0);
+        let (busy, stalled) = (busy.start_work().unwrap().0, stalled.start_work().unwrap().0);
         stalled.execute(BEGIN).await.unwrap();
         busy.execute(BEGIN).await.unwrap();
         let mut keep_alive = KeepAlive::start();

@@ -1,9 +1,9 @@
 //! Reads the stored samples around late samples, which must be merged into the existing series.
 
-use crate::error::{DENIED, number};
 use crate::load::pad_keys;
 use crate::pool::run;
-use crate::{Store, StoreError};
+use crate::schema_state::is_schema_outdated;
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::{ModuleId, Value};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
@@ -57,7 +57,7 @@ pub(crate) async fn delete_redundant(
     let json = serde_json::to_string(&list).unwrap_or_default();
     for table in ["tagent_data", "tagent_data_string"] {
         match sqlx::query(AssertSqlSafe(delete_samples_sql(table))).bind(&json).execute(&mut *c).await {
-            Err(error) if number(&error) == Some(DENIED) => {
+            Err(error) if is_schema_outdated(&error) => {
                 tracing::debug!(%error, "redundant samples were not deleted");
             }
             other => {
@@ -71,6 +71,7 @@ pub(crate) async fn delete_redundant(
 impl Store {
     /// Returns each module's stored samples since a time (Unix seconds), including the last sample before it.
     /// `text` selects text modules.
+    #[boxed]
     pub async fn stored_since(
         &self,
         modules: &[(ModuleId, i64)],

@@ -10,6 +10,9 @@
 //! Text that is too long for its column is truncated, and numbers out of a column's range are clamped, so
 //! that one bad value cannot fail a batch of a thousand. Names are identifiers, so an invalid name is
 //! rejected instead.
+//!
+//! The code of an `async fn` is generated in every crate that awaits it. Public ones are therefore `#[boxed]`, which
+//! generates them once, here. [`Store::commit`] is not, so that it is optimised with the data server.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -82,6 +85,7 @@ mod run_history;
 mod sample_counts;
 mod samples;
 pub mod saved_graphs;
+mod schema_state;
 mod scoped;
 pub mod secrets;
 mod self_monitoring;
@@ -104,6 +108,8 @@ pub mod traps;
 mod unknown_periods;
 mod users;
 pub mod widgets;
+
+use async_recursion::async_recursion as boxed;
 
 pub use alerts::NotificationLogQuery;
 pub use alerts::channel_access::limiting_group;
@@ -162,6 +168,7 @@ pub use retention::{Retention, SetRetention, SetRetentionPolicy};
 pub use run_history::{RunHistoryReport, unpack_runs};
 pub use sample_counts::SampleCounts;
 pub use samples::{ModuleHistory, SampleReader, Samples};
+pub use schema_state::record_schema_complete;
 pub use scoped::{Scope, ScopedStore};
 pub use self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
 pub use server_list::ServerRow;

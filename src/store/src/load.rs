@@ -3,7 +3,7 @@
 
 use crate::columns::{self, Reader, agent_columns, module_columns, state_columns};
 use crate::pool::run;
-use crate::{LastSamples, LoadedAgent, ServerKind, Store, StoreError};
+use crate::{LastSamples, LoadedAgent, ServerKind, Store, StoreError, boxed};
 use elpis_monitor::alert::parse_calendar;
 use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, GlobalSettings, ModuleId};
 use futures_util::TryStreamExt;
@@ -76,12 +76,14 @@ fn max_ordinals_sql(head: &str) -> String {
 impl Store {
     /// Loads all agents of these shards with their modules, using one query per table for every 256 shards.
     /// Disabled agents and modules are included and marked as disabled.
+    #[boxed]
     pub async fn load_shards(&self, shards: &[u16]) -> Result<Vec<LoadedAgent>, StoreError> {
         let keys: Vec<u32> = shards.iter().map(|s| u32::from(*s)).collect();
         self.load("a.shard", &keys).await
     }
 
     /// Loads these agents. An agent that is missing from the result has been deleted.
+    #[boxed]
     pub async fn load_agents(&self, ids: &[AgentId]) -> Result<Vec<LoadedAgent>, StoreError> {
         let keys: Vec<u32> = ids.iter().map(|id| id.0).collect();
         self.load("a.id_agent", &keys).await
@@ -100,11 +102,13 @@ impl Store {
     }
 
     /// Returns those of the report keys that are already recorded.
+    #[boxed]
     pub async fn recorded_reports(&self, keys: &[[u8; 32]]) -> Result<HashSet<[u8; 32]>, StoreError> {
         Ok(self.recorded_report_times(keys).await?.into_keys().collect())
     }
 
     /// Like [`Store::recorded_reports`], with the time (Unix seconds) recorded for each key.
+    #[boxed]
     pub async fn recorded_report_times(
         &self,
         keys: &[[u8; 32]],
@@ -131,6 +135,7 @@ impl Store {
 
     /// Returns the next free ordinal for each pair of module and Unix second. Pairs without a stored sample
     /// are omitted.
+    #[boxed]
     pub async fn next_ordinals(
         &self,
         seconds: &[(ModuleId, i64)],
@@ -158,6 +163,7 @@ impl Store {
 
     /// Returns the cluster-wide monitoring settings. Missing or invalid values in `tconfig` fall back to
     /// their defaults.
+    #[boxed]
     pub async fn settings(&self) -> Result<GlobalSettings, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String)> =

@@ -11,11 +11,11 @@ pub use image::{Image, MAX_IMAGE_BYTES};
 pub use item::{ICONS, ITEM_KEYS, Item, ItemKind, ObjectNames};
 
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{Scope, ScopedStore, Store, StoreError};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use serde_json::Value;
 use sqlx::Row;
@@ -187,6 +187,7 @@ pub(crate) async fn names_in_group(
 
 impl Store {
     /// Returns all maps by name, or the map `root` followed by those nested in it. `None` = the schema has no maps yet.
+    #[boxed]
     pub async fn maps(&self, root: Option<u32>) -> Result<Option<Vec<Map>>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading maps", |c| {
@@ -195,6 +196,7 @@ impl Store {
     }
 
     /// Returns all maps by name, without their items.
+    #[boxed]
     pub async fn map_headers(&self) -> Result<Vec<Map>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing maps", |c| {
@@ -203,6 +205,7 @@ impl Store {
     }
 
     /// Returns the media type and the content of a map's background image.
+    #[boxed]
     pub async fn map_background(&self, id: u32) -> Result<Option<(String, Vec<u8>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a map's background image", |c| {
@@ -212,6 +215,7 @@ impl Store {
     }
 
     /// Returns the smallest background images that together have at most `max_bytes`, by the ID of their map.
+    #[boxed]
     pub async fn smallest_map_backgrounds(
         &self,
         max_bytes: u32,

@@ -2,12 +2,13 @@
 
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::ungrouped_reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError};
+use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition, display};
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::check_length;
@@ -106,6 +107,7 @@ pub struct SetMenuLink {
     pub url: String,
 }
 
+#[async_trait]
 impl Command for SetMenuLink {
     type Output = ();
     const DESCRIPTION: &'static str = "saving a menu link";
@@ -134,6 +136,7 @@ impl Command for SetMenuLink {
 #[derive(Clone, Debug)]
 pub struct DeleteMenuLink(pub String);
 
+#[async_trait]
 impl Command for DeleteMenuLink {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a menu link";
@@ -148,6 +151,7 @@ impl Command for DeleteMenuLink {
 
 impl Store {
     /// Lists the menu links by name.
+    #[boxed]
     pub async fn menu_links(&self) -> Result<Vec<MenuLink>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the menu links", |c| Ok(or_default_before_migration(read(c, LIST).await)?))

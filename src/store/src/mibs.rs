@@ -2,11 +2,12 @@
 
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::ungrouped_reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -119,6 +120,7 @@ impl std::fmt::Debug for SaveMibFiles {
     }
 }
 
+#[async_trait]
 impl Command for SaveMibFiles {
     type Output = ();
     const DESCRIPTION: &'static str = "storing MIB files";
@@ -151,6 +153,7 @@ impl Command for SaveMibFiles {
 #[derive(Clone, Debug)]
 pub struct DeleteMibFile(pub String);
 
+#[async_trait]
 impl Command for DeleteMibFile {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a MIB file";
@@ -165,17 +168,20 @@ impl Command for DeleteMibFile {
 
 impl Store {
     /// Lists the MIB files by name.
+    #[boxed]
     pub async fn mib_list(&self) -> Result<Vec<MibFileRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the MIB files", |c| Ok(read_rows(c).await?.unwrap_or_default()))
     }
 
     /// Returns a text that identifies the names and contents of all MIB files; empty = there are none.
+    #[boxed]
     pub async fn mib_revision(&self) -> Result<String, StoreError> {
         Ok(revision(self.mib_list().await?.into_iter().map(|row| (row.name, row.sha256))))
     }
 
     /// Returns the name and content of all MIB files, by name.
+    #[boxed]
     pub async fn mib_files(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the MIB files", |c| {
@@ -186,6 +192,7 @@ impl Store {
     }
 
     /// Returns the content of a MIB file.
+    #[boxed]
     pub async fn mib_content(&self, name: &str) -> Result<Vec<u8>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a MIB file", |c| {

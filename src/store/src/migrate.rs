@@ -4,7 +4,7 @@ mod mysql;
 
 use crate::dialect::{self, Dialect};
 use crate::error::{NO_DATABASE, number};
-use crate::{Endpoint, StoreError};
+use crate::{Endpoint, StoreError, boxed};
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, SqlSafeStr};
@@ -60,6 +60,7 @@ pub struct Migrated {
 
 /// Migrates the schema to the latest version, creating the database if necessary. An advisory lock serializes
 /// concurrent migrations. Fails if a newer version of Elpis has migrated the database.
+#[boxed]
 pub async fn migrate(e: &Endpoint) -> Result<Migrated, StoreError> {
     migrate_schema(e, &MAIN).await
 }

@@ -6,7 +6,7 @@ use crate::pool::run;
 use crate::read::scoped_event_text;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{SampleReader, Store, StoreError};
+use crate::{SampleReader, Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use sqlx::FromRow;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlRow};
@@ -58,7 +58,7 @@ where
 /// range has been archived, or if it fills the limit. If a row is in both databases, the main database's copy is used.
 async fn newest_of_query<T>(
     store: &Store,
-    query: impl Fn() -> QueryAs<'static, MySql, T, MySqlArguments>,
+    query: impl Fn() -> QueryAs<'static, MySql, T, MySqlArguments> + Sync,
     from: i64,
     max_rows: u32,
     sort_key: fn(&T) -> (i64, u64),
@@ -87,6 +87,7 @@ where
 
 impl Store {
     /// Returns the time and type of a module's latest state events before `to`, in ascending order.
+    #[boxed]
     pub async fn state_events(
         &self,
         module: ModuleId,
@@ -117,6 +118,7 @@ impl Store {
 
 impl SampleReader<'_> {
     /// Returns up to `max_rows` events of a module in `[from, to)`, newest first.
+    #[boxed]
     pub async fn module_events(
         &self,
         module: ModuleId,

@@ -2,7 +2,8 @@
 
 use crate::audit::values::Values;
 use crate::batch::TxAbort;
-use crate::error::{DUPLICATE, number, or_default_before_migration};
+use crate::error::{DUPLICATE, number};
+use crate::schema_state::or_default_before_migration;
 use crate::{AuditAction, AuditChange, StoreError};
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::setting::parse_line;

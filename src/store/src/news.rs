@@ -2,12 +2,13 @@
 
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::ungrouped_reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError};
+use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
 use sqlx::mysql::MySqlConnection;
 
@@ -132,6 +133,7 @@ impl SaveNews {
     }
 }
 
+#[async_trait]
 impl Command for SaveNews {
     type Output = ();
     const DESCRIPTION: &'static str = "saving a news item";
@@ -164,6 +166,7 @@ impl Command for SaveNews {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteNews(pub u32);
 
+#[async_trait]
 impl Command for DeleteNews {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a news item";
@@ -177,6 +180,7 @@ impl Command for DeleteNews {
 
 impl Store {
     /// Lists the news items, including expired ones, newest first.
+    #[boxed]
     pub async fn news(&self) -> Result<Vec<NewsItem>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the news", |c| Ok(or_default_before_migration(read(c, LIST).await)?))

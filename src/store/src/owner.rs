@@ -4,7 +4,7 @@
 use crate::StoreError;
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, writable_group};
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;

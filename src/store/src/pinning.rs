@@ -1,16 +1,15 @@
 //! Pins, which limit the checks of an agent or a group to a set of nodes. A group's pin is a row of `tgroup_pin`, and an
 //! agent's own pin is part of its overrides.
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, json_ids, split_node_names};
 use crate::create::record_change;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{LoadedAgent, ScopedStore, Store, StoreError, agent_overrides};
+use crate::{LoadedAgent, ScopedStore, Store, StoreError, agent_overrides, boxed};
 use elpis_monitor::pinning::{GroupPin, GroupPins};
 use elpis_monitor::{Agent, AgentId, AgentOverrides, GroupId};
 use sqlx::mysql::MySqlConnection;
@@ -164,6 +163,7 @@ pub(crate) async fn record_affected_agents(
 
 impl Store {
     /// Returns the pin that applies to an agent, or `None` if any node may run its checks.
+    #[boxed]
     pub async fn effective_pin(&self, agent: AgentId) -> Result<Option<Pin>, StoreError> {
         let (mut conn, ids) = (self.acquire().await?, format!("[{agent}]"));
         let (group, mut overrides, groups) = run!(conn, "reading pins", |c| {
@@ -180,6 +180,7 @@ impl Store {
     }
 
     /// Returns the pins that are set on groups, followed by those on agents, each sorted by name.
+    #[boxed]
     pub async fn pins(&self) -> Result<Vec<Pin>, StoreError> {
         let mut conn = self.acquire().await?;
         let (groups, agents) = run!(conn, "reading pins", |c| {

@@ -2,13 +2,14 @@
 //! failure.
 
 mod primary;
+mod work;
 
 pub use primary::Routing;
 pub(crate) use primary::ServerState;
 
 use crate::error::{self, NO_VARIABLE};
 use crate::secrets::{ConversionPosition, KeyCache};
-use crate::{Endpoint, Scope, StoreError};
+use crate::{Endpoint, Scope, StoreError, boxed};
 use primary::PrimaryTracker;
 use sqlx::mysql::{MySqlConnection, MySqlPool, MySqlPoolOptions};
 use sqlx::pool::PoolConnection;
@@ -71,7 +72,7 @@ pub(crate) struct Conn {
     conn: Option<PoolConnection<MySql>>,
     epoch: watch::Receiver<u64>,
     busy: bool,
-    pub(crate) key_cache: Arc<KeyCache>,
+    key_cache: Arc<KeyCache>,
     /// A permit from a concurrency limit, released together with the connection.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// The pool and this connection's identity, if an abandoned query should be cancelled.
@@ -83,6 +84,7 @@ type ConnectionId = (u64, u64);
 
 impl Store {
     /// Opens the pool and one connection, so that a wrong address or account is reported immediately.
+    #[boxed]
     pub async fn connect(
         e: &Endpoint,
         max_connections: u32,
@@ -92,6 +94,7 @@ impl Store {
     }
 
     /// Like [`Store::connect`], but uses only the servers that `routing` allows.
+    #[boxed]
     pub async fn connect_with(
         e: &Endpoint,
         routing: Routing,
@@ -132,6 +135,7 @@ impl Store {
 
     /// Switches to the endpoint of a new epoch. Running work is aborted (its outcome may be unknown), all
     /// connections are closed, and new ones use the new address. Does nothing unless the epoch is newer.
+    #[boxed]
     pub async fn switch(&self, e: &Endpoint) -> Result<(), StoreError> {
         let pool = pool_options(self.0.max_connections, self.0.routing).connect_lazy_with(e.options()?);
         let old = {
@@ -152,6 +156,7 @@ impl Store {
     }
 
     /// Checks that the server responds.
+    #[boxed]
     pub async fn ping(&self) -> Result<(), StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "testing the connection", |c| {
@@ -192,6 +197,7 @@ impl Store {
         self.0.packing_supported.iter().all(|supported| supported.load(Ordering::Relaxed))
     }
 
+    #[boxed]
     pub(crate) async fn acquire(&self) -> Result<Conn, StoreError> {
         let (mut conn, pool) = if self.is_external() {
             self.acquire_primary().await?
@@ -215,7 +221,7 @@ impl Store {
         pool: &MySqlPool,
         epoch: watch::Receiver<u64>,
     ) -> Result<Conn, StoreError> {
-        let conn = pool.acquire().await.map_err(|error| match error {
+        let conn = Box::pin(pool.acquire()).await.map_err(|error| match error {
             sqlx::Error::PoolTimedOut => StoreError::Timeout {
                 seconds: ACQUIRE_TIMEOUT.as_secs(),
                 doing: "waiting for a free connection",
@@ -250,29 +256,6 @@ impl Conn {
         });
     }
 
-    /// Marks the connection as busy, and returns it with the epoch receiver that aborts its work.
-    pub(crate) fn parts(&mut self) -> Result<(&mut MySqlConnection, &mut watch::Receiver<u64>), StoreError> {
-        match self.conn.as_mut() {
-            Some(conn) => {
-                self.busy = true;
-                Ok((conn, &mut self.epoch))
-            }
-            None => Err(StoreError::Moved),
-        }
-    }
-
-    /// Marks the work as finished. Closes the connection after a connection error.
-    pub(crate) fn done<T>(&mut self, result: Result<T, StoreError>) -> Result<T, StoreError> {
-        self.busy = false;
-        if matches!(result, Err(StoreError::Timeout { .. })) {
-            self.cancel_query();
-        }
-        if result.as_ref().is_err_and(StoreError::is_connection_error) {
-            self.discard();
-        }
-        result
-    }
-
     /// Closes the connection. The server rolls back any open transaction.
     pub(crate) fn discard(&mut self) {
         if let Some(conn) = self.conn.take() {
@@ -288,7 +271,7 @@ async fn connection_id(c: &mut MySqlConnection) -> Result<ConnectionId, sqlx::Er
 }
 
 async fn kill_query(pool: &MySqlPool, (server, connection): ConnectionId) -> Result<(), sqlx::Error> {
-    let mut conn = pool.acquire().await?;
+    let mut conn = Box::pin(pool.acquire()).await?;
     // After a failover, the same number identifies an unrelated connection.
     if connection_id(&mut conn).await?.0 == server {
         conn.execute(AssertSqlSafe(format!("KILL QUERY {connection}"))).await?;
@@ -296,34 +279,20 @@ async fn kill_query(pool: &MySqlPool, (server, connection): ConnectionId) -> Res
     Ok(())
 }
 
-/// Runs work until it finishes, times out or the epoch changes.
-pub(crate) async fn limit<T>(
-    epoch: &mut watch::Receiver<u64>,
-    doing: &'static str,
-    work: impl Future<Output = Result<T, StoreError>>,
-) -> Result<T, StoreError> {
-    tokio::select! {
-        result = work => result,
-        _ = epoch.changed() => Err(StoreError::Moved),
-        () = tokio::time::sleep(QUERY_TIMEOUT) => Err(StoreError::Timeout { seconds: QUERY_TIMEOUT.as_secs(), doing }),
-    }
-}
-
 /// `run!(conn, "activity", |c| work)` runs a block that may use `?` on a [`Conn`]. This is a macro rather
 /// than a function that takes a closure, because the compiler cannot prove that the futures of borrowing
-/// closures are `Send`.
+/// closures are `Send`. It has hundreds of uses, so all that is not specific to one is in `pool::work`.
 macro_rules! run {
     ($conn:expr, $doing:expr, |$c:ident| $body:expr) => {{
-        let key_cache = std::sync::Arc::clone(&$conn.key_cache);
-        match $conn.parts() {
-            Ok((conn, epoch)) => {
+        match $conn.start_work() {
+            Ok((conn, limits)) => {
                 let work = async {
                     let $c: &mut sqlx::mysql::MySqlConnection = conn;
                     $body
                 };
-                let result =
-                    crate::secrets::KEY_CACHE.scope(key_cache, crate::pool::limit(epoch, $doing, work)).await;
-                $conn.done(result)
+                let work: futures_util::future::BoxFuture<'_, _> = Box::pin(work);
+                let outcome = limits.run($doing, work).await;
+                $conn.finish_work(outcome).await
             }
             Err(error) => Err(error),
         }

@@ -6,7 +6,7 @@ use crate::batch::fenced;
 use crate::pool::run;
 use crate::sample_counts;
 use crate::statements::statements;
-use crate::{CommitError, Store, Writer};
+use crate::{CommitError, Store, Writer, boxed};
 use std::collections::HashMap;
 
 mod archived;
@@ -161,6 +161,7 @@ pub struct PurgeOutcome {
 impl Store {
     /// Executes pending manual purges, deletes data past its retention ([`crate::Retention`]) and orphaned
     /// rows, and creates the upcoming monthly partitions. `now` is the server time.
+    #[boxed]
     pub async fn purge(&self, w: &Writer, now: i64) -> Result<PurgeOutcome, CommitError> {
         let retention = self.retention().await.map_err(CommitError::NotCommitted)?;
         // Data that must be archived first is deleted by the `history` job instead.
@@ -257,7 +258,7 @@ impl Store {
                 match query.bind(ROWS_PER_DELETE).execute(&mut *c).await {
                     Err(error)
                         if OPTIONAL_TABLES.contains(&table)
-                            && crate::agent_info::is_schema_outdated(&error) =>
+                            && crate::schema_state::is_schema_outdated(&error) =>
                     {
                         Ok(0)
                     }

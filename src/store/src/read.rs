@@ -6,7 +6,7 @@ use crate::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::secrets::Codec;
 use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
-use crate::{Scope, Secret, Store, StoreError};
+use crate::{Scope, Secret, Store, StoreError, boxed};
 use elpis_monitor::{
     Agent, AgentId, GroupId, Module, ModuleId, ModuleState, RollupStatus, Status, StatusCounts,
 };
@@ -78,8 +78,6 @@ statements! {
         in_scope!("a.id_group"), " ORDER BY m.name LIMIT ? OFFSET ?");
     COMPOUND_MODULES = concat!(module_select!(), "WHERE m.delete_pending=0 \
         AND m.id_agent_module IN (SELECT id_agent_module FROM talert_compound)");
-    AGENT_MODULES_BY_SEVERITY = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?='' OR m.name LIKE ?) \
-        ORDER BY COALESCE(NULLIF(FIELD(s.status, 1, 2, 3), 0), 4), m.name LIMIT ? OFFSET ?");
     MODULE = concat!(module_select!(), "WHERE m.id_agent_module=? AND m.delete_pending=0 AND ", in_scope!("a.id_group"));
     FAILING_BEFORE_UNKNOWN = "SELECT s.id_agent, m.name, s.known_status FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent=v.id JOIN tagent_module m ON m.id_agent_module=s.id_agent_module \
@@ -168,6 +166,7 @@ async fn module_row_in(
 
 impl Store {
     /// Returns agents sorted by alias. `now` (server time) determines which agents have stopped reporting.
+    #[boxed]
     pub async fn agents(&self, f: &AgentFilter, now: i64) -> Result<Vec<AgentRow>, StoreError> {
         let like = contains_pattern(&f.search);
         let group = f.group.map_or(0, |g| g.0);
@@ -185,6 +184,7 @@ impl Store {
     }
 
     /// Finds an agent as [`Store::resolve_agent`] does, and falls back to treating `key` as a bare id.
+    #[boxed]
     pub async fn agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
         match (self.resolve_agent(key, now).await?, key.parse::<u32>()) {
             (None, Ok(id)) => self.resolve_agent(&format!("id:{id}"), now).await,
@@ -194,6 +194,7 @@ impl Store {
 
     /// Finds an agent by `id:` followed by its id, otherwise by name, and otherwise by alias if the alias is
     /// unique.
+    #[boxed]
     pub async fn resolve_agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
         let rows: Vec<AgentRow> = read!(self, "reading an agent", |c| {
             let mut rows = match key.strip_prefix("id:").map(str::parse::<u32>) {
@@ -223,6 +224,7 @@ impl Store {
     }
 
     /// Returns the id, name and alias of every agent.
+    #[boxed]
     pub async fn agent_names(&self) -> Result<Vec<(AgentId, String, String)>, StoreError> {
         read!(self, "reading agent names", |c| {
             let rows: Vec<(u32, String, String)> =
@@ -232,6 +234,7 @@ impl Store {
     }
 
     /// Returns the aliases of the agents with these main addresses, keyed by address.
+    #[boxed]
     pub async fn aliases_by_address(
         &self,
         addresses: &[&str],
@@ -244,28 +247,9 @@ impl Store {
         })
     }
 
-    /// Returns an agent's modules, most severe status first. `search` is a substring of the name; empty =
-    /// all.
-    pub async fn modules_by_severity(
-        &self,
-        agent: AgentId,
-        search: &str,
-        limit: u32,
-        offset: u32,
-    ) -> Result<Vec<ModuleRow>, StoreError> {
-        read!(self, "reading modules", |c| {
-            let query = sqlx::query(AGENT_MODULES_BY_SEVERITY)
-                .bind(agent.0)
-                .bind(search)
-                .bind(contains_pattern(search));
-            let query = query.bind(limit.min(MAX_ROWS)).bind(offset);
-            let rows = query.fetch_all(&mut *c).await?;
-            rows::modules(c, &rows).await
-        })
-    }
-
     /// Returns the id, name and agent alias of the modules whose names match. More than 10,000 results mean
     /// that the list is truncated.
+    #[boxed]
     pub async fn find_modules(
         &self,
         filter: &ModulePattern,
@@ -282,6 +266,7 @@ impl Store {
     }
 
     /// Returns the id and alias of the agents whose names match.
+    #[boxed]
     pub async fn find_agents(&self, name: &str) -> Result<Vec<(AgentId, String)>, StoreError> {
         let name = glob_pattern(name);
         read!(self, "searching for agents", |c| {
@@ -293,6 +278,7 @@ impl Store {
     }
 
     /// Returns modules with their states, sorted by agent and name.
+    #[boxed]
     pub async fn modules(&self, f: &ModuleFilter) -> Result<Vec<ModuleRow>, StoreError> {
         let Some(agent) = f.agent else { return Box::pin(self.modules_of_all_agents(f)).await };
         let kind = f.kind.map_or(0, crate::ServerKind::number);
@@ -310,6 +296,7 @@ impl Store {
     }
 
     /// Returns the modules of all compound alerts.
+    #[boxed]
     pub async fn compound_modules(&self) -> Result<Vec<ModuleRow>, StoreError> {
         read!(self, "reading modules", |c| {
             let rows = sqlx::query(COMPOUND_MODULES).fetch_all(&mut *c).await?;
@@ -318,11 +305,13 @@ impl Store {
     }
 
     /// Returns one module with its state.
+    #[boxed]
     pub async fn module(&self, id: ModuleId) -> Result<Option<ModuleRow>, StoreError> {
         read!(self, "reading a module", |c| module_row_in(c, self.scope(), id).await)
     }
 
     /// Returns all groups, sorted by name. A group whose parent is outside the scope appears to have none.
+    #[boxed]
     pub async fn groups(&self) -> Result<Vec<Group>, StoreError> {
         read!(self, "reading groups", |c| {
             let rows: Vec<(u32, String, u32, String, u8)> =
@@ -344,6 +333,7 @@ impl Store {
     }
 
     /// Returns the id and name of each operating system.
+    #[boxed]
     pub async fn operating_systems(&self) -> Result<Vec<(u16, String)>, StoreError> {
         read!(self, "reading operating systems", |c| Ok(sqlx::query_as(OPERATING_SYSTEMS)
             .fetch_all(&mut *c)
@@ -351,11 +341,13 @@ impl Store {
     }
 
     /// Returns the agent and module counts, in total and by group. `now` is the server time.
+    #[boxed]
     pub async fn overview(&self, now: i64) -> Result<Overview, StoreError> {
         self.read_overview(now, true).await
     }
 
     /// Like [`Store::overview`], but ignores fired alerts, which is faster if there are many.
+    #[boxed]
     pub async fn status_overview(&self, now: i64) -> Result<Overview, StoreError> {
         self.read_overview(now, false).await
     }

@@ -32,9 +32,9 @@ pub use tickets::{IssueTicket, Redemption, StartedSession, TICKET_LIFETIME_S, Ti
 
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{scoped_reads, ungrouped_reads};
-use crate::{ScopedStore, Store, StoreError};
+use crate::{ScopedStore, Store, StoreError, boxed};
 use elpis_access::Permission;
 use elpis_monitor::AgentId;
 use elpis_remote_protocol::Protocol;
@@ -97,6 +97,7 @@ impl ScopedStore {
     }
 
     /// Calls [`Store::remote_sessions`] for the groups in which the caller manages remote access.
+    #[boxed]
     pub async fn remote_sessions(
         &self,
         filter: &SessionFilter,
@@ -105,11 +106,13 @@ impl ScopedStore {
     }
 
     /// Calls [`Store::remote_session`] for the groups in which the caller manages remote access.
+    #[boxed]
     pub async fn remote_session(&self, id: u64) -> Result<RemoteSession, StoreError> {
         self.for_session_manager().remote_session(id).await
     }
 
     /// Calls [`Store::remote_recording`] for the groups in which the caller manages remote access.
+    #[boxed]
     pub async fn remote_recording(&self, session: u64, offset: u64) -> Result<Vec<u8>, StoreError> {
         self.for_session_manager().remote_recording(session, offset).await
     }

@@ -11,13 +11,13 @@ pub use inventory::InventoryLines;
 
 use crate::dashboards::Widget;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::history::query_history;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads, ungrouped_reads};
 use crate::statements::statements;
 use crate::widgets::SourceResolver;
-use crate::{Scope, ScopedStore, Store, StoreError};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::{AgentId, GroupId};
 use sqlx::mysql::MySqlConnection;
 
@@ -140,6 +140,7 @@ pub(crate) async fn names_in_group(
 
 impl Store {
     /// Lists the custom reports by name. The list is empty until their table exists.
+    #[boxed]
     pub async fn report_summaries(&self) -> Result<Vec<ReportSummary>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the custom reports", |c| {
@@ -148,6 +149,7 @@ impl Store {
     }
 
     /// Returns all custom reports with their items, or only the one with this ID.
+    #[boxed]
     pub async fn custom_reports(&self, id: Option<u32>) -> Result<Vec<Report>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading custom reports", |c| Ok(read(c, self.scope(), id).await?.0))
@@ -155,6 +157,7 @@ impl Store {
 
     /// Returns the number of days for which events are retained; 0 = forever. While events are archived, that is the history
     /// database's retention or, if it is unreachable, the age at which they are archived.
+    #[boxed]
     pub async fn event_retention_days(&self) -> Result<u32, StoreError> {
         let history = self.history_settings().await?;
         if !history.is_configured() || !history.enabled || history.event_days == 0 {

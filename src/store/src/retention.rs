@@ -4,7 +4,8 @@ use crate::batch::TxAbort;
 use crate::command::{Applied, AuditAction, AuditChange, Command};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{SetCompaction, Store, StoreError};
+use crate::{SetCompaction, Store, StoreError, boxed};
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum retention in days: a hundred years.
@@ -53,6 +54,7 @@ async fn read(c: &mut MySqlConnection) -> Result<Retention, sqlx::Error> {
 
 impl Store {
     /// Returns the retention periods. Missing or invalid values in `tconfig` fall back to their defaults.
+    #[boxed]
     pub async fn retention(&self) -> Result<Retention, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the retention settings", |c| Ok(read(c).await?))
@@ -63,6 +65,7 @@ impl Store {
 #[derive(Clone, Copy, Debug)]
 pub struct SetRetention(pub Retention);
 
+#[async_trait]
 impl Command for SetRetention {
     type Output = ();
     const DESCRIPTION: &'static str = "saving the retention settings";
@@ -118,6 +121,7 @@ pub struct SetRetentionPolicy {
     pub downsampling: Option<SetCompaction>,
 }
 
+#[async_trait]
 impl Command for SetRetentionPolicy {
     type Output = ();
     const DESCRIPTION: &'static str = SetRetention::DESCRIPTION;

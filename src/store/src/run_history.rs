@@ -2,7 +2,7 @@
 
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::{ModuleId, schedule};
 use std::collections::BTreeMap;
 
@@ -72,6 +72,7 @@ impl Store {
 
     /// Compares the run history with the schedule over `[from, to)`. Runs for slots more recent than the
     /// longest check timeout may still be in progress, so `to` should be at least 30 s in the past.
+    #[boxed]
     pub async fn check_run_history(&self, from: i64, to: i64) -> Result<RunHistoryReport, StoreError> {
         let mut by_node = BTreeMap::new();
         let mut runs = Vec::new();

@@ -4,7 +4,7 @@
 //! A crash loses both counts of that minute, which does not bias their ratio.
 
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use sqlx::mysql::MySqlConnection;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -7,7 +7,7 @@ use crate::columns::Reader;
 use crate::history::{ArchiveBoundary, PartialResult, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
 use crate::pool::{Conn, run};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::graph::{
     CountGraphBuilder, Graph, GraphBuilder, MAX_CARRY_OVER_S, Window, unknown_periods,
 };
@@ -230,7 +230,7 @@ impl SampleReader<'_> {
             let mut history_unavailable = history_conn.is_none();
             let mut history_rows = history_conn
                 .as_mut()
-                .map(Conn::parts)
+                .map(Conn::start_work)
                 .transpose()?
                 .map(|(c, _)| stream_range(c, sql, module, window, max_rows));
             let (mut history_next, mut advance_history) = (None, true);
@@ -284,7 +284,7 @@ impl SampleReader<'_> {
             }
             drop(history_rows);
             if let (Some(history_conn), false) = (&mut history_conn, history_unavailable) {
-                history_conn.done(Ok(()))?;
+                history_conn.mark_idle(None);
             }
             Ok((truncated, history_unavailable))
         })?;
@@ -355,16 +355,19 @@ impl SampleReader<'_> {
     }
 
     /// Returns the last sample before a time, regardless of its age.
+    #[boxed]
     pub async fn before(&self, module: &Module, at: i64) -> Result<Option<(i64, Value)>, StoreError> {
         Ok(self.find_before(module, at, 0).await?.0)
     }
 
     /// Returns the first sample at or after a time.
+    #[boxed]
     pub async fn after(&self, module: &Module, at: i64) -> Result<Option<(i64, Value)>, StoreError> {
         Ok(self.find_after(module, at).await?.0)
     }
 
     /// Returns up to `max_rows` samples in `[from, to)`, newest first.
+    #[boxed]
     pub async fn newest(
         &self,
         module: &Module,
@@ -376,6 +379,7 @@ impl SampleReader<'_> {
 
     /// Like [`Self::newest`], and also returns whether older samples may be missing because the history
     /// database is unreachable.
+    #[boxed]
     pub async fn newest_with_status(
         &self,
         module: &Module,
@@ -398,6 +402,7 @@ impl SampleReader<'_> {
 
     /// Returns up to `max_rows` samples in `[from, to)`, plus the last one before the range and the first one
     /// at or after its end.
+    #[boxed]
     pub async fn samples(
         &self,
         module: &Module,
@@ -427,6 +432,7 @@ impl SampleReader<'_> {
     /// Streams a numeric module's samples to `visit` in ascending order: the last one before `[from, to)`, then
     /// those in it. Returns whether the latest are missing because there are too many, and whether the oldest are
     /// missing because the history database is unreachable.
+    #[boxed]
     pub async fn for_each_number(
         &self,
         module: &Module,
@@ -449,6 +455,7 @@ impl SampleReader<'_> {
 
     /// Aggregates a module's history into the buckets of `window`. The samples are streamed, so they are
     /// never all in memory, however long the window is.
+    #[boxed]
     pub async fn module_history(&self, module: &Module, window: Window) -> Result<ModuleHistory, StoreError> {
         let range = window.span();
         let (events, events_unavailable) = self.0.state_events_in(module.id, range, MAX_STATE_EVENTS).await?;
@@ -524,6 +531,7 @@ impl Store {
     }
 
     /// Returns a module's stored samples in `[from, to)`, newest first.
+    #[boxed]
     pub async fn history(
         &self,
         module: &Module,
@@ -536,6 +544,7 @@ impl Store {
 
     /// Returns up to `max` stored samples of a module in `[from, to)`, plus the last one before the range and
     /// the first one at or after its end.
+    #[boxed]
     pub async fn samples(
         &self,
         module: &Module,

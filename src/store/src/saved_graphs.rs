@@ -6,12 +6,12 @@ mod command;
 pub use command::{DeleteGraph, GraphModules, SaveGraph};
 
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
 use crate::named_object::Audited;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{Scope, ScopedStore, Store, StoreError};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::{GroupId, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
@@ -159,6 +159,7 @@ pub(crate) async fn names_in_group(
 
 impl Store {
     /// Lists the saved graphs by name.
+    #[boxed]
     pub async fn saved_graphs(&self) -> Result<Vec<SavedGraph>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the saved graphs", |c| {
@@ -167,6 +168,7 @@ impl Store {
     }
 
     /// Returns the saved graph with this ID.
+    #[boxed]
     pub async fn saved_graph(&self, id: u32) -> Result<Option<SavedGraph>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a saved graph", |c| {

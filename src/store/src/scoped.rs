@@ -7,10 +7,11 @@ pub(crate) mod sql;
 use crate::command::CommandScope;
 use crate::pinning::ClusterNodes;
 use crate::{
-    Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, Command, CommandResult,
-    CommitError, CompactionSettings, DatabaseDiagnostics, DeliverySettings, GeneralSettings, HistoryProgress,
-    HistorySettings, JobRow, LinkedProblem, ModuleRow, PurgeCount, PurgeSelection, RestorePause, Retention,
-    RunHistoryReport, SampleSizes, Secret, ServerRow, Store, StoreError, User, Writer,
+    Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, CommandResult, CommitError,
+    CompactionSettings, DatabaseDiagnostics, DeliverySettings, DynCommand, GeneralSettings, GroupTargets,
+    HistoryProgress, HistorySettings, JobRow, LinkedProblem, ModuleRow, PurgeCount, PurgeSelection,
+    RestorePause, Retention, RunHistoryReport, SampleSizes, Secret, ServerRow, Store, StoreError, User,
+    Writer, boxed,
 };
 use elpis_access::{Access, Permission};
 use jiff::tz::TimeZone;
@@ -42,6 +43,7 @@ pub struct ScopedStore {
 macro_rules! reads {
     ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
         #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ") within the scope.")]
+        #[$crate::boxed]
         pub async fn $name(&self, $($arg: $arg_type),*) -> $output {
             let $store = &self.store;
             match self.scope {
@@ -57,6 +59,7 @@ pub(crate) use reads;
 macro_rules! ungrouped_reads {
     ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
         #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ").")]
+        #[$crate::boxed]
         pub async fn $name(&self, $($arg: $arg_type),*) -> $output {
             let $store = &self.store;
             $target.$name($($arg),*).await
@@ -103,36 +106,39 @@ impl ScopedStore {
     ///
     /// # Errors
     /// See [`Store::execute`].
-    pub async fn execute<C: Command>(
+    pub async fn execute<T: Send>(
         &self,
         writer: &Writer,
         context: &AuditContext,
-        command: &C,
+        command: &dyn DynCommand<Output = T>,
         now: i64,
-    ) -> Result<CommandResult<C::Output>, CommitError> {
-        self.command_scope(command).await?.enter(self.store.execute(writer, context, command, now)).await
+    ) -> Result<CommandResult<T>, CommitError> {
+        self.command_scope(&command.targets())
+            .await?
+            .enter(self.store.execute(writer, context, command, now))
+            .await
     }
 
     /// Returns what a command would change within the scope, without changing it.
     ///
     /// # Errors
     /// See [`Store::dry_run`].
-    pub async fn dry_run<C: Command>(
+    pub async fn dry_run<T: Send>(
         &self,
         writer: &Writer,
-        command: &C,
+        command: &dyn DynCommand<Output = T>,
         now: i64,
-    ) -> Result<Applied<C::Output>, CommitError> {
-        self.command_scope(command).await?.enter(self.store.dry_run(writer, command, now)).await
+    ) -> Result<Applied<T>, CommitError> {
+        self.command_scope(&command.targets()).await?.enter(self.store.dry_run(writer, command, now)).await
     }
 
     /// Returns the scope in which a command runs, or fails if it needs all groups.
-    pub(crate) async fn command_scope(&self, command: &impl Command) -> Result<CommandScope, CommitError> {
+    #[boxed]
+    pub(crate) async fn command_scope(&self, targets: &GroupTargets) -> Result<CommandScope, CommitError> {
         // A token's limit must not conceal what its owner would gain by a move.
         let user_access = match &self.token_owner {
             Some(owner) => {
-                let owner =
-                    Box::pin(self.store.user_access(owner)).await.map_err(CommitError::NotCommitted)?;
+                let owner = self.store.user_access(owner).await.map_err(CommitError::NotCommitted)?;
                 Some(Arc::new(owner.access))
             }
             None => self.access.clone(),
@@ -141,7 +147,7 @@ impl ScopedStore {
         let managed_credentials = self.scope_of(Permission::ManageCredentials);
         let (editable_alerts, cluster) = (self.scope_of(Permission::EditAlerts), self.cluster.clone());
         let scope = CommandScope { view, write, managed_credentials, editable_alerts, user_access, cluster };
-        scope.admit(&command.group_targets()).map_err(CommitError::NotCommitted)?;
+        scope.admit(targets).map_err(CommitError::NotCommitted)?;
         Ok(scope)
     }
 

@@ -1,14 +1,14 @@
 //! The state that self-monitoring stores besides the built-in agent's samples, and its queries about other
 //! components.
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::{fenced, write};
 use crate::columns::{self, Reader, agent_columns, module_columns};
 use crate::jobs::{LOAD_JOB_STATE, SAVE_JOB_STATE};
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{CommitError, ServerRow, Store, StoreError, Writer, server_list};
+use crate::{CommitError, ServerRow, Store, StoreError, Writer, boxed, server_list};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_monitor::{Agent, Event, Module};
 use serde::{Deserialize, Serialize};
@@ -98,6 +98,7 @@ impl fmt::Display for UndeliveredCount {
 
 impl Store {
     /// Returns the saved state of any job; empty if it has none.
+    #[boxed]
     pub async fn job_state_text(&self, job: &str) -> Result<String, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a job's saved state", |c| {
@@ -110,12 +111,14 @@ impl Store {
 
     /// Returns the state of self-monitoring, or `None` if it has not started. A corrupt row is treated as
     /// missing, and the job replaces it.
+    #[boxed]
     pub async fn self_monitoring(&self) -> Result<Option<SelfMonitoringState>, StoreError> {
         Ok(serde_json::from_str(&self.job_state_text(SELF_MONITORING_JOB).await?).ok())
     }
 
     /// Stores the job's state, an optional outage with its event, and the rows of `tserver` (unless `servers` is empty)
     /// in one transaction.
+    #[boxed]
     pub async fn record_self_monitoring(
         &self,
         w: &Writer,
@@ -141,6 +144,7 @@ impl Store {
 
     /// Returns the built-in agent with the modules that indicate whether each node is up, or `None` if the
     /// agent does not exist.
+    #[boxed]
     pub async fn built_in_agent(&self) -> Result<Option<(Agent, Vec<Module>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the built-in agent", |c| {
@@ -158,6 +162,7 @@ impl Store {
     }
 
     /// Returns whether any agent other than the built-in one has a module.
+    #[boxed]
     pub async fn monitors_anything(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "checking for modules", |c| {
@@ -171,6 +176,7 @@ impl Store {
     }
 
     /// Returns the channels that have undelivered notifications, sorted by name.
+    #[boxed]
     pub async fn undelivered_counts(&self, now: i64) -> Result<Vec<UndeliveredCount>, StoreError> {
         let mut conn = self.acquire().await?;
         let now_ms = now.saturating_mul(1000);

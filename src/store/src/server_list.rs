@@ -1,11 +1,11 @@
 //! The server list (`tserver`, `tserver_state`), maintained for users and external tools that read it.
 //! Self-monitoring writes it. It is informational: work is assigned in Raft.
 
-use crate::agent_info::is_schema_outdated;
 use crate::bulk::{Binder, Bulk, truncate};
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{ServerKind, Store, StoreError};
+use crate::{ServerKind, Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 
 /// A server that is not running has no start time and sends no keepalive, so its row retains the last ones.
@@ -119,6 +119,7 @@ async fn write(c: &mut MySqlConnection, servers: &[ServerRow]) -> Result<(), sql
 
 impl Store {
     /// Returns all data servers and network servers, sorted by node.
+    #[boxed]
     pub async fn servers(&self) -> Result<Vec<ServerRow>, StoreError> {
         type StateColumns = (String, u8, u8, u32);
         type Columns = (String, u8, String, i8, i64, i64, String, u32, u32);

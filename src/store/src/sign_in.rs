@@ -19,7 +19,7 @@ pub use settings::{SIGN_IN_SETTINGS, SetSignIn, SignInSettings};
 use crate::StoreError;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use sqlx::mysql::MySqlConnection;
 

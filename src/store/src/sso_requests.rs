@@ -4,7 +4,7 @@
 use crate::batch::{TxAbort, fenced};
 use crate::db_accounts::TablePrivileges;
 use crate::statements::statements;
-use crate::{CommitError, Store, Writer};
+use crate::{CommitError, Store, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
@@ -25,6 +25,7 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
 impl Store {
     /// Records the request `id` as completed. Returns `false` if another attempt has completed it. `attempt` is a
     /// random value, by which a retry after an unknown commit outcome recognizes its own record.
+    #[boxed]
     pub async fn complete_sso_request(
         &self,
         w: &Writer,

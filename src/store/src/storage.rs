@@ -7,7 +7,7 @@ pub use forecast::GrowthModel;
 
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{SampleCounts, Store, StoreError};
+use crate::{SampleCounts, Store, StoreError, boxed};
 use elpis_monitor::{ModuleType, ValueKind};
 
 const DAY_S: i64 = 86_400;
@@ -100,6 +100,7 @@ fn estimated_start(months: &[PartitionSize]) -> Option<i64> {
 
 impl Store {
     /// Returns the size of the stored numeric samples.
+    #[boxed]
     pub async fn sample_sizes(&self) -> Result<SampleSizes, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading partition sizes", |c| {

@@ -3,12 +3,12 @@
 
 use crate::batch::fenced;
 use crate::columns::Reader;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::{SYNC_KEY, SYNC_PASSWORD};
 use crate::statements::statements;
-use crate::{CommitError, Secret, Store, StoreError, Writer};
+use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -242,12 +242,14 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<Vec<SyncRemoteRow>, 
 
 impl Store {
     /// Returns all remotes, sorted by name.
+    #[boxed]
     pub async fn sync_remotes(&self) -> Result<Vec<SyncRemoteRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the sync remotes", |c| Ok(read(c).await?))
     }
 
     /// Stores the statuses of remotes, and which agents report through them.
+    #[boxed]
     pub async fn save_sync_updates(&self, w: &Writer, updates: &[SyncUpdate]) -> Result<(), CommitError> {
         let state = |one: &SyncUpdate| {
             json!([one.remote, one.cluster, u8::from(one.is_failing), json!(one.status).to_string()])
@@ -266,6 +268,7 @@ impl Store {
     }
 
     /// Deletes what is recorded about deleted remotes, and about agents that have long stopped reporting through one.
+    #[boxed]
     pub async fn purge_sync_records(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "deleting old records of sync remotes", |c| {
             sqlx::query(PURGE_AGENTS).bind(now - AGENT_RETENTION_S).execute(&mut *c).await?;

@@ -8,8 +8,9 @@ use crate::pool::run;
 use crate::scoped::scoped_reads;
 use crate::statements::statements;
 use crate::{
-    Applied, AuditAction, Command, RULE_SETTINGS, RuleSettings, Scope, ScopedStore, Store, StoreError,
+    Applied, AuditAction, Command, RULE_SETTINGS, RuleSettings, Scope, ScopedStore, Store, StoreError, boxed,
 };
+use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::normalize_name;
@@ -93,7 +94,7 @@ impl Audited for AuditedTemplate<'_> {
 /// Reads all templates, sorted by name. A custom template replaces one of the same name that a later version ships.
 pub(crate) async fn load(c: &mut MySqlConnection) -> Result<Vec<StoredTemplate>, sqlx::Error> {
     let rows: Vec<(u32, String, u32, String, i64)> =
-        crate::error::or_default_before_migration(sqlx::query_as(ALL).fetch_all(c).await)?;
+        crate::schema_state::or_default_before_migration(sqlx::query_as(ALL).fetch_all(c).await)?;
     let built_in = shipped().iter().map(|one| (0, one.name.clone(), 0, one.source.clone(), 0));
     let to_template =
         |(id, name, group, source, updated_at)| StoredTemplate { id, name, group, source, updated_at };
@@ -165,6 +166,7 @@ impl SaveTemplate {
     }
 }
 
+#[async_trait]
 impl Command for SaveTemplate {
     /// The template's ID.
     type Output = u32;
@@ -223,6 +225,7 @@ impl Command for SaveTemplate {
 #[derive(Clone, Debug)]
 pub struct DeleteTemplate(pub String);
 
+#[async_trait]
 impl Command for DeleteTemplate {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a template";
@@ -264,6 +267,7 @@ fn to_row(catalog: &Catalog, stored: &StoredTemplate, scope: &Scope) -> Template
 
 impl Store {
     /// Returns the shipped and custom templates, sorted by name.
+    #[boxed]
     pub async fn templates(&self) -> Result<Vec<TemplateRow>, StoreError> {
         let mut conn = self.acquire().await?;
         let catalog = run!(conn, "reading templates", |c| Catalog::load(c).await)?;
@@ -272,6 +276,7 @@ impl Store {
     }
 
     /// Returns the template with this name, ignoring case.
+    #[boxed]
     pub async fn template(&self, name: &str) -> Result<TemplateRow, StoreError> {
         let mut conn = self.acquire().await?;
         let catalog = run!(conn, "reading a template", |c| Catalog::load(c).await)?;

@@ -1,15 +1,16 @@
-//! Databases for tests: one private server per test process, one migrated database per test. The server is MariaDB,
-//! unless `ELPIS_TEST_MYSQL` names the directory of a MySQL installation.
+//! Databases for tests. Each has its own server, which starts from a copy of migrated files in a fraction of a second.
+//! The server is MariaDB, unless `ELPIS_TEST_MYSQL` names the directory of a MySQL installation.
 
 mod sequences;
 mod server;
+mod template;
 
 pub use server::{DURABLE_SETTINGS, TestServer, mysql_installation};
 
 use crate::{
-    AddChecks, AuditContext, Command as StoreCommand, CommitError, CreateRequest, Created, DbRole,
-    DeleteAgent, DeleteModule, Dialect, Endpoint, LeaseCheck, LoadedAgent, NewCheck, RunCheck, Secret, Store,
-    StoreError, Writer, migrate,
+    AddChecks, AuditContext, CommitError, CreateRequest, Created, DbRole, DeleteAgent, DeleteModule, Dialect,
+    DynCommand, Endpoint, LeaseCheck, LoadedAgent, NewCheck, RunCheck, Secret, Store, StoreError, Writer,
+    boxed, migrate,
 };
 use elpis_monitor::{Agent, AgentId, Module, ModuleId};
 use elpis_secrets::{DataKey, WrappingKey};
@@ -19,11 +20,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-type SharedServer = OnceLock<Result<TestServer, String>>;
-
-static MARIADB: SharedServer = OnceLock::new();
-static MYSQL: SharedServer = OnceLock::new();
-static DURABLE: SharedServer = OnceLock::new();
+static DURABLE: OnceLock<Result<TestServer, String>> = OnceLock::new();
 static NEXT_ID: AtomicU32 = AtomicU32::new(1);
 
 /// The wrapping key of test databases and their stores. Fake nodes put it into the cluster map.
@@ -35,24 +32,66 @@ pub struct TestDb {
     name: String,
     socket: PathBuf,
     user: String,
+    /// The server, if it runs only for this database.
+    server: Option<Arc<TestServer>>,
 }
 
 impl TestDb {
-    /// Creates a migrated database that encrypts credentials, starting the server if necessary.
+    /// Creates a migrated database that encrypts credentials.
+    #[boxed]
     pub async fn fresh() -> Result<TestDb, String> {
-        TestDb::empty().await?.migrate_and_encrypt().await
+        TestDb::start(server::default_dialect()).await?.encrypt().await
     }
 
     /// Creates a migrated database as it is after an upgrade: encryption is neither on nor scheduled.
+    #[boxed]
     pub async fn unencrypted() -> Result<TestDb, String> {
-        let db = TestDb::empty().await?;
-        migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
+        let db = TestDb::start(server::default_dialect()).await?;
         db.execute("DELETE FROM tconfig WHERE token='secrets_encrypt_at'").await?;
         Ok(db)
     }
 
-    async fn migrate_and_encrypt(self) -> Result<TestDb, String> {
-        migrate(&self.endpoint()).await.map_err(|e| e.to_string())?;
+    /// Creates a migrated database for benchmarks. They share a server with durable settings and a 1 GiB buffer pool.
+    #[boxed]
+    pub async fn durable() -> Result<TestDb, String> {
+        let start =
+            || DURABLE.get_or_init(|| TestServer::mariadb(DURABLE_SETTINGS)).as_ref().map_err(Clone::clone);
+        let db = blocking(start).await?.database(&unique_name());
+        migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
+        db.encrypt().await
+    }
+
+    /// Like [`TestDb::fresh`], but does not create the database.
+    #[boxed]
+    pub async fn empty() -> Result<TestDb, String> {
+        Ok(TestDb { name: unique_name(), ..TestDb::start(server::default_dialect()).await? })
+    }
+
+    /// Like [`TestDb::empty`], but always on MySQL.
+    #[boxed]
+    pub async fn empty_on_mysql() -> Result<TestDb, String> {
+        Ok(TestDb { name: unique_name(), ..TestDb::start(Dialect::MySql).await? })
+    }
+
+    /// Like [`TestDb::fresh`], but always on MySQL.
+    #[boxed]
+    pub async fn mysql() -> Result<TestDb, String> {
+        TestDb::start(Dialect::MySql).await?.encrypt().await
+    }
+
+    /// Like [`TestDb::fresh`], but always on MariaDB.
+    #[boxed]
+    pub async fn mariadb() -> Result<TestDb, String> {
+        TestDb::start(Dialect::MariaDb).await?.encrypt().await
+    }
+
+    async fn start(dialect: Dialect) -> Result<TestDb, String> {
+        let files = template::directory(dialect).await?;
+        let server = Arc::new(blocking(move || TestServer::for_tests(dialect, Some(&files))).await?);
+        Ok(TestDb { server: Some(server.clone()), ..server.database(template::DATABASE) })
+    }
+
+    async fn encrypt(self) -> Result<TestDb, String> {
         let (key, wrapping_key) = (DataKey::from_bytes([0x44; 32]), WrappingKey::from_bytes(WRAPPING_KEY));
         let mut conn = self.connection().await?;
         crate::secrets::insert_key(&mut conn, &key, &wrapping_key, false, 1)
@@ -62,38 +101,8 @@ impl TestDb {
         Ok(self)
     }
 
-    /// Creates a migrated database on a server with durable settings and a 1 GiB buffer pool, for benchmarks.
-    pub async fn durable() -> Result<TestDb, String> {
-        TestDb::on_server(&DURABLE, || TestServer::mariadb(DURABLE_SETTINGS))
-            .await?
-            .migrate_and_encrypt()
-            .await
-    }
-
-    /// Like [`TestDb::fresh`], but does not create the database.
-    pub async fn empty() -> Result<TestDb, String> {
-        match std::env::var_os(server::MYSQL_VARIABLE) {
-            Some(_) => TestDb::empty_on_mysql().await,
-            None => TestDb::on_server(&MARIADB, start_mariadb).await,
-        }
-    }
-
-    /// Like [`TestDb::empty`], but always on MySQL.
-    pub async fn empty_on_mysql() -> Result<TestDb, String> {
-        TestDb::on_server(&MYSQL, || TestServer::mysql(&[])).await
-    }
-
-    /// Like [`TestDb::fresh`], but always on MySQL.
-    pub async fn mysql() -> Result<TestDb, String> {
-        TestDb::empty_on_mysql().await?.migrate_and_encrypt().await
-    }
-
-    /// Like [`TestDb::fresh`], but always on MariaDB.
-    pub async fn mariadb() -> Result<TestDb, String> {
-        TestDb::on_server(&MARIADB, start_mariadb).await?.migrate_and_encrypt().await
-    }
-
     /// Returns the dialect of the database's server.
+    #[boxed]
     pub async fn dialect(&self) -> Result<Dialect, String> {
         Dialect::detect(&mut self.connection().await?).await.map_err(|e| e.to_string())
     }
@@ -101,16 +110,7 @@ impl TestDb {
     /// Refers to a database on a server that is already running, reached through its socket without a
     /// password.
     pub fn existing(name: &str, socket: PathBuf, user: &str) -> TestDb {
-        TestDb { name: name.to_owned(), socket, user: user.to_owned() }
-    }
-
-    async fn on_server(
-        server: &'static SharedServer,
-        start: fn() -> Result<TestServer, String>,
-    ) -> Result<TestDb, String> {
-        let start_once = move || server.get_or_init(start).as_ref().map_err(Clone::clone);
-        let server = tokio::task::spawn_blocking(start_once).await.map_err(|e| e.to_string())??;
-        Ok(server.database(&format!("t{}", NEXT_ID.fetch_add(1, Ordering::Relaxed))))
+        TestDb { name: name.to_owned(), socket, user: user.to_owned(), server: None }
     }
 
     /// Returns the database's endpoint, with epoch 1.
@@ -123,13 +123,27 @@ impl TestDb {
         }
     }
 
+    /// Returns the endpoint with an account that has only a role's privileges, like that of a real service.
+    pub fn endpoint_for(&self, role: DbRole) -> Endpoint {
+        let account = template::account(role);
+        Endpoint { user: account.user, password: account.password, ..self.endpoint() }
+    }
+
     /// Returns a store whose lease is always valid, in session 1.
+    #[boxed]
     pub async fn store(&self) -> Result<Store, String> {
         self.store_with(Arc::new(|| Some(1))).await
     }
 
     /// Returns a store with a custom lease check.
+    #[boxed]
     pub async fn store_with(&self, lease_check: LeaseCheck) -> Result<Store, String> {
+        // The store may outlive this handle, so it keeps the server running too.
+        let server = self.server.clone();
+        let lease_check = Arc::new(move || {
+            let _running = &server;
+            lease_check()
+        });
         let store = Store::connect(&self.endpoint(), 8, lease_check).await.map_err(|e| e.to_string())?;
         store.set_wrapping_key(WRAPPING_KEY);
         Ok(store)
@@ -137,11 +151,13 @@ impl TestDb {
 
     /// Opens a raw connection, for inspecting the database and for operations that the product never
     /// performs.
+    #[boxed]
     pub async fn connection(&self) -> Result<MySqlConnection, String> {
         self.endpoint().options().map_err(|e| e.to_string())?.connect().await.map_err(|e| e.to_string())
     }
 
     /// Locks a table against all other connections until the returned connection is dropped.
+    #[boxed]
     pub async fn lock_table(&self, table: &str) -> Result<MySqlConnection, String> {
         let mut conn = self.connection().await?;
         let lock = AssertSqlSafe(format!("LOCK TABLES {table} WRITE"));
@@ -150,6 +166,7 @@ impl TestDb {
     }
 
     /// Executes raw SQL.
+    #[boxed]
     pub async fn execute(&self, sql: &str) -> Result<(), String> {
         let mut conn = self.connection().await?;
         sequences::provide(&mut conn, sql).await?;
@@ -158,7 +175,14 @@ impl TestDb {
         Ok(())
     }
 
+    /// Executes SQL that removes part of the schema, leaving the database as a rolling update finds it.
+    #[boxed]
+    pub async fn undo_migration(&self, sql: &str) -> Result<(), String> {
+        self.execute(&format!("DELETE FROM tconfig WHERE token='schema_complete'; {sql}")).await
+    }
+
     /// Returns each `table.column` that contains this text in any row.
+    #[boxed]
     pub async fn columns_containing(&self, text: &str) -> Result<Vec<String>, String> {
         let columns = "SELECT c.table_name, c.column_name FROM information_schema.columns c WHERE c.table_schema=DATABASE() \
             AND c.data_type REGEXP 'char|text|binary|blob'";
@@ -174,11 +198,13 @@ impl TestDb {
     }
 
     /// Returns the clear text of every stored credential that can be decrypted, sorted.
+    #[boxed]
     pub async fn credentials(&self) -> Result<Vec<String>, String> {
         crate::secrets::all_clear_texts(&self.store().await?).await.map_err(|e| e.to_string())
     }
 
     /// Returns the rows of a query as text, with columns separated by `|` and NULL as `-`.
+    #[boxed]
     pub async fn rows(&self, sql: &str) -> Result<Vec<String>, String> {
         let mut conn = self.connection().await?;
         sequences::provide(&mut conn, sql).await?;
@@ -198,8 +224,14 @@ pub fn role(role: DbRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static
     (crate::statement_catalog::for_role(role), crate::db_accounts::privileges(role))
 }
 
-fn start_mariadb() -> Result<TestServer, String> {
-    TestServer::mariadb(server::MARIADB_SETTINGS)
+fn unique_name() -> String {
+    format!("t{}", NEXT_ID.fetch_add(1, Ordering::Relaxed))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work).await.map_err(|e| e.to_string())?
 }
 
 /// Formats a row. The text protocol returns every value as text.
@@ -222,19 +254,19 @@ fn hex(bytes: &[u8]) -> String {
 /// Helpers for tests and tools that execute commands without a real user.
 impl Store {
     /// Executes a command and returns its result.
-    pub async fn run_command<C: StoreCommand>(
+    pub async fn run_command<T: Send>(
         &self,
         w: &Writer,
-        command: &C,
+        command: &dyn DynCommand<Output = T>,
         now: i64,
-    ) -> Result<C::Output, CommitError> {
+    ) -> Result<T, CommitError> {
         let number =
             u128::from(NEXT_ID.fetch_add(1, Ordering::Relaxed)) << 64 | u128::from(std::process::id());
         let context = AuditContext {
             user: "test".to_owned(),
             source: "api",
             address: String::new(),
-            operation: C::DESCRIPTION.to_owned(),
+            operation: command.description().to_owned(),
             key: number.to_be_bytes(),
         };
         Ok(self.execute(w, &context, command, now).await?.output)
@@ -242,6 +274,7 @@ impl Store {
 
     /// Creates an agent with modules. If an agent of that name exists, it is returned with these modules
     /// added. The agent's last contact is used as the server time.
+    #[boxed]
     pub async fn create_agent(
         &self,
         w: &Writer,
@@ -256,6 +289,7 @@ impl Store {
     }
 
     /// Creates modules of an agent. A module whose name already exists is returned unchanged.
+    #[boxed]
     pub async fn create_modules(
         &self,
         w: &Writer,
@@ -270,6 +304,7 @@ impl Store {
     }
 
     /// Adds a check. If the agent already has a check of that name, it is returned unchanged.
+    #[boxed]
     pub async fn add_check(&self, w: &Writer, check: &NewCheck, now: i64) -> Result<Module, CommitError> {
         let mut added = self.add_checks(w, std::slice::from_ref(check), now).await?;
         added
@@ -278,6 +313,7 @@ impl Store {
     }
 
     /// Adds many checks.
+    #[boxed]
     pub async fn add_checks(
         &self,
         w: &Writer,
@@ -293,16 +329,19 @@ impl Store {
     }
 
     /// Deletes a module.
+    #[boxed]
     pub async fn delete_module(&self, w: &Writer, module: ModuleId, now: i64) -> Result<(), CommitError> {
         self.run_command(w, &DeleteModule(module), now).await
     }
 
     /// Deletes an agent with its modules.
+    #[boxed]
     pub async fn delete_agent(&self, w: &Writer, agent: AgentId, now: i64) -> Result<(), CommitError> {
         self.run_command(w, &DeleteAgent(agent), now).await
     }
 
     /// Forces one run of a network check.
+    #[boxed]
     pub async fn force_run(&self, w: &Writer, module: ModuleId) -> Result<(), CommitError> {
         self.run_command(w, &RunCheck(module), 0).await
     }

@@ -2,7 +2,7 @@
 
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::GlobalSettings;
 use elpis_monitor::time::offset_at;
 use jiff::tz::TimeZone;
@@ -35,6 +35,7 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<TimeZone, sqlx::Erro
 
 impl Store {
     /// Returns the cluster's time zone.
+    #[boxed]
     pub async fn time_zone(&self) -> Result<TimeZone, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the time zone", |c| Ok(read(c).await?))

@@ -18,9 +18,9 @@ pub use evaluation::{EvaluatedTraps, QueuedUpdate};
 pub use insert::{TrapNodeRow, TrapNodeUpdate};
 pub use list::{MAX_COUNTED_TRAPS, MAX_TRAP_PAGE, TrapCount, TrapPage, TrapQuery, TrapRow};
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::db_accounts::TablePrivileges;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::{reads, scoped_reads};
 use crate::{ScopedStore, StoreError};
 use elpis_monitor::trap::{TrapFilter, TrapReceiverSettings, TrapUser};

@@ -3,7 +3,7 @@
 use crate::batch::{TxAbort, fenced};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, Secret, Store, StoreError, Writer};
+use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
@@ -48,17 +48,19 @@ pub struct UserAccess {
 
 impl Store {
     /// Returns the time zones that apply to a user.
+    #[boxed]
     pub async fn user_time_zones(&self, name: &str) -> Result<UserTimeZones, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a user's time zone", |c| {
             let user = sqlx::query_scalar(USER_TIME_ZONE).bind(name).fetch_optional(&mut *c).await;
-            let user = crate::error::or_default_before_migration(user)?.unwrap_or_default();
+            let user = crate::schema_state::or_default_before_migration(user)?.unwrap_or_default();
             let cluster = crate::timezone::read(c).await?.iana_name().unwrap_or_default().to_owned();
             Ok(UserTimeZones { user, cluster })
         })
     }
 
     /// Returns the enabled user with this name.
+    #[boxed]
     pub async fn user(&self, name: &str) -> Result<Option<User>, StoreError> {
         let mut conn = self.acquire().await?;
         let row: Option<(String, String, String, u8)> = run!(conn, "reading a user", |c| {
@@ -74,6 +76,7 @@ impl Store {
 
     /// Returns whether an administrator exists who can sign in and create other users. Viewers do not count,
     /// because the CLI can create one before the console is set up.
+    #[boxed]
     pub async fn has_admin(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         let exists: i64 = run!(conn, "checking for administrators", |c| Ok(sqlx::query_scalar(HAS_ADMIN)
@@ -83,12 +86,14 @@ impl Store {
     }
 
     /// Creates the first user as an administrator. Does nothing if an administrator already exists.
+    #[boxed]
     pub async fn create_first_user(&self, w: &Writer, user: &User, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "creating the first user", |c| insert_first_user(c, user, now).await)?)
     }
 
     /// Returns when the first check was scheduled, in Unix seconds, or `None` if there has never been a
     /// check.
+    #[boxed]
     pub async fn first_scheduled(&self) -> Result<Option<i64>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the schedule", |c| Ok(sqlx::query_scalar(FIRST_SCHEDULED)

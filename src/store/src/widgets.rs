@@ -10,11 +10,11 @@ mod patterns;
 pub use crate::read::module_names::ModuleNames;
 pub(crate) use patterns::record_groups;
 
-use crate::error::or_default_before_migration;
 use crate::named_object::invalid;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{ModuleHistory, ModuleRow, Scope, ScopedStore, StoreError};
+use crate::{ModuleHistory, ModuleRow, Scope, ScopedStore, StoreError, boxed};
 use elpis_monitor::{Module, ModuleId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -176,6 +176,7 @@ impl ScopedStore {
     }
 
     /// Returns the history of those numeric modules that are in the scope. They may belong to any agents.
+    #[boxed]
     pub async fn module_graphs(
         &self,
         rows: &[&ModuleRow],
@@ -184,7 +185,7 @@ impl ScopedStore {
     ) -> Result<HashMap<ModuleId, ModuleHistory>, StoreError> {
         let modules: Vec<&Module> =
             rows.iter().filter(|row| self.scope.contains(row.group.0)).map(|row| &row.module).collect();
-        let histories = Box::pin(self.store.sample_reader().module_graphs(&modules, span, now)).await?;
+        let histories = self.store.sample_reader().module_graphs(&modules, span, now).await?;
         Ok(modules.iter().map(|module| module.id).zip(histories).collect())
     }
 }

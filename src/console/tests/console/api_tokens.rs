@@ -316,7 +316,7 @@ async fn read_only_console_creates_no_tokens() {
 async fn old_schema_has_no_tokens_and_still_deletes_users() {
     let world = start().await;
     add_user(&world, "kim", "viewer").await;
-    world.db.execute("DROP TABLE tapi_token").await.unwrap();
+    world.db.undo_migration("DROP TABLE tapi_token").await.unwrap();
     let (status, text) =
         socket_request(&world.api_socket(), "POST", TOKENS, r#"{"name": "a", "user": "kim"}"#).await;
     assert!(status == 409 && text.contains("until the update has finished"), "{text}");

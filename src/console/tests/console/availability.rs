@@ -219,7 +219,7 @@ async fn pages_and_the_command_line_show_the_metrics() {
     // During a rolling update, the tables do not exist yet.
     world
         .db
-        .execute("DROP TABLE tdisabled_period, tstatus_change, tstatus_late, tdowntime_version, tmonitoring_outage")
+        .undo_migration("DROP TABLE tdisabled_period, tstatus_change, tstatus_late, tdowntime_version, tmonitoring_outage")
         .await
         .unwrap();
     // A change of status bypasses the cached metrics.

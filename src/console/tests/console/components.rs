@@ -21,7 +21,7 @@ async fn shows_times_in_the_zone_of_the_browser_or_the_user() {
     assert!(unknown.status == 400 && unknown.text.contains("is not a time zone"), "{}", unknown.text);
 
     // During a rolling update, users must be able to sign in before the schema is migrated.
-    world.db.execute("ALTER TABLE tuser DROP COLUMN timezone").await.unwrap();
+    world.db.undo_migration("ALTER TABLE tuser DROP COLUMN timezone").await.unwrap();
     assert_eq!(WebClient::signed_in(&world).await.get("/settings").await.status, 200);
 }
 

@@ -174,7 +174,7 @@ async fn the_pages_keep_user_text_inert_and_enforce_limits() {
 
     // During a rolling update, the tables do not exist yet.
     let drop = "DROP TABLE tincidence, tnote, tattachment, tincidence_link, tincidence_log, tsource";
-    world.db.execute(drop).await.unwrap();
+    world.db.undo_migration(drop).await.unwrap();
     for path in ["/incidents", "/incidents/1", "/incidents/from-problems?id=20", "/incident-sources"] {
         assert_contains(&web.get(path).await.text, &["finish updating all nodes"]);
     }

@@ -149,7 +149,7 @@ async fn the_command_line_manages_news_links_and_graphs_with_an_audit_trail() {
 async fn pages_work_before_the_migration() {
     let world = World::start().await;
     fill(&world, 1).await;
-    world.db.execute("DROP TABLE tnews, tlink, tgraph, tgraph_source").await.unwrap();
+    world.db.undo_migration("DROP TABLE tnews, tlink, tgraph, tgraph_source").await.unwrap();
     let mut admin = WebClient::signed_in(&world).await;
     for path in ["/", "/modules/20", "/graphs", "/settings/news", "/settings/menu-links", "/api/v1/config"] {
         assert_eq!(admin.get(path).await.status, 200, "{path}");

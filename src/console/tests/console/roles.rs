@@ -327,7 +327,7 @@ async fn released_operations_work_before_the_migration() {
         "ALTER TABLE tuser DROP KEY external_identity, DROP COLUMN provider, DROP COLUMN external_id, \
          DROP COLUMN password_changed",
     ] {
-        world.db.execute(change).await.unwrap();
+        world.db.undo_migration(change).await.unwrap();
     }
     let mut kim = add_and_sign_in(&world, "kim", "reader", None).await;
     assert_eq!(

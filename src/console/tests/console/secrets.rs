@@ -137,7 +137,7 @@ async fn an_unmigrated_database_keeps_its_schedule_and_reports_why_encryption_ca
     let world = World::start().await;
     change(&world, "/secrets/decrypt", Value::Null).await;
     let encrypt_at = wait_for_state(&world, "scheduled").await["encrypt_at"].as_i64();
-    world.db.execute("DROP TABLE tdata_key").await.unwrap();
+    world.db.undo_migration("DROP TABLE tdata_key").await.unwrap();
     let store = world.db.store().await.unwrap();
     assert_eq!(store.encryption_schedule().await.unwrap().encrypt_at, encrypt_at);
     world.db.execute("UPDATE tconfig SET value='0' WHERE token='secrets_encrypt_at'").await.unwrap();

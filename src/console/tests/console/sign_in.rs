@@ -303,7 +303,7 @@ async fn signing_in_works_before_the_migration() {
         "ALTER TABLE tsession DROP method, DROP browser, DROP second_factor, DROP is_pending, DROP last_activity, \
          DROP lifetime_end, DROP challenge, DROP challenge_expires",
     ] {
-        world.db.execute(sql).await.unwrap();
+        world.db.undo_migration(sql).await.unwrap();
     }
     let mut kim = signed_in(&world, "kim").await;
     assert!(kim.get("/account").await.text.contains("This session"));

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 /// Does what the master's node daemon does after a migration.
 pub(crate) async fn install_views(world: &World) {
     let admin = world.db.endpoint();
-    let console =
-        DbAccount { user: admin.user.clone(), role: DbRole::Console, password: admin.password.clone() };
+    let login = world.db.endpoint_for(DbRole::Console);
+    let console = DbAccount { user: login.user, role: DbRole::Console, password: login.password };
     elpis_store::reporting::install(&admin, &[console], &[]).await.unwrap();
 }
 

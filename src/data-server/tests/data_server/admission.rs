@@ -284,6 +284,6 @@ async fn the_lookup_finds_all_duplicates_and_current_facts_even_before_the_migra
     assert!(is_enrolled().await);
     let (recorded, facts) = store.look_up_reports(&[], &names, false).await.unwrap();
     assert_eq!((recorded.len(), facts.identities.len()), (0, 1));
-    fixture.sql("DROP TABLE tagent_identity").await;
+    fixture.db.undo_migration("DROP TABLE tagent_identity").await.unwrap();
     assert!(!is_enrolled().await);
 }

@@ -32,6 +32,6 @@ async fn records_one_contact_per_minute_unless_turned_off() {
     let turn_off = "INSERT INTO tconfig (token, value) VALUES ('agentaccess', '0')";
     assert_eq!(deliver(turn_off, vec![3_700_000]).await.unwrap(), all);
     // During a rolling update, the table does not exist yet.
-    let before_migration = "DELETE FROM tconfig WHERE token='agentaccess'; DROP TABLE tagent_access_hour";
+    let before_migration = "DELETE FROM tconfig WHERE token IN ('agentaccess', 'schema_complete'); DROP TABLE tagent_access_hour";
     assert_eq!(deliver(before_migration, vec![3_800_000]).await, None);
 }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use elpis_node_api::{
     AuditSeal, AuditSealUpdate, ClusterMap, Database, Frame, Heartbeat, Hello, Lease, Move, Node, Owner,
-    Released, SHARDS, VERSION, Welcome, boottime_ms,
+    Released, Role, SHARDS, VERSION, Welcome, boottime_ms,
 };
-use elpis_store::{Endpoint, testdb::TestDb};
+use elpis_store::{DbRole, Endpoint, testdb::TestDb};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::body::Incoming;
 use hyper::{Request, Response};
@@ -33,6 +33,8 @@ pub(crate) struct FakeNodeDaemon {
     pub(crate) heartbeats: Mutex<Vec<Heartbeat>>,
     pub(crate) audit_seal: Mutex<Option<AuditSeal>>,
     incarnations: Mutex<u64>,
+    /// The database account of each service. Without them, all use the account in the map.
+    accounts: Mutex<Vec<(Role, Endpoint)>>,
     _dir: tempfile::TempDir,
 }
 
@@ -54,7 +56,11 @@ impl FakeNodeDaemon {
     pub(crate) fn start(db: &TestDb) -> Arc<FakeNodeDaemon> {
         // Capture the services' logs, so that they are shown when a test fails.
         let _ = tracing_subscriber::fmt().with_test_writer().try_init();
-        FakeNodeDaemon::serve(db.endpoint())
+        let daemon = FakeNodeDaemon::serve(db.endpoint());
+        let roles = [(Role::DataServer, DbRole::Data), (Role::Worker, DbRole::Worker)];
+        *daemon.accounts.lock().unwrap() =
+            roles.map(|(service, role)| (service, db.endpoint_for(role))).into();
+        daemon
     }
 
     /// Like [`Self::start`], but for any database endpoint.
@@ -112,6 +118,7 @@ impl FakeNodeDaemon {
             heartbeats: Mutex::default(),
             audit_seal: Mutex::default(),
             incarnations: Mutex::new(40),
+            accounts: Mutex::default(),
             _dir: dir,
         });
         let listener = tokio::net::UnixListener::bind(&daemon.socket).unwrap();
@@ -182,9 +189,18 @@ async fn handle(
     if path == "/v1/watch" {
         let (lines, body) = mpsc::channel(4);
         let mut frames = daemon.frame.subscribe();
+        let is_caller =
+            |role: Role| request.uri().query().unwrap().contains(&format!("role={}&", role.as_str()));
+        let account = daemon.accounts.lock().unwrap().iter().find(|(role, _)| is_caller(*role)).cloned();
         tokio::spawn(async move {
             loop {
-                let mut line = serde_json::to_vec(&*frames.borrow_and_update()).unwrap();
+                let mut frame = frames.borrow_and_update().clone();
+                let database = frame.map.as_mut().and_then(|map| map.database.as_mut());
+                if let (Some(database), Some((_, account))) = (database, &account) {
+                    (database.user, database.password) =
+                        (account.user.clone(), account.password.expose().to_owned());
+                }
+                let mut line = serde_json::to_vec(&frame).unwrap();
                 line.push(b'\n');
                 if lines.send(line.into()).await.is_err() || frames.changed().await.is_err() {
                     return;

@@ -3,9 +3,10 @@
 use super::checks::{check_manageable, ensure_may_grant, lock_manageable, no_such_user};
 use super::{Account, Catalog, NamedGrant, RoleGrant, load, write};
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
+use async_trait::async_trait;
 use elpis_access::{Access, GroupId, Permission};
 use sqlx::mysql::MySqlConnection;
 
@@ -100,6 +101,7 @@ pub struct ChangeGrants {
     pub change: GrantChange,
 }
 
+#[async_trait]
 impl Command for ChangeGrants {
     /// The roles that the user now has in all groups.
     type Output = Vec<String>;
@@ -138,6 +140,7 @@ pub struct ManageUser<C> {
     pub command: C,
 }
 
+#[async_trait]
 impl<C: Command> Command for ManageUser<C> {
     type Output = C::Output;
     const DESCRIPTION: &'static str = C::DESCRIPTION;

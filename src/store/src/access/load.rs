@@ -1,10 +1,10 @@
 //! Reads users, grants, roles and groups. Before the migration, every user is a viewer or an administrator.
 
 use super::{Account, Catalog, Role, RoleGrant};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{ScopedStore, Store, StoreError, UserAccess};
+use crate::{ScopedStore, Store, StoreError, UserAccess, boxed};
 use elpis_access::{Access, GroupId, Permission, Preset};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -193,12 +193,14 @@ pub(crate) async fn find_role(c: &mut MySqlConnection, name: &str) -> Result<Rol
 
 impl Store {
     /// Returns what a user's roles add up to, in at most three queries.
+    #[boxed]
     pub async fn user_access(&self, name: &str) -> Result<UserAccess, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a user's roles", |c| Ok(user_access(c, name).await?))
     }
 
     /// Returns the access of those of these users who are active, in three queries however many there are.
+    #[boxed]
     pub async fn access_of_users(&self, names: &[&str]) -> Result<BTreeMap<String, Access>, StoreError> {
         let Directory { catalog, mut accounts } = self.directory().await?;
         accounts.retain(|account| names.contains(&account.name.as_str()));
@@ -206,6 +208,7 @@ impl Store {
     }
 
     /// Returns the presets, followed by the custom roles by name.
+    #[boxed]
     pub async fn roles(&self) -> Result<Vec<Role>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading roles", |c| Ok(roles(c, ROLES).await?))
@@ -219,6 +222,7 @@ impl Store {
 
 impl ScopedStore {
     /// Returns the users that the user `name`, who has the access `viewer`, may see.
+    #[boxed]
     pub async fn directory(&self, name: &str, viewer: &Access) -> Result<Directory, StoreError> {
         let mut directory = self.store.directory().await?;
         directory.restrict(name, viewer);
@@ -227,6 +231,7 @@ impl ScopedStore {
 
     /// Like [`ScopedStore::directory`], with only the users and grants that give access to `group`. Also returns the
     /// number of such users whom the caller may not see.
+    #[boxed]
     pub async fn group_viewers(
         &self,
         group: GroupId,

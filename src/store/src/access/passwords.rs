@@ -1,10 +1,11 @@
 //! The password policy, which is stored in `tconfig`, and the age and history of passwords.
 
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, Secret, SettingsUpdate, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, Secret, SettingsUpdate, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_access::{MAX_PASSWORD_CHARS, PasswordPolicy};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_u32};
@@ -127,12 +128,14 @@ async fn forget_before(c: &mut MySqlConnection, user: &str, id: u64) -> Result<(
 
 impl Store {
     /// Returns the password policy.
+    #[boxed]
     pub async fn password_policy(&self) -> Result<PasswordPolicy, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the password policy", |c| read_policy(c).await)
     }
 
     /// Returns whether a local user's password is older than the policy allows.
+    #[boxed]
     pub async fn is_password_expired(&self, user: &str, now: i64) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the age of a password", |c| {
@@ -147,6 +150,7 @@ impl Store {
     }
 
     /// Returns the hashes of the passwords that the policy forbids a user to choose again.
+    #[boxed]
     pub async fn recent_passwords(
         &self,
         user: &str,
@@ -169,6 +173,7 @@ impl Store {
 #[derive(Clone, Debug)]
 pub struct SetPasswordPolicy(pub SettingsUpdate<()>);
 
+#[async_trait]
 impl Command for SetPasswordPolicy {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the password policy";

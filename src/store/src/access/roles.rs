@@ -3,9 +3,10 @@
 use super::load::{self, Directory};
 use super::{Account, Role, explain_outdated_schema, write};
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
+use async_trait::async_trait;
 use elpis_access::{Access, Permission};
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::setting::{format_bool, parse_line};
@@ -145,6 +146,7 @@ pub struct SaveRole {
     pub update: RoleUpdate,
 }
 
+#[async_trait]
 impl Command for SaveRole {
     /// The role as stored.
     type Output = Role;
@@ -191,6 +193,7 @@ pub struct DeleteRole {
     pub name: String,
 }
 
+#[async_trait]
 impl Command for DeleteRole {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a role";

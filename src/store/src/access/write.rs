@@ -3,7 +3,7 @@
 use super::checks::no_such_user;
 use super::{Account, Catalog, RoleGrant, explain_outdated_schema, load};
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use elpis_access::GroupId;
 use serde_json::{Value, json};

@@ -1,13 +1,13 @@
 //! The reads with which a data server decides whether to accept reports, and finds the held reports that are due.
 
 use super::{HeldReport, HeldUsage};
-use crate::agent_info::is_schema_outdated;
 use crate::load::{KEYS_PER_QUERY, in_list_sql};
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::{GROUP_PASSWORD, HELD_REPORT, upload_row};
 use crate::statements::statements;
-use crate::{Secret, Store, StoreError};
+use crate::{Secret, Store, StoreError, boxed};
 use elpis_monitor::{GroupId, NewAgentPolicy};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
@@ -117,17 +117,10 @@ struct FeaturesInUse {
     has_required: bool,
 }
 
-/// Treats a table that a rolling update has not created yet as empty.
-fn or_empty<T: Default>(result: Result<T, sqlx::Error>) -> Result<T, sqlx::Error> {
-    match result {
-        Err(error) if is_schema_outdated(&error) => Ok(T::default()),
-        other => other,
-    }
-}
-
 impl Store {
     /// Returns the recorded time (Unix seconds) of those keys that are already committed, and the facts about the agents
     /// with these names. `has_new` requests the facts that only new agents need.
+    #[boxed]
     pub async fn look_up_reports(
         &self,
         keys: &[[u8; 32]],
@@ -138,7 +131,7 @@ impl Store {
         let (mut recorded, is_migrated, facts) = {
             let mut conn = self.acquire().await?;
             run!(conn, "reading recorded reports and agent identities", |c| {
-                let (recorded, in_use) = or_empty(read_recorded(c, first).await)?;
+                let (recorded, in_use) = or_default_before_migration(read_recorded(c, first).await)?;
                 Ok((recorded, in_use.is_some(), read_facts(c, in_use, names, has_new).await?))
             })?
         };
@@ -150,10 +143,12 @@ impl Store {
     /// `is_owned` selects the shards.
     pub async fn released_reports(
         &self,
-        is_owned: impl Fn(u16) -> bool,
+        is_owned: impl Fn(u16) -> bool + Sync,
     ) -> Result<Vec<(u64, HeldReport)>, StoreError> {
         let mut conn = self.acquire().await?;
-        run!(conn, "reading held reports", |c| Ok(or_empty(read_released(c, &is_owned).await)?))
+        run!(conn, "reading held reports", |c| Ok(or_default_before_migration(
+            read_released(c, &is_owned).await
+        )?))
     }
 }
 

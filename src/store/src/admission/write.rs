@@ -2,8 +2,8 @@
 
 use super::{HeldReport, MAX_ADDRESS_CHANGES, MAX_INVENTORY_SECTIONS};
 use crate::StoreError;
-use crate::agent_info::is_schema_outdated;
 use crate::bulk::{Binder, Bulk, truncate};
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::{HELD_REPORT, upload_row};
 use crate::statements::statements;

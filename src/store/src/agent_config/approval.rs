@@ -2,11 +2,12 @@
 
 use super::lock;
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::normalize_name;
 use sqlx::mysql::MySqlConnection;
 
@@ -66,6 +67,7 @@ pub struct SetCollectionApproval {
     pub user: String,
 }
 
+#[async_trait]
 impl Command for SetCollectionApproval {
     type Output = ApprovalPolicy;
     const DESCRIPTION: &'static str = "changing the approval of collections";
@@ -85,6 +87,7 @@ impl Command for SetCollectionApproval {
 
 impl Store {
     /// Returns whether uploads need a second user's approval.
+    #[boxed]
     pub async fn collection_policy(&self) -> Result<ApprovalPolicy, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the approval of collections", |c| {

@@ -3,11 +3,12 @@
 use super::{lock, publish};
 use crate::agent_files::{self, NewFile};
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
 use elpis_agent_protocol::sha256_hex;
 use sqlx::mysql::MySqlConnection;
@@ -195,6 +196,7 @@ impl std::fmt::Debug for UploadCollectionFile {
     }
 }
 
+#[async_trait]
 impl Command for UploadCollectionFile {
     type Output = StoredFile;
     const DESCRIPTION: &'static str = "storing a file of a collection";
@@ -262,6 +264,7 @@ pub struct ApproveCollectionFile {
     pub approver: String,
 }
 
+#[async_trait]
 impl Command for ApproveCollectionFile {
     type Output = ();
     const DESCRIPTION: &'static str = "approving a file of a collection";
@@ -294,6 +297,7 @@ pub struct DeleteCollectionFile {
     pub is_pending: bool,
 }
 
+#[async_trait]
 impl Command for DeleteCollectionFile {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a file of a collection";
@@ -315,12 +319,14 @@ impl Command for DeleteCollectionFile {
 
 impl Store {
     /// Returns the files of all collections, sorted by collection and name.
+    #[boxed]
     pub async fn collection_files(&self) -> Result<Vec<StoredFile>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the collections", |c| Ok(read_files(c).await?))
     }
 
     /// Returns the content of the active or the pending file of a name.
+    #[boxed]
     pub async fn collection_content(
         &self,
         collection: &str,
@@ -336,6 +342,7 @@ impl Store {
     }
 
     /// Returns the names of the first `limit` agents that use an active file, and the number of all that do.
+    #[boxed]
     pub async fn collection_file_agents(
         &self,
         collection: &str,
@@ -357,6 +364,7 @@ impl Store {
     }
 
     /// Returns the content with this hash if it is an active file of one of the agent's collections.
+    #[boxed]
     pub async fn agent_collection_content(
         &self,
         agent: &str,

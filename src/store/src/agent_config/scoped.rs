@@ -10,6 +10,7 @@ use crate::{ScopedStore, StoreError};
 macro_rules! agent_reads {
     ($($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
         #[doc = concat!("Calls [`Store::", stringify!($name), "`](crate::Store::", stringify!($name), ") for an agent in the scope.")]
+        #[$crate::boxed]
         pub async fn $name(&self, agent: &str, $($arg: $arg_type),*) -> Result<$output, StoreError> {
             self.require_agent_name(agent).await?;
             self.store.$name(agent, $($arg),*).await

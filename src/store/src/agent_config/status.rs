@@ -2,11 +2,11 @@
 
 use super::publish::encrypted_file_name;
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::reads;
 use crate::statements::statements;
-use crate::{CommitError, ScopedStore, Store, StoreError, Writer};
+use crate::{CommitError, ScopedStore, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::messages::ConfigStatus;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -131,12 +131,14 @@ fn failure_event(agent: &str, previous: &ConfigStatus, status: &ConfigStatus) ->
 
 impl Store {
     /// Returns the state of an agent's remote configuration.
+    #[boxed]
     pub async fn agent_config(&self, agent: &str) -> Result<AgentConfigRow, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a remote configuration", |c| Ok(read(c, agent).await?))
     }
 
     /// Returns the encrypted configuration that is published for an enrolled agent.
+    #[boxed]
     pub async fn encrypted_agent_config(&self, agent: &str) -> Result<Option<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an encrypted configuration", |c| {
@@ -146,6 +148,7 @@ impl Store {
     }
 
     /// Stores the status that an enrolled agent has reported, and raises an event for a new failure.
+    #[boxed]
     pub async fn save_agent_config_status(
         &self,
         w: &Writer,

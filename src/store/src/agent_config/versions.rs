@@ -4,12 +4,13 @@ use super::status::{self, ConfigState, Recipient};
 use super::{is_collection_name, lock, lock_if_migrated, publish};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, GroupTargets, agent_scope, denied};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::{AGENT_CONFIG, config_row};
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, agent_files};
+use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, agent_files, boxed};
+use async_trait::async_trait;
 use elpis_agent_protocol::remote_config::MAX_TEXT_BYTES;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -122,6 +123,7 @@ impl std::fmt::Debug for SaveAgentConfig {
     }
 }
 
+#[async_trait]
 impl Command for SaveAgentConfig {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a remote configuration";
@@ -211,6 +213,7 @@ pub struct EnableAgentConfig {
     pub is_enabled: bool,
 }
 
+#[async_trait]
 impl Command for EnableAgentConfig {
     type Output = ();
     const DESCRIPTION: &'static str = "switching a remote configuration on or off";
@@ -276,6 +279,7 @@ pub(crate) async fn delete_agent(c: &mut MySqlConnection, agent: &str, now: i64)
 
 impl Store {
     /// Returns the stored versions of an agent's configuration, the newest first.
+    #[boxed]
     pub async fn agent_config_versions(&self, agent: &str) -> Result<Vec<ConfigVersion>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the versions of a remote configuration", |c| {
@@ -292,6 +296,7 @@ impl Store {
     }
 
     /// Returns the text of a version of an agent's configuration. It may contain passwords.
+    #[boxed]
     pub async fn agent_config_text(&self, agent: &str, version: u32) -> Result<Option<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a version of a remote configuration", |c| Ok(read_text(c, agent, version).await?))

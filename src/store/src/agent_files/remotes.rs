@@ -3,10 +3,10 @@
 use super::{IndexRow, published_file, text};
 use crate::agent_config::md5_hex;
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -56,6 +56,7 @@ pub(crate) async fn purge_routes(c: &mut MySqlConnection, now: i64) -> Result<()
 
 impl Store {
     /// Returns the files of a sync remote.
+    #[boxed]
     pub async fn sync_remote_files(&self, remote: u32) -> Result<RemoteFiles, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the files of a sync remote", |c| {
@@ -74,6 +75,7 @@ impl Store {
     }
 
     /// Records the name and SHA-256 of files that were sent to a remote. An empty hash means that the file was deleted.
+    #[boxed]
     pub async fn save_sent_files(
         &self,
         w: &Writer,

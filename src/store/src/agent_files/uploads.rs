@@ -3,12 +3,12 @@
 
 use crate::agent_config::md5_hex;
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::{UPLOADED_CONFIG, upload_row};
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::sha256_hex;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -147,12 +147,14 @@ async fn save(
 
 impl Store {
     /// Returns the last configuration file that was uploaded in the name of an agent.
+    #[boxed]
     pub async fn agent_upload(&self, agent: &str) -> Result<Option<Upload>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an uploaded configuration", |c| Ok(read_upload(c, agent).await?))
     }
 
     /// Stores the uploads of existing agents, each in place of the agent's previous one. Returns an outcome for each.
+    #[boxed]
     pub async fn save_agent_uploads(
         &self,
         w: &Writer,

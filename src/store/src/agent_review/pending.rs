@@ -3,10 +3,11 @@
 use crate::batch::TxAbort;
 use crate::columns::Reader;
 use crate::command::{Applied, AuditAction, AuditChange, Command, find_group};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::format::{count_of, ellipsize};
 use serde_json::Value;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -120,6 +121,7 @@ fn pending_row(row: &MySqlRow) -> Result<PendingAgentRow, sqlx::Error> {
 
 impl Store {
     /// Returns the pending, approved and rejected senders, in this order and then by name.
+    #[boxed]
     pub async fn agents_in_review(&self) -> Result<Vec<PendingAgentRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the pending agents", |c| {
@@ -129,6 +131,7 @@ impl Store {
     }
 
     /// Returns the number of agents that wait for a decision.
+    #[boxed]
     pub async fn count_undecided_agents(&self) -> Result<u64, StoreError> {
         let mut conn = self.acquire().await?;
         let count: i64 = run!(conn, "counting the pending agents", |c| {
@@ -195,6 +198,7 @@ async fn discard_reports(c: &mut MySqlConnection, names: &str) -> Result<(), TxA
     Ok(())
 }
 
+#[async_trait]
 impl Command for ReviewAgents {
     type Output = ();
     const DESCRIPTION: &'static str = "reviewing pending agents";

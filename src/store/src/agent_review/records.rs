@@ -1,10 +1,10 @@
 //! Reads of what an agent's reports carry besides samples: log lines, inventory and changes of address.
 
-use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::read::contains_pattern;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 
 /// Maximum number of log lines that one read returns.
@@ -78,6 +78,7 @@ pub struct AddressChangeRow {
 
 impl Store {
     /// Returns the selected log lines, newest first, and the number of all lines that match.
+    #[boxed]
     pub async fn agent_log_lines(
         &self,
         agent: AgentId,
@@ -108,6 +109,7 @@ impl Store {
     }
 
     /// Returns the sections of an agent's inventory, sorted by name.
+    #[boxed]
     pub async fn inventory_sections(&self, agent: AgentId) -> Result<Vec<InventorySectionRow>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, i64, u64)> = run!(conn, "reading the inventory", |c| {
@@ -121,6 +123,7 @@ impl Store {
 
     /// Returns the items of an inventory section, each with its columns separated by semicolons; `None` = the agent has
     /// no such section.
+    #[boxed]
     pub async fn inventory_items(
         &self,
         agent: AgentId,
@@ -135,6 +138,7 @@ impl Store {
     }
 
     /// Returns the changes of an agent's reported address, newest first.
+    #[boxed]
     pub async fn address_history(&self, agent: AgentId) -> Result<Vec<AddressChangeRow>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(i64, String, String)> = run!(conn, "reading address changes", |c| {

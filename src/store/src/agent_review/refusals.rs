@@ -2,7 +2,7 @@
 
 use crate::batch::fenced;
 use crate::statements::statements;
-use crate::{CommitError, Store, Writer};
+use crate::{CommitError, Store, Writer, boxed};
 
 statements! {
     /// The agent may not exist. An aggregate would also yield one row, but MariaDB rejects it from the second execution
@@ -14,6 +14,7 @@ statements! {
 
 impl Store {
     /// Raises a warning event, which belongs to the agent with this name if it exists.
+    #[boxed]
     pub async fn add_refusal_event(
         &self,
         w: &Writer,

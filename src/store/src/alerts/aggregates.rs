@@ -3,7 +3,7 @@
 use crate::bulk::placeholders;
 use crate::load::pad_keys;
 use crate::pool::run;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::alert::{Aggregate, SampleSummary};
 use sqlx::AssertSqlSafe;
@@ -50,6 +50,7 @@ impl Store {
     /// Returns an aggregate for each of at most [`MAX_AGGREGATE_MODULES`] modules over a period in Unix
     /// seconds, both ends included. Modules without a value in the period are omitted. Samples that were
     /// archived to the history database are not read.
+    #[boxed]
     pub async fn aggregates(
         &self,
         function: Aggregate,

@@ -1,11 +1,10 @@
 //! Cascade protection: finds the agents whose alerts are suppressed while their parent is down or their sync remote is
 //! failing.
 
-use crate::agent_info::is_schema_outdated;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::CascadeNode;
 use elpis_monitor::{AgentId, ModuleId, Severity, normalize_name};
 use std::collections::HashMap;
@@ -35,6 +34,7 @@ statements! {
 impl Store {
     /// Returns the protected agents with their parents, and the parents whose critical alerts have fired. Also
     /// returns the agents behind failing sync remotes. The result is empty while nothing suppresses an agent.
+    #[boxed]
     pub async fn cascade(&self) -> Result<HashMap<AgentId, CascadeNode>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading alert dependencies", |c| {

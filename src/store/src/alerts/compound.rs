@@ -1,9 +1,9 @@
 //! Reads compound alerts and evaluates their current state. The tables were added in schema 9.
 
-use crate::agent_info::is_schema_outdated;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{Scope, Store, StoreError};
+use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::alert::{CompoundElement, CompoundOperator, NamedModule, format_elements, is_fired};
 use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlConnection;
@@ -106,6 +106,7 @@ fn evaluate(rows: &[ElementRow]) -> Option<bool> {
 
 impl Store {
     /// Returns all compound alerts, ordered by name.
+    #[boxed]
     pub async fn compounds(&self) -> Result<Vec<CompoundAlert>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading compound alerts", |c| {
@@ -118,6 +119,7 @@ impl Store {
 
     /// Returns the module of each compound alert and whether the alert is firing; `None` = a module in its
     /// condition was deleted.
+    #[boxed]
     pub async fn compound_states(&self) -> Result<Vec<(ModuleId, Option<bool>)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the states of compound alerts", |c| {

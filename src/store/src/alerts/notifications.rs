@@ -1,12 +1,12 @@
 //! The notification log: what was sent to which channel, and its delivery status.
 
-use crate::agent_info::is_schema_outdated;
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::CHANNEL_TARGET;
 use crate::statements::statements;
-use crate::{NotificationKind, Store, StoreError};
+use crate::{NotificationKind, Store, StoreError, boxed};
 use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::channel::Target;
 use elpis_monitor::{AgentId, ModuleId};
@@ -210,6 +210,7 @@ const FAILURE_VISIBLE_MS: i64 = 24 * 3_600_000;
 
 impl Store {
     /// Returns the notifications that match the filter, newest first.
+    #[boxed]
     pub async fn notifications(
         &self,
         filter: &NotificationFilter,
@@ -259,6 +260,7 @@ impl Store {
 
     /// Returns, for each channel, the notifications that have failed, need review, or have been undelivered
     /// for five minutes. `now` is the server clock.
+    #[boxed]
     pub async fn undelivered(&self, now: i64) -> Result<Vec<UndeliveredSummary>, StoreError> {
         let mut conn = self.acquire().await?;
         let now_ms = now * 1000;

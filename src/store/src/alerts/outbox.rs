@@ -6,15 +6,15 @@
 //! state may have been delivered.
 
 use super::resolves::copy_to_other_channels;
-use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::{CHANNEL_SECRET, CHANNEL_TARGET};
 use crate::statements::statements;
-use crate::{CommitError, NotificationKind, Secret, Store, StoreError, Writer};
+use crate::{CommitError, NotificationKind, Secret, Store, StoreError, Writer, boxed};
 use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::{AgentId, ModuleId};
 use serde_json::json;
@@ -297,6 +297,7 @@ async fn load_channel_options(
 
 impl Store {
     /// Returns all channels, ordered by name.
+    #[boxed]
     pub async fn channels(&self) -> Result<Vec<NotificationChannel>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading notification channels", |c| {
@@ -309,6 +310,7 @@ impl Store {
 
     /// Postpones these notifications until `until_ms`. Those that are still needed then are sent as one
     /// group.
+    #[boxed]
     pub async fn postpone_notifications(
         &self,
         w: &Writer,
@@ -323,6 +325,7 @@ impl Store {
     }
 
     /// Requeues the notifications that a worker was sending when it stopped. Returns their number.
+    #[boxed]
     pub async fn requeue_interrupted_notifications(&self, w: &Writer) -> Result<u64, CommitError> {
         Ok(fenced!(self, w, "requeueing interrupted notifications", |c| {
             match sqlx::query(REQUEUE_INTERRUPTED).execute(&mut *c).await {
@@ -334,6 +337,7 @@ impl Store {
 
     /// Returns the due notifications and those that can be grouped with them, except for the channels in
     /// `busy`. Notifications that are no longer needed are cancelled first.
+    #[boxed]
     pub async fn due_notifications(
         &self,
         w: &Writer,
@@ -418,6 +422,7 @@ impl Store {
 
     /// Claims groups of notifications that are sent through `channel`. `may_arrive` is `true` if the delivery
     /// attempt starts next.
+    #[boxed]
     pub async fn claim_notifications(
         &self,
         w: &Writer,
@@ -441,6 +446,7 @@ impl Store {
     }
 
     /// Records the results of delivery attempts.
+    #[boxed]
     pub async fn record_delivery_results(
         &self,
         w: &Writer,
@@ -470,6 +476,7 @@ impl Store {
 
     /// Also queues notifications for a fallback channel. Each pair is a notification ID and the fallback
     /// channel's ID.
+    #[boxed]
     pub async fn queue_for_fallback(
         &self,
         w: &Writer,

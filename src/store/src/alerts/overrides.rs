@@ -1,7 +1,7 @@
 //! Loads the overrides of on-call rotations.
 
 use super::NotificationChannel;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use sqlx::mysql::MySqlConnection;
 

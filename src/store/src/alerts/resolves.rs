@@ -1,10 +1,10 @@
 //! Resolves that the data servers cannot queue: for deleted modules and rules, and for fallback channels.
 
-use crate::agent_info::is_schema_outdated;
 use crate::batch::fenced;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 
@@ -80,6 +80,7 @@ impl Store {
     ///
     /// The deleting transaction cannot do this, because a data server may still store a trigger until it
     /// learns of the deletion.
+    #[boxed]
     pub async fn resolve_orphaned_alerts(&self, w: &Writer, now_ms: i64) -> Result<usize, CommitError> {
         let orphans = self.orphaned_alerts().await.map_err(CommitError::NotCommitted)?;
         if orphans.is_empty() {

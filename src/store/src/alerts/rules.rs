@@ -1,11 +1,11 @@
 //! Loads alert rules and downtimes for the data server: all at once, and again only after an operator has
 //! changed them.
 
-use crate::agent_info::is_schema_outdated;
 use crate::columns::Reader;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::{
     AlertFields, AlertingConfig, Condition, Downtime, FiringLimits, Rule, Scope, Template, Window,
 };
@@ -172,6 +172,7 @@ pub(crate) async fn load_alerting(
 
 impl Store {
     /// Returns the rules and downtimes; `None` = unchanged since the `known` revision.
+    #[boxed]
     pub async fn alerting(&self, known: Option<u64>) -> Result<Option<AlertingConfig>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading alert rules", |c| {

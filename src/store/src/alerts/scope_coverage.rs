@@ -3,7 +3,7 @@
 use crate::pool::run;
 use crate::read::module_list::{deleted_ids, unpack_names};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::Scope;
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{Agent, GroupId};
@@ -165,6 +165,7 @@ async fn match_modules(
 
 impl Store {
     /// Counts the agents and modules in a downtime's scope. The subgroups of its first group are included.
+    #[boxed]
     pub async fn scope_coverage(&self, scope: &Scope) -> Result<ScopeCoverage, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "counting the modules of a downtime", |c| {

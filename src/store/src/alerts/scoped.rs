@@ -5,7 +5,7 @@ use crate::scoped::scoped_reads;
 use crate::{
     AlertingConfig, CompoundAlert, ModuleAlert, ModuleRow, NotificationChannel, NotificationFilter,
     NotificationLogQuery, NotificationRow, RuleSettings, Scope, ScopeCoverage, ScopedStore, StoreError,
-    UndeliveredSummary,
+    UndeliveredSummary, boxed,
 };
 use elpis_monitor::Agent;
 use elpis_monitor::alert::{self, AlertFields, Downtime, SpecialDay};
@@ -29,6 +29,7 @@ impl ScopedStore {
 
     /// Returns the channels that have no owner, or one in the scope. Their targets are hidden unless the scope is all
     /// groups.
+    #[boxed]
     pub async fn channels(&self) -> Result<Vec<NotificationChannel>> {
         let all = self.store.channels().await?;
         Ok(if self.scope.is_all() { all } else { restrict(&all, &self.scope, &BTreeSet::new()) })
@@ -36,6 +37,7 @@ impl ScopedStore {
 
     /// Returns the visible channels for a caller who edits alerts in `edit_scope`. Only those that the caller may change
     /// are complete; the others are marked as read-only.
+    #[boxed]
     pub async fn channels_for_editor(
         &self,
         edit_scope: &Scope,
@@ -50,6 +52,7 @@ impl ScopedStore {
     }
 
     /// Returns the rules and downtimes that are limited to a group in the scope; `None` = unchanged since `known`.
+    #[boxed]
     pub async fn alerting(&self, known: Option<u64>) -> Result<Option<AlertingConfig>> {
         let Some(mut config) = self.store.alerting(known).await? else { return Ok(None) };
         config.rules.retain(|rule| self.is_visible(&rule.scope));
@@ -59,6 +62,7 @@ impl ScopedStore {
     }
 
     /// Returns the rules that are limited to a group in the scope, with their visible channels.
+    #[boxed]
     pub async fn rules(&self) -> Result<Vec<RuleSettings>> {
         let mut rules = self.store.rules().await?;
         if !self.scope.is_all() {
@@ -73,6 +77,7 @@ impl ScopedStore {
 
     /// Returns the enabled rules that apply to a module that the caller has read. A rule that also applies outside the
     /// scope has none of its patterns and texts, which may describe other groups.
+    #[boxed]
     pub async fn module_alerts(&self, row: &ModuleRow) -> Result<Vec<ModuleAlert>> {
         let mut alerts = self.store.module_alerts(row).await?;
         for ModuleAlert { rule, .. } in alerts.iter_mut().filter(|alert| !self.is_visible(&alert.rule.scope))
@@ -85,6 +90,7 @@ impl ScopedStore {
 
     /// Returns the downtimes of a module, or of any module of the agent if `module` is `None`. A downtime that also
     /// applies outside the scope has only its schedule and the ID 0.
+    #[boxed]
     pub async fn downtimes_of(&self, agent: &Agent, module: Option<&str>) -> Result<Vec<Downtime>> {
         let select = |downtime: Downtime| {
             let applies = downtime.scope.covers(agent, module.unwrap_or_default());
@@ -113,6 +119,7 @@ impl ScopedStore {
     }
 
     /// Returns the compound alerts whose agent and elements are all in the scope.
+    #[boxed]
     pub async fn compounds(&self) -> Result<Vec<CompoundAlert>> {
         let mut compounds = self.store.compounds().await?;
         compounds.retain(|compound| compound.is_within(&self.scope));
@@ -120,11 +127,13 @@ impl ScopedStore {
     }
 
     /// Returns whether an SMTP server is set, without which no email can be sent.
+    #[boxed]
     pub async fn has_smtp_server(&self) -> Result<bool> {
         Ok(!self.store.delivery_settings().await?.smtp_servers.is_empty())
     }
 
     /// Returns the holidays, which apply to the rules of all groups.
+    #[boxed]
     pub async fn holidays(&self) -> Result<Vec<SpecialDay>> {
         Ok(self.store.general_settings().await?.monitoring.calendar)
     }

@@ -3,7 +3,7 @@
 
 use crate::bulk::placeholders;
 use crate::pool::run;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::graph::{Graph, GraphBuilder, Window};
 use sqlx::AssertSqlSafe;
@@ -33,6 +33,7 @@ pub(super) fn samples_sql() -> String {
 impl Store {
     /// Returns graphs of the numeric samples of these modules for a window within the last few days. Modules
     /// without samples are omitted. The result is empty if there are too many samples.
+    #[boxed]
     pub async fn sparklines(
         &self,
         modules: &[ModuleId],

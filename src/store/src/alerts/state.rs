@@ -1,9 +1,9 @@
 //! The state of alerts, acknowledgements, and the notifications that a batch queues.
 
-use crate::agent_info::is_schema_outdated;
 use crate::bulk::{Binder, Bulk};
 use crate::columns::Reader;
 use crate::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
+use crate::schema_state::is_schema_outdated;
 use elpis_monitor::alert::{
     Acknowledgement, AlertKey, AlertPayload, AlertState, Counters, Notification, StoredAlerts,
 };

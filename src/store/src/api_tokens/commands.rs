@@ -2,12 +2,13 @@
 
 use super::{TokenActor, TokenLimit, grantable_by, read};
 use crate::access::Role;
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::bulk::truncate;
-use crate::error::{DUPLICATE, number, or_default_before_migration};
+use crate::error::{DUPLICATE, number};
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
+use async_trait::async_trait;
 use elpis_access::{GroupId, Permission};
 use elpis_monitor::normalize_name;
 use sqlx::mysql::MySqlConnection;
@@ -136,6 +137,7 @@ impl CreateApiToken {
     }
 }
 
+#[async_trait]
 impl Command for CreateApiToken {
     /// The permissions of the limiting role that the token does not have.
     type Output = Vec<Permission>;
@@ -227,6 +229,7 @@ pub struct RevokeApiToken {
     pub id: u32,
 }
 
+#[async_trait]
 impl Command for RevokeApiToken {
     type Output = ();
     const DESCRIPTION: &'static str = "revoking an API token";

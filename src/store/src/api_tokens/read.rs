@@ -3,10 +3,10 @@
 use super::{ApiToken, TokenActor, TokenLimit};
 use crate::columns::Reader;
 use crate::command::json_ids;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{ScopedStore, Store, StoreError};
+use crate::{ScopedStore, Store, StoreError, boxed};
 use elpis_access::{Access, GroupId, Permission, Scope};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::{BTreeMap, HashMap};
@@ -117,6 +117,7 @@ async fn list(
 
 impl Store {
     /// Returns the token with this hash, even if it has expired, and what it currently allows.
+    #[boxed]
     pub async fn api_token(&self, hash: &[u8; 32]) -> Result<Option<(ApiToken, Access)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an API token", |c| find(c, hash).await)
@@ -125,6 +126,7 @@ impl Store {
 
 impl ScopedStore {
     /// Returns the tokens that `actor` may manage, each with the names of those of its groups that `actor` may view.
+    #[boxed]
     pub async fn api_tokens(&self, actor: &TokenActor) -> Result<Vec<(ApiToken, Vec<String>)>, StoreError> {
         let mut conn = self.store.acquire().await?;
         run!(conn, "reading the API tokens", |c| list(c, actor).await)

@@ -3,9 +3,9 @@
 use crate::batch::{TxAbort, fenced, write};
 use crate::command::json_ids;
 use crate::encryption_report::system_event;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, Writer};
+use crate::{CommitError, Store, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -75,6 +75,7 @@ async fn record(c: &mut MySqlConnection, uses: &[ApiTokenUse], now: i64) -> Resu
 impl Store {
     /// Records uses, which must be sorted by ID, and raises one warning event for each token that is in use and
     /// expires soon.
+    #[boxed]
     pub async fn record_api_token_uses(
         &self,
         w: &Writer,

@@ -3,10 +3,10 @@
 use super::summary;
 use crate::bulk::truncate;
 use crate::command::AuditChange;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::setting::may_contain_secret;
 
 /// Maximum number of entry IDs that one query searches.
@@ -55,6 +55,7 @@ fn without_secrets(id: u64, detail: &str) -> Option<ErasedAuditEntry> {
 impl Store {
     /// Searches a bounded number of audit log entries with an ID above `after` for secrets. Returns `None` if there are no
     /// such entries.
+    #[boxed]
     pub async fn search_audit_secrets(&self, after: u64) -> Result<Option<AuditSearch>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "searching the audit log for secrets", |c| {
@@ -73,6 +74,7 @@ impl Store {
     }
 
     /// Replaces an audit log entry's summary and detail.
+    #[boxed]
     pub async fn erase_audit_secrets(&self, w: &Writer, entry: &ErasedAuditEntry) -> Result<(), CommitError> {
         Ok(crate::batch::fenced!(self, w, "erasing secrets from the audit log", |c| {
             let query = sqlx::query(REWRITE).bind(truncate(&entry.summary, 16_000)).bind(&entry.detail);

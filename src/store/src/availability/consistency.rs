@@ -1,7 +1,7 @@
 //! Detects status changes that are missing from the status history.
 
 use crate::pool::run;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 
 /// The history has the times of samples, so a recorded change can be older than `last_status_change`.
 pub(super) const UNRECORDED: &str = "SELECT COUNT(*) FROM tmodule_state s WHERE s.last_status_change>=? \
@@ -14,6 +14,7 @@ impl Store {
     ///
     /// # Errors
     /// Also if the status history does not exist or is not accessible, because nothing is recorded then.
+    #[boxed]
     pub async fn count_unrecorded_statuses(&self, since: i64) -> Result<i64, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "checking the status history", |c| {

@@ -1,7 +1,7 @@
 //! The periods in which an operator had disabled an agent or a module. They count as not monitored.
 
 use crate::ModuleRow;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use elpis_monitor::{AgentId, ModuleId};
 use serde_json::json;

@@ -3,10 +3,10 @@
 use super::disabled::read_periods;
 use crate::alerts::{GROUP_TREE, with_descendants};
 use crate::bulk::placeholders;
-use crate::error::or_default_before_migration;
 use crate::load::pad_keys;
 use crate::pool::run;
-use crate::{CompactionSettings, ModuleRow, Retention, ScopedStore, Store, StoreError};
+use crate::schema_state::or_default_before_migration;
+use crate::{CompactionSettings, ModuleRow, Retention, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::alert::{Downtime, Scope};
 use elpis_monitor::{GlobalSettings, ModuleId, Status};
 use sqlx::AssertSqlSafe;
@@ -137,6 +137,7 @@ impl Store {
     ///
     /// # Errors
     /// If their history in the period has more than `max_rows` rows, or the schema has not been updated yet.
+    #[boxed]
     pub async fn availability_data(
         &self,
         modules: &[ModuleRow],
@@ -183,6 +184,7 @@ impl Store {
 
 impl ScopedStore {
     /// Calls [`Store::availability_data`] if all modules are in the scope.
+    #[boxed]
     pub async fn availability_data(
         &self,
         modules: &[ModuleRow],

@@ -2,10 +2,10 @@
 
 use super::write::{MODULES_PER_DELETE, module_conditions};
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::load::pad_keys;
 use crate::pool::run;
 use crate::purge::module_ranges::ModuleRange;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{CommitError, PurgeOutcome, Store, Writer};
 use std::sync::LazyLock;

@@ -3,7 +3,7 @@
 use crate::alerts::subtree;
 use crate::pool::run;
 use crate::scoped::scoped_reads;
-use crate::{AgentFilter, ModuleRow, ScopedStore, Store, StoreError};
+use crate::{AgentFilter, ModuleRow, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::alert::Scope;
 use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
 use futures_util::TryStreamExt;
@@ -40,6 +40,7 @@ impl Store {
     ///
     /// # Errors
     /// If there are too many.
+    #[boxed]
     pub async fn select_modules(
         &self,
         selection: &ModuleSelection,

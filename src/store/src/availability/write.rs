@@ -1,7 +1,7 @@
 //! Writes the data behind availability figures. Until a rolling update has created the tables, nothing is recorded.
 
-use crate::error::or_default_before_migration;
 use crate::load::pad_keys;
+use crate::schema_state::or_default_before_migration;
 use elpis_monitor::{ModuleId, Status};
 use serde_json::json;
 use sqlx::AssertSqlSafe;

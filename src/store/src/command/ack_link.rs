@@ -2,11 +2,12 @@
 //! a phone at 3 a.m.
 
 use super::{Acknowledge, Applied, Command};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::{ModuleId, Status};
 use sqlx::mysql::MySqlConnection;
 
@@ -70,6 +71,7 @@ async fn read_link(
 impl Store {
     /// Returns the name of the channel that received this link, and the notification's problems that are
     /// still open. `None` = the link does not exist or was already used.
+    #[boxed]
     pub async fn linked_problems(
         &self,
         token: &str,
@@ -86,6 +88,7 @@ pub struct AcknowledgeByLink {
     pub token: String,
 }
 
+#[async_trait]
 impl Command for AcknowledgeByLink {
     /// The channel name, which is recorded as the acknowledging user.
     type Output = String;

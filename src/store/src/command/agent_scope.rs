@@ -4,7 +4,7 @@ use super::scope::{CommandScope, name_unavailable};
 use super::{json_ids, lookup};
 use crate::StoreError;
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::{AgentId, GroupId};

@@ -10,6 +10,7 @@ use crate::columns::{self, Reader};
 use crate::create::{LOCK, insert_agent};
 use crate::statements::statements;
 use crate::{StoreError, agent_overrides, custom_fields};
+use async_trait::async_trait;
 use elpis_monitor::setting::{AGENT_SETTINGS, REPORTED_SETTINGS, apply_changes};
 use elpis_monitor::{
     Agent, AgentId, AgentMode, AgentOverrides, AgentSettings, ModuleId, SettingValues, normalize_name,
@@ -52,6 +53,7 @@ pub struct AddAgent {
     pub values: SettingValues,
 }
 
+#[async_trait]
 impl Command for AddAgent {
     /// The agent's ID, and whether the agent was created.
     type Output = (AgentId, bool);
@@ -100,6 +102,7 @@ impl Command for AddAgent {
 #[derive(Clone, Debug)]
 pub struct SetAgents(pub Vec<SettingsUpdate<AgentId>>);
 
+#[async_trait]
 impl Command for SetAgents {
     type Output = ();
     const DESCRIPTION: &'static str = "changing agents";

@@ -3,12 +3,13 @@
 use super::sync::{normalize_pem, parse_address, parse_certificates};
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate};
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::DELIVERY;
 use crate::statements::statements;
-use crate::{Secret, Store, StoreError};
+use crate::{Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes};
 use sqlx::mysql::MySqlConnection;
 
@@ -114,6 +115,7 @@ async fn read(c: &mut MySqlConnection) -> Result<AuditStreamSettings, sqlx::Erro
 
 impl Store {
     /// Returns the settings of the audit log's stream.
+    #[boxed]
     pub async fn audit_stream_settings(&self) -> Result<AuditStreamSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the audit stream's settings", |c| Ok(read(c).await?))
@@ -148,6 +150,7 @@ impl SetAuditStream {
     }
 }
 
+#[async_trait]
 impl Command for SetAuditStream {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the audit stream's settings";

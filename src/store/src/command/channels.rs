@@ -2,7 +2,6 @@
 
 use super::{Applied, AuditAction, AuditChange, Command, notifications, on_call, rotation, rules};
 use super::{CommandScope, GroupTargets, denied, lookup, name_unavailable};
-use crate::agent_info::is_schema_outdated;
 use crate::alerts::{
     NotificationChannel, NotificationKind, bump_revision, enqueue_notifications, read_channels,
 };
@@ -10,11 +9,13 @@ use crate::alerts::{channel_access, load_alerting};
 use crate::batch::TxAbort;
 use crate::error::{DENIED, number};
 use crate::owner;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::{BindScope, in_scope};
 use crate::secrets::columns::{CHANNEL_SECRET, CHANNEL_TARGET};
 use crate::secrets::{Codec, redact_stored_target};
 use crate::statements::statements;
 use crate::{NewNotification, Secret, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window};
 use elpis_monitor::channel::{SERVICES, Target, validate_channel_name};
 use elpis_monitor::setting::{
@@ -292,6 +293,7 @@ pub struct PutChannel {
     pub values: SettingValues,
 }
 
+#[async_trait]
 impl Command for PutChannel {
     /// The channel's ID.
     type Output = u32;
@@ -434,6 +436,7 @@ impl Command for PutChannel {
 #[derive(Clone, Debug)]
 pub struct DeleteChannel(pub String);
 
+#[async_trait]
 impl Command for DeleteChannel {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a notification channel";
@@ -484,6 +487,7 @@ pub struct TestChannels {
     pub now_ms: i64,
 }
 
+#[async_trait]
 impl Command for TestChannels {
     /// Names of the channels.
     type Output = Vec<String>;

@@ -7,6 +7,7 @@ use crate::batch::TxAbort;
 use crate::create::{COUNT_ROW, add_modules, insert_agent};
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::{Agent, AgentId, Check, Module, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ impl AddChecks<'_> {
     pub const MAX_CHECKS: usize = 500;
 }
 
+#[async_trait]
 impl Command for AddChecks<'_> {
     /// The stored modules in request order, each with whether it was created.
     type Output = Vec<(Module, bool)>;
@@ -150,6 +152,7 @@ pub struct CopyChecks {
     pub to: String,
 }
 
+#[async_trait]
 impl Command for CopyChecks {
     /// Number of checks created.
     type Output = usize;
@@ -198,6 +201,7 @@ impl Command for CopyChecks {
 #[derive(Clone, Copy, Debug)]
 pub struct RunCheck(pub ModuleId);
 
+#[async_trait]
 impl Command for RunCheck {
     type Output = ();
     const DESCRIPTION: &'static str = "forcing a check run";

@@ -10,6 +10,7 @@ use crate::batch::TxAbort;
 use crate::bulk::{Binder, Bulk};
 use crate::create::add_modules;
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::alert::{CompoundOperator, NamedModule, parse_elements};
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, parse_line};
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleType, SettingValues, normalize_name};
@@ -67,6 +68,7 @@ fn invalid(text: String) -> TxAbort {
     StoreError::Invalid(text).into()
 }
 
+#[async_trait]
 impl Command for PutCompound {
     /// The compound alert's module.
     type Output = ModuleId;
@@ -216,6 +218,7 @@ fn creates_cycle(all: &[CompoundAlert], module: ModuleId, mut queue: Vec<ModuleI
 #[derive(Clone, Debug)]
 pub struct DeleteCompound(pub String);
 
+#[async_trait]
 impl Command for DeleteCompound {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a compound alert";

@@ -20,6 +20,7 @@ use crate::keep_alive::KeepAlive;
 use crate::plugins::SavePlugin;
 use crate::statements::statements;
 use crate::{ServerKind, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Agent, AgentId, Module, ModuleId, ModuleType, SettingValues, normalize_name};
 use elpis_regex::Budget;
@@ -84,6 +85,7 @@ pub struct ConfigModule {
 #[derive(Clone, Copy, Debug)]
 pub struct ApplyConfig<'a>(pub &'a Config);
 
+#[async_trait]
 impl Command for ApplyConfig<'_> {
     type Output = ();
     const DESCRIPTION: &'static str = "applying a configuration";

@@ -5,6 +5,7 @@ use super::{Applied, AuditAction, Command, PutChannel, PutCompound, PutRule, cha
 use crate::StoreError;
 use crate::alerts::{compounds, load_alerting};
 use crate::batch::TxAbort;
+use async_trait::async_trait;
 use elpis_monitor::normalize_name;
 use sqlx::mysql::MySqlConnection;
 
@@ -54,6 +55,7 @@ impl Upsert for PutCompound {
 #[derive(Clone, Debug)]
 pub struct CreateOnly<C>(pub C);
 
+#[async_trait]
 impl<C: Upsert> Command for CreateOnly<C> {
     type Output = C::Output;
     const DESCRIPTION: &'static str = C::DESCRIPTION;

@@ -11,6 +11,7 @@ use crate::columns::{self, Reader};
 use crate::create::{COUNT_ROW, LOCK, schedule};
 use crate::credentials::usage::forget_checks;
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::{Agent, AgentId, ModuleId, Status, StatusCounts};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap};
@@ -109,6 +110,7 @@ pub(crate) async fn delete_modules(
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteModule(pub ModuleId);
 
+#[async_trait]
 impl Command for DeleteModule {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a module";
@@ -137,6 +139,7 @@ impl Command for DeleteModule {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteAgent(pub AgentId);
 
+#[async_trait]
 impl Command for DeleteAgent {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an agent";

@@ -3,13 +3,14 @@
 mod validate;
 
 use super::{Applied, AuditAction, AuditChange, Command, channels, notifications};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::columns::DELIVERY;
 use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
-use crate::{Secret, Store, StoreError};
+use crate::{Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::SmtpRelay;
 use elpis_monitor::channel::{Mailbox, ascii_host, parse_url};
@@ -268,6 +269,7 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<DeliverySettings, sq
 
 impl Store {
     /// Returns the delivery settings.
+    #[boxed]
     pub async fn delivery_settings(&self) -> Result<DeliverySettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the delivery settings", |c| Ok(read(c).await?))
@@ -278,6 +280,7 @@ impl Store {
 #[derive(Clone, Debug)]
 pub struct SetDelivery(pub SettingValues);
 
+#[async_trait]
 impl Command for SetDelivery {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the delivery settings";

@@ -13,6 +13,7 @@ use crate::alerts::{bump_revision, scope_coverage, subtree};
 use crate::batch::TxAbort;
 use crate::limiting_group;
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::alert::{Downtime, Scope};
 use elpis_monitor::setting::parse_line;
 use elpis_monitor::time::{Crontab, format_time_range};
@@ -93,6 +94,7 @@ impl AddDowntime {
     }
 }
 
+#[async_trait]
 impl Command for AddDowntime {
     /// The downtime's ID.
     type Output = u32;
@@ -190,6 +192,7 @@ fn not_found(id: u32) -> StoreError {
 #[derive(Clone, Copy, Debug)]
 pub struct EndDowntime(pub u32);
 
+#[async_trait]
 impl Command for EndDowntime {
     type Output = ();
     const DESCRIPTION: &'static str = "ending a downtime";

@@ -5,6 +5,7 @@ use super::{CommandScope, GroupTargets};
 use crate::StoreError;
 use crate::batch::TxAbort;
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
 use sqlx::mysql::MySqlConnection;
 
@@ -65,6 +66,7 @@ pub struct UpdateEvents {
     pub note: String,
 }
 
+#[async_trait]
 impl Command for UpdateEvents {
     type Output = ();
     const DESCRIPTION: &'static str = "updating events";

@@ -5,12 +5,13 @@ mod parse;
 use super::sync::parse_certificates;
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, lookup};
 use crate::StoreError;
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::export::{ExportTarget, ExportTargetRow, MAX_EXPORT_TARGETS};
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::EXPORT_SECRET;
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::export::Protocol;
 use elpis_monitor::setting::{
     FieldType, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
@@ -324,6 +325,7 @@ async fn insert(c: &mut MySqlConnection, target: &ExportTarget, now: i64) -> Res
     Ok(id)
 }
 
+#[async_trait]
 impl Command for SaveExportTarget {
     type Output = ();
     const DESCRIPTION: &'static str = "saving an export target";
@@ -359,6 +361,7 @@ impl Command for SaveExportTarget {
 #[derive(Clone, Debug)]
 pub struct DeleteExportTarget(pub String);
 
+#[async_trait]
 impl Command for DeleteExportTarget {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an export target";
@@ -376,5 +379,5 @@ impl Command for DeleteExportTarget {
 /// Lets this cluster send to the targets that the backed-up cluster had. Returns whether a restore had paused any.
 pub(super) async fn resume(c: &mut MySqlConnection, cluster: &str) -> Result<bool, sqlx::Error> {
     let released = sqlx::query(RELEASE_EXPORT_TARGETS).bind(cluster).execute(c).await;
-    crate::error::or_default_before_migration(released.map(|result| result.rows_affected() > 0))
+    crate::schema_state::or_default_before_migration(released.map(|result| result.rows_affected() > 0))
 }

@@ -3,14 +3,15 @@
 use super::lookup::{self, DEFAULT_GROUP, ensure_no_cycle};
 use super::{Applied, AuditAction, AuditChange, Command};
 use super::{CommandScope, GroupTargets};
-use crate::agent_info::is_schema_outdated;
 use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
-use crate::error::{DUPLICATE, number, or_default_before_migration};
+use crate::error::{DUPLICATE, number};
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::secrets::Codec;
 use crate::secrets::columns::GROUP_PASSWORD;
 use crate::statements::statements;
 use crate::{Group, Secret, StoreError, pinning};
+use async_trait::async_trait;
 use elpis_monitor::pinning::parse_nodes;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line};
 use elpis_monitor::{GroupId, SettingValues, normalize_name};
@@ -189,6 +190,7 @@ pub struct AddGroup {
     pub values: SettingValues,
 }
 
+#[async_trait]
 impl Command for AddGroup {
     type Output = GroupId;
     const DESCRIPTION: &'static str = "adding a group";
@@ -229,6 +231,7 @@ pub struct SetGroup {
     pub values: SettingValues,
 }
 
+#[async_trait]
 impl Command for SetGroup {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a group";
@@ -307,6 +310,7 @@ pub(super) async fn update_group(
 #[derive(Clone, Debug)]
 pub struct DeleteGroup(pub String);
 
+#[async_trait]
 impl Command for DeleteGroup {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a group";

@@ -8,13 +8,14 @@ mod url;
 pub use hold::{ReleaseRetentionHold, RetentionHold};
 
 use super::{Applied, AuditAction, AuditChange, Command, delivery, settings};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::DELIVERY;
 use crate::statements::statements;
-use crate::{Secret, Store, StoreError};
+use crate::{Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{
     FieldType, Setting, SettingChange, apply_changes, format_bool, parse_line, parse_u32,
@@ -309,6 +310,7 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<HistorySettings, sql
 
 impl Store {
     /// Returns the history database's settings.
+    #[boxed]
     pub async fn history_settings(&self) -> Result<HistorySettings, StoreError> {
         let mut conn = self.acquire().await?;
         let history = run!(conn, "reading the history settings", |c| Ok(read(c).await?))?;
@@ -329,6 +331,7 @@ pub struct SetHistory {
     pub remote_changes: Vec<SettingChange>,
 }
 
+#[async_trait]
 impl Command for SetHistory {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the history settings";

@@ -2,9 +2,10 @@
 
 use super::{Applied, AuditAction, AuditChange, Command};
 use crate::StoreError;
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 
 statements! {
@@ -22,6 +23,7 @@ pub const COMPACTION_JOB: &str = "compaction";
 #[derive(Clone, Debug)]
 pub struct RunJob(pub String);
 
+#[async_trait]
 impl Command for RunJob {
     type Output = ();
     const DESCRIPTION: &'static str = "requesting a job run";
@@ -56,6 +58,7 @@ pub struct RunHousekeeping {
     pub force: bool,
 }
 
+#[async_trait]
 impl Command for RunHousekeeping {
     type Output = Vec<&'static str>;
     const DESCRIPTION: &'static str = "requesting a housekeeping run";

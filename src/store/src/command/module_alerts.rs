@@ -11,6 +11,7 @@ use crate::limiting_group;
 use crate::read::module_row;
 use crate::statements::statements;
 use crate::{ModuleRow, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::alert::{Rule, Subject, force};
 use elpis_monitor::{Agent, ModuleId};
 use sqlx::mysql::MySqlConnection;
@@ -124,6 +125,7 @@ pub struct SetAlertMode {
     pub mode: AlertMode,
 }
 
+#[async_trait]
 impl Command for SetAlertMode {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a module's alert";
@@ -158,6 +160,7 @@ pub struct ForceAlert {
     pub now_ms: i64,
 }
 
+#[async_trait]
 impl Command for ForceAlert {
     /// The number of channels that are notified.
     type Output = usize;

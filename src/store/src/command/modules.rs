@@ -12,6 +12,7 @@ use crate::keep_alive::KeepAlive;
 use crate::secrets::{decrypt_modules, encrypt_modules};
 use crate::statements::statements;
 use crate::{StoreError, agent_overrides};
+use async_trait::async_trait;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{REPORTED_SETTINGS, Setting, SettingChange, apply_changes, module_settings};
 use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, Status, StatusCounts, normalize_name};
@@ -64,6 +65,7 @@ pub(crate) const UPDATE: Bulk = Bulk {
 #[derive(Clone, Debug)]
 pub struct SetModules(pub Vec<SettingsUpdate<ModuleId>>);
 
+#[async_trait]
 impl Command for SetModules {
     type Output = ();
     const DESCRIPTION: &'static str = "changing modules";

@@ -6,6 +6,7 @@ use crate::StoreError;
 use crate::alerts::{NotificationChannel, NotificationScope, VISIBLE_NOTIFICATION};
 use crate::batch::TxAbort;
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::channel::Target;
 use sqlx::mysql::MySqlConnection;
 
@@ -53,6 +54,7 @@ pub enum ReviewNotification {
     Dismiss(u64),
 }
 
+#[async_trait]
 impl Command for ReviewNotification {
     type Output = ();
     const DESCRIPTION: &'static str = "resending or dismissing a notification";

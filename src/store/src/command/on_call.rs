@@ -3,10 +3,11 @@
 use super::GroupTargets;
 use super::channels::{find_channel, lock_channels, require_editable, require_usable, visible};
 use super::{Applied, AuditAction, AuditChange, Command, PutChannel, notifications, rotation};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
 use crate::{NotificationChannel, OnCallOverride, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::time::format_time_range;
 use jiff::tz::TimeZone;
@@ -74,6 +75,7 @@ impl SaveRotation {
     }
 }
 
+#[async_trait]
 impl Command for SaveRotation {
     /// The channel's ID.
     type Output = u32;
@@ -159,6 +161,7 @@ impl AddOverride {
     }
 }
 
+#[async_trait]
 impl Command for AddOverride {
     /// The override's ID.
     type Output = u32;
@@ -199,6 +202,7 @@ impl Command for AddOverride {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteOverride(pub u32);
 
+#[async_trait]
 impl Command for DeleteOverride {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an on-call override";

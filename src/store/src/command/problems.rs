@@ -5,6 +5,7 @@ use super::{CommandScope, GroupTargets};
 use crate::StoreError;
 use crate::batch::{TxAbort, write};
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
 use elpis_monitor::{Agent, AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
 use sqlx::mysql::MySqlConnection;
@@ -92,6 +93,7 @@ pub struct Acknowledge {
     pub until: i64,
 }
 
+#[async_trait]
 impl Command for Acknowledge {
     type Output = ();
     const DESCRIPTION: &'static str = "acknowledging problems";
@@ -164,6 +166,7 @@ impl Command for Acknowledge {
 #[derive(Clone, Debug)]
 pub struct Unacknowledge(pub Vec<ModuleId>);
 
+#[async_trait]
 impl Command for Unacknowledge {
     type Output = ();
     const DESCRIPTION: &'static str = "unacknowledging problems";

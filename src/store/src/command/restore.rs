@@ -1,14 +1,14 @@
 //! The parts of alerting that a restore pauses, and the command that resumes them.
 
 use super::{Applied, AuditAction, AuditChange, Command};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::secrets::Codec;
 use crate::secrets::columns::DELIVERY;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
+use async_trait::async_trait;
 use serde::Deserialize;
 use sqlx::mysql::MySqlConnection;
 
@@ -97,6 +97,7 @@ impl NotificationOrigins {
 
 impl Store {
     /// Returns the clusters that queued the notifications of restored backups.
+    #[boxed]
     pub async fn notification_origins(&self) -> Result<NotificationOrigins, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the origins of restored notifications", |c| {
@@ -110,6 +111,7 @@ impl Store {
     }
 
     /// Returns the parts of alerting that are still paused after a restore.
+    #[boxed]
     pub async fn restore_pause(&self) -> Result<RestorePause, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading what a restore has paused", |c| Ok(read(c).await?))
@@ -139,6 +141,7 @@ pub struct ResumeAfterRestore {
     pub cluster: String,
 }
 
+#[async_trait]
 impl Command for ResumeAfterRestore {
     type Output = ();
     const DESCRIPTION: &'static str = "resuming after a restore";

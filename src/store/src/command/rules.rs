@@ -7,7 +7,8 @@ use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
 use crate::limiting_group;
 use crate::statements::statements;
-use crate::{AlertingConfig, NotificationChannel, Store, StoreError};
+use crate::{AlertingConfig, NotificationChannel, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::alert::{
     Condition, PRIORITIES, Rule, RuleChannel, Window, format_rule_channels, parse_rule_channels,
 };
@@ -349,6 +350,7 @@ async fn put_fields(c: &mut MySqlConnection, id: u32, rule: &Rule) -> Result<(),
     Ok(())
 }
 
+#[async_trait]
 impl Command for PutRule {
     /// The rule's ID.
     type Output = u32;
@@ -476,6 +478,7 @@ impl Command for PutRule {
 #[derive(Clone, Debug)]
 pub struct DeleteRule(pub String);
 
+#[async_trait]
 impl Command for DeleteRule {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an alert rule";
@@ -518,6 +521,7 @@ pub struct SetUpAlerts {
 /// The default rules for a new cluster: name, condition, consecutive samples.
 const DEFAULT_RULES: [(&str, &str, &str); 2] = [("Critical", "critical", "2"), ("Silent", "unknown", "1")];
 
+#[async_trait]
 impl Command for SetUpAlerts {
     /// Names of the channels.
     type Output = Vec<String>;
@@ -577,6 +581,7 @@ impl Command for SetUpAlerts {
 
 impl Store {
     /// Returns the editable settings of all rules.
+    #[boxed]
     pub async fn rules(&self) -> Result<Vec<RuleSettings>, StoreError> {
         let (alerting, channels, groups) =
             tokio::try_join!(self.alerting(None), self.channels(), self.groups())?;

@@ -2,15 +2,16 @@
 
 use super::delivery::parse_optional_url;
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::load::{SETTINGS, settings};
 use crate::pool::run;
 use crate::remote::settings::{self as remote, RemoteSettings};
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::columns::{AGENT_PASSWORD, DELIVERY};
 use crate::secrets::{Codec, lock_keys, rewrap_for_backup};
 use crate::statements::statements;
-use crate::{Secret, Store, StoreError};
+use crate::{Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::alert::{format_calendar, parse_calendar};
 use elpis_monitor::setting::{
     FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
@@ -564,24 +565,28 @@ async fn backups(c: &mut MySqlConnection) -> Result<BackupSettings, sqlx::Error>
 
 impl Store {
     /// Returns the general settings.
+    #[boxed]
     pub async fn general_settings(&self) -> Result<GeneralSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading general settings", |c| Ok(read(c).await?))
     }
 
     /// Returns the default number of points in a graph.
+    #[boxed]
     pub async fn graph_points(&self) -> Result<u32, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the graph resolution", |c| Ok(POINTS_PER_RESOLUTION * graph_resolution(c).await?))
     }
 
     /// Returns the names of the nodes whose consoles are read-only.
+    #[boxed]
     pub async fn read_only_consoles(&self) -> Result<Vec<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the read-only consoles", |c| Ok(read_only_consoles(c).await?))
     }
 
     /// Returns the backup settings.
+    #[boxed]
     pub async fn backup_settings(&self) -> Result<BackupSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the backup settings", |c| Ok(backups(c).await?))
@@ -592,6 +597,7 @@ impl Store {
 #[derive(Clone, Debug)]
 pub struct SetGeneral(pub SettingsUpdate<()>);
 
+#[async_trait]
 impl Command for SetGeneral {
     type Output = ();
     const DESCRIPTION: &'static str = "changing general settings";

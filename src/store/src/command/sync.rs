@@ -1,12 +1,13 @@
 //! Commands that add, change and delete sync remotes.
 
 use super::{Applied, AuditAction, AuditChange, Command, SettingsUpdate};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::{SYNC_KEY, SYNC_PASSWORD};
 use crate::statements::statements;
 use crate::{Secret, StoreError, SyncRemote, SyncRemoteRow};
+use async_trait::async_trait;
 use elpis_monitor::setting::{
     FieldType, Setting, SettingChange, apply_changes, check_length, format_bool, parse_bool, parse_line,
     parse_u32,
@@ -238,6 +239,7 @@ impl SaveSyncRemote {
     }
 }
 
+#[async_trait]
 impl Command for SaveSyncRemote {
     type Output = ();
     const DESCRIPTION: &'static str = "saving a sync remote";
@@ -280,6 +282,7 @@ impl Command for SaveSyncRemote {
 #[derive(Clone, Debug)]
 pub struct DeleteSyncRemote(pub String);
 
+#[async_trait]
 impl Command for DeleteSyncRemote {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a sync remote";

@@ -6,6 +6,7 @@ use crate::batch::TxAbort;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
 use crate::{StoreError, audit};
+use async_trait::async_trait;
 use elpis_monitor::{AgentId, ModuleId, SettingValues};
 use sqlx::mysql::MySqlConnection;
 
@@ -20,6 +21,7 @@ statements! {
 #[derive(Clone, Copy, Debug)]
 pub struct Undo(pub u64);
 
+#[async_trait]
 impl Command for Undo {
     /// Whether everything was undone; `false` = the command also changed secrets, which are not restored.
     type Output = bool;

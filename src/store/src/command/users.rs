@@ -3,10 +3,12 @@
 use super::{Applied, AuditAction, AuditChange, Command, GroupTargets};
 use crate::access::{self, NamedGrant, passwords};
 use crate::batch::TxAbort;
-use crate::error::{DUPLICATE, number, or_default_before_migration};
+use crate::error::{DUPLICATE, number};
 use crate::named_object::invalid;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Secret, StoreError};
+use async_trait::async_trait;
 use elpis_access::Access;
 use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
@@ -61,6 +63,7 @@ pub struct AddUser {
     pub grants: Vec<NamedGrant>,
 }
 
+#[async_trait]
 impl Command for AddUser {
     type Output = ();
     const DESCRIPTION: &'static str = "adding a user";
@@ -111,6 +114,7 @@ pub struct DeleteUser {
     pub name: String,
 }
 
+#[async_trait]
 impl Command for DeleteUser {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a user";
@@ -147,6 +151,7 @@ pub struct SetPassword {
     pub keep_session: Option<[u8; 32]>,
 }
 
+#[async_trait]
 impl Command for SetPassword {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a password";
@@ -180,6 +185,7 @@ pub struct SetUserTimeZone {
     pub timezone: String,
 }
 
+#[async_trait]
 impl Command for SetUserTimeZone {
     /// The zone's name as stored.
     type Output = String;

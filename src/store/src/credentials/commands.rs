@@ -12,6 +12,7 @@ use crate::secrets::columns::CREDENTIAL_SECRET;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, Secret, SettingsUpdate, StoreError};
 use crate::{GroupTargets, Scope, owner, remote};
+use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::count_of;
 use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, check_length, parse_line};
@@ -205,6 +206,7 @@ async fn require_no_outside_use(c: &mut MySqlConnection, id: u32) -> Result<(), 
     }
 }
 
+#[async_trait]
 impl Command for SaveCredential {
     type Output = ();
     const DESCRIPTION: &'static str = "saving a credential";
@@ -284,6 +286,7 @@ fn in_use(credential: &str, count: u64, noun: &str, names: &[String]) -> TxAbort
 #[derive(Clone, Debug)]
 pub struct DeleteCredential(pub String);
 
+#[async_trait]
 impl Command for DeleteCredential {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a credential";

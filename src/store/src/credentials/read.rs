@@ -1,14 +1,14 @@
 //! Reads credentials, and the checks that use them.
 
 use super::{AllowedTargets, Credential, CredentialSet, is_valid_name, referenced_names};
-use crate::agent_info::is_schema_outdated;
 use crate::command::CommandScope;
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::scoped::{BindScope, in_scope};
 use crate::secrets::columns::CREDENTIAL_SECRET;
 use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
-use crate::{LoadedAgent, Owner, Scope, Secret, Store, StoreError, owner};
+use crate::{LoadedAgent, Owner, Scope, Secret, Store, StoreError, boxed, owner};
 use elpis_monitor::{AgentId, Check, ModuleId};
 use elpis_remote_protocol::Protocol;
 use sqlx::mysql::MySqlConnection;
@@ -243,12 +243,14 @@ async fn list(c: &mut MySqlConnection, scope: &Scope) -> Result<Vec<CredentialRo
 
 impl Store {
     /// Returns all credentials, sorted by name.
+    #[boxed]
     pub async fn credentials(&self) -> Result<Vec<CredentialRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading credentials", |c| list(c, self.scope()).await)
     }
 
     /// Returns the credentials that a check refers to.
+    #[boxed]
     pub async fn credentials_of(&self, check: &Check) -> Result<CredentialSet, StoreError> {
         let (names, mut conn) = (referenced_names(check), self.acquire().await?);
         run!(conn, "reading credentials", |c| load(c, &names, self.scope()).await)

@@ -3,12 +3,12 @@
 use super::references::{has_references, referenced_names};
 use super::{explain_outdated_schema, read};
 use crate::StoreError;
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::bulk::Bulk;
 use crate::columns::{self, Reader, agent_columns};
 use crate::command::{CommandScope, denied};
 use crate::create::record_change;
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::is_unreadable;
 use crate::statements::statements;
 use elpis_monitor::{Agent, Check, Module, ModuleId};
@@ -123,7 +123,7 @@ pub(crate) async fn forget_checks(c: &mut MySqlConnection, ids: &[u32]) -> Resul
 /// Returns the number of checks that refer to a credential.
 pub(crate) async fn count_checks(c: &mut MySqlConnection) -> Result<u64, sqlx::Error> {
     let count = sqlx::query_scalar::<_, i64>(COUNT_CHECKS).fetch_one(c).await;
-    Ok(crate::error::or_default_before_migration(count)?.unsigned_abs())
+    Ok(crate::schema_state::or_default_before_migration(count)?.unsigned_abs())
 }
 
 /// Makes the data servers reload the agents whose checks use a credential.

@@ -4,13 +4,14 @@ use super::edit::{Container, Editor, WidgetChange};
 use super::{DEFAULT_RANGE_S, Dashboard, RANGES_S, Widget, not_found, read, widget_not_found};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, GroupTargets, top_group, writable_group};
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
+use crate::schema_state::or_default_before_migration;
 use crate::share_links::{self, ObjectEdit, SharedObject};
 use crate::statements::statements;
 use crate::widgets::SourceResolver;
 use crate::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};
 use crate::{Applied, AuditAction, Command, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::GroupId;
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use serde_json::json;
@@ -157,6 +158,7 @@ impl SaveDashboard {
     }
 }
 
+#[async_trait]
 impl Command for SaveDashboard {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a dashboard";
@@ -194,6 +196,7 @@ impl Command for SaveDashboard {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteDashboard(pub u32);
 
+#[async_trait]
 impl Command for DeleteDashboard {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a dashboard";

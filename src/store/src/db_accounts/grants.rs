@@ -120,7 +120,7 @@ fn sql_privileges(letter: char) -> &'static [&'static str] {
 }
 
 /// Returns each table that the role uses, with its privileges as a comma-separated SQL list.
-pub(super) fn for_role(role: DbRole) -> impl Iterator<Item = (&'static str, String)> {
+pub(crate) fn for_role(role: DbRole) -> impl Iterator<Item = (&'static str, String)> {
     letters(role).map(|(table, letters)| {
         let all: Vec<&str> = letters.chars().flat_map(sql_privileges).copied().collect();
         (table, all.join(", "))

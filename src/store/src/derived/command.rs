@@ -10,6 +10,7 @@ use crate::{
     AddAgent, Applied, AuditAction, AuditChange, Command, DeleteModule, Scope, SetModules, SettingsUpdate,
     StoreError,
 };
+use async_trait::async_trait;
 use elpis_derived::{Definition, Definitions, Formula, Input, InputName, Kind, MAX_DEPTH, Snapshot};
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{apply_changes, module_settings};
@@ -220,7 +221,7 @@ impl SaveDerived {
         let alias = format!("Services ({group_name})");
         let values = [("group", group_name), ("alias", &alias), ("mode", "fixed")];
         let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let Applied { output: (id, _), affected } = Box::pin(AddAgent { name, values }.apply(c, now)).await?;
+        let Applied { output: (id, _), affected } = AddAgent { name, values }.apply(c, now).await?;
         let (name, actual): (String, u32) = sqlx::query_as(AGENT).bind(id.0).fetch_one(&mut *c).await?;
         if actual != group {
             return Err(
@@ -322,7 +323,7 @@ impl SaveDerived {
         now: i64,
     ) -> Result<Vec<AuditChange>, TxAbort> {
         let command = SetModules(vec![SettingsUpdate::new(id, self.select(&MODULE_KEYS))]);
-        Ok(Box::pin(command.apply(c, now)).await?.affected)
+        Ok(command.apply(c, now).await?.affected)
     }
 
     async fn store(
@@ -376,6 +377,7 @@ impl SaveDerived {
     }
 }
 
+#[async_trait]
 impl Command for SaveDerived {
     type Output = ModuleId;
     const DESCRIPTION: &'static str = "saving a derived module";
@@ -406,6 +408,7 @@ impl Command for SaveDerived {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteDerived(pub Kind, pub ModuleId);
 
+#[async_trait]
 impl Command for DeleteDerived {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a derived module";
@@ -417,7 +420,7 @@ impl Command for DeleteDerived {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let all = lock(c).await?;
         let stored = Stored::read(c, &all, self.0, self.1).await?.view;
-        Box::pin(DeleteModule(self.1).apply(c, now)).await?;
+        DeleteModule(self.1).apply(c, now).await?;
         sqlx::query(DELETE_ORPHANS).execute(&mut *c).await?;
         Ok(Applied::single((), stored.audit(AuditAction::Deleted).with_agent(&stored.module.agent_alias)))
     }

@@ -2,12 +2,12 @@
 
 use crate::columns::Reader;
 use crate::command::json_ids;
-use crate::error::or_default_before_migration;
 use crate::keep_alive::KeepAlive;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::states::{apply_last_sample, stored};
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_derived::{
     AgentInfo, Definitions, Graph, GroupTree, MAX_MATCHES, ModuleInfo, Selector, Snapshot, Window,
 };
@@ -201,6 +201,7 @@ pub(super) async fn matches(
 
 impl Store {
     /// Returns a number that changes whenever a definition is saved or deleted; 0 = there has never been one.
+    #[boxed]
     pub async fn derived_revision(&self) -> Result<u64, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the revision of derived modules", |c| {
@@ -211,6 +212,7 @@ impl Store {
     }
 
     /// Returns the definitions of all derived modules, their dependencies, and the groups.
+    #[boxed]
     pub async fn derived_definitions(&self) -> Result<(Definitions, Graph, GroupTree), StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the definitions of derived modules", |c| {
@@ -223,6 +225,7 @@ impl Store {
     }
 
     /// Returns the enabled modules that a pattern selects, or the reason why there are too many.
+    #[boxed]
     pub async fn derived_matches(
         &self,
         selector: &Selector,
@@ -232,6 +235,7 @@ impl Store {
     }
 
     /// Reads the current state of derived modules, of their inputs and of the `further` modules.
+    #[boxed]
     pub async fn derived_snapshot(
         &self,
         definitions: &Definitions,
@@ -245,6 +249,7 @@ impl Store {
     }
 
     /// Reads a numeric module's samples for a prediction; `None` = some are in the history database, which is unreachable.
+    #[boxed]
     pub async fn prediction_window(
         &self,
         id: ModuleId,
@@ -254,10 +259,9 @@ impl Store {
         let reader = self.sample_reader();
         // The value at the start of the range may have been stored up to a day earlier.
         let earlier = (range.0 - 2 * elpis_monitor::UNCHANGED_STORE_INTERVAL_S, range.0);
-        let (mut rows, mut is_incomplete) =
-            Box::pin(reader.newest_with_status(&module, range, MAX_SAMPLES)).await?;
+        let (mut rows, mut is_incomplete) = reader.newest_with_status(&module, range, MAX_SAMPLES).await?;
         if rows.len() < MAX_SAMPLES as usize {
-            let (before, is_missing) = Box::pin(reader.newest_with_status(&module, earlier, 1)).await?;
+            let (before, is_missing) = reader.newest_with_status(&module, earlier, 1).await?;
             rows.extend(before);
             is_incomplete |= is_missing;
         }

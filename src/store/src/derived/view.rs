@@ -5,7 +5,7 @@ use super::{inputs, names};
 use crate::named_object::Audited;
 use crate::pool::run;
 use crate::scoped::scoped_reads;
-use crate::{Scope, ScopedStore, Store, StoreError};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_derived::{
     Definition, Definitions, Evaluation, Formula, InputName, Kind, MAX_DEPTH, Member, ModuleInfo, Snapshot,
     evaluate,
@@ -222,6 +222,7 @@ async fn read(
 
 impl Store {
     /// Lists the derived modules of one type by name.
+    #[boxed]
     pub async fn derived_modules(&self, kind: Kind) -> Result<Vec<DerivedModule>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing derived modules", |c| Ok(
@@ -230,6 +231,7 @@ impl Store {
     }
 
     /// Returns the derived module with this ID.
+    #[boxed]
     pub async fn derived_module(&self, id: ModuleId) -> Result<Option<DerivedModule>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a derived module", |c| Ok(read(c, self.scope(), |one, _| *one == id)
@@ -238,6 +240,7 @@ impl Store {
     }
 
     /// Evaluates a service, and returns its members at all levels. Empty if the service is disabled or in a cycle.
+    #[boxed]
     pub async fn service_tree(&self, id: ModuleId, now: i64) -> Result<ServiceTree, StoreError> {
         let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
         let active = alerting.downtimes.into_iter().filter(|one| one.active_until(now, &zone).is_some());

@@ -11,6 +11,7 @@ use crate::statements::statements;
 use crate::{
     Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError, agent_overrides, credentials,
 };
+use async_trait::async_trait;
 use elpis_monitor::check::definition;
 use elpis_monitor::{Agent, AgentId, Module, ModuleId, SettingValues};
 use serde::{Deserialize, Serialize};
@@ -224,6 +225,7 @@ async fn assign(
     Ok(affected)
 }
 
+#[async_trait]
 impl Command for AcceptHosts {
     type Output = Accepted;
     const DESCRIPTION: &'static str = "accepting discovered hosts";

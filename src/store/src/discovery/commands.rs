@@ -9,10 +9,11 @@ use crate::audit::values;
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, DEFAULT_GROUP, denied, json_ids, writable_group};
 use crate::credentials::{self, SaveCredential};
-use crate::error::or_default_before_migration;
 use crate::named_object::{explain_duplicate, invalid, require_table};
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::setting::apply_changes;
 use elpis_monitor::{GroupId, SettingValues};
 use sqlx::mysql::MySqlConnection;
@@ -112,6 +113,7 @@ impl SaveTask {
     }
 }
 
+#[async_trait]
 impl Command for SaveTask {
     /// The task's name.
     type Output = String;
@@ -148,7 +150,7 @@ impl Command for SaveTask {
                 )
                 .into());
             }
-            affected = Box::pin(credential.apply(c, now)).await?.affected;
+            affected = credential.apply(c, now).await?.affected;
         }
         verify_credentials(c, &settings).await?;
         self.write(c, stored.as_ref(), &settings, address_count, now).await?;
@@ -179,6 +181,7 @@ impl Command for SaveTask {
 #[derive(Clone, Debug)]
 pub struct DeleteTask(pub String);
 
+#[async_trait]
 impl Command for DeleteTask {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a discovery task";
@@ -203,6 +206,7 @@ pub struct RequestScan {
     pub cluster: String,
 }
 
+#[async_trait]
 impl Command for RequestScan {
     type Output = ();
     const DESCRIPTION: &'static str = "requesting a scan";
@@ -235,6 +239,7 @@ impl Command for RequestScan {
 #[derive(Clone, Debug)]
 pub struct CancelScan(pub String);
 
+#[async_trait]
 impl Command for CancelScan {
     type Output = ();
     const DESCRIPTION: &'static str = "cancelling a scan";
@@ -265,6 +270,7 @@ pub struct IgnoreHosts {
     pub is_ignored: bool,
 }
 
+#[async_trait]
 impl Command for IgnoreHosts {
     /// The number of hosts that changed.
     type Output = usize;

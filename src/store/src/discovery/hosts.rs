@@ -3,11 +3,11 @@
 
 use super::{Task, decode};
 use crate::command::json_ids;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{Scope, ScopedStore, Store, StoreError};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use serde::{Deserialize, Serialize};
 use sqlx::Row;
@@ -185,12 +185,14 @@ pub(super) async fn list(
 
 impl Store {
     /// Returns a task's hosts, sorted by address.
+    #[boxed]
     pub async fn discovered_hosts(&self, task: &Task) -> Result<Vec<Host>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing discovered hosts", |c| Ok(list(c, task.id, self.scope()).await?))
     }
 
     /// Returns the number of hosts in each state, by the ID of their task.
+    #[boxed]
     pub async fn discovered_host_counts(&self) -> Result<HashMap<u32, HostCounts>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(u32, i64, String)> = run!(conn, "counting discovered hosts", |c| {
@@ -206,6 +208,7 @@ impl Store {
     }
 
     /// Returns the scanner's JSON record of each of these hosts, by ID.
+    #[boxed]
     pub async fn discovered_devices(&self, hosts: &[&Host]) -> Result<HashMap<u32, String>, StoreError> {
         let (mut conn, mut devices) = (self.acquire().await?, HashMap::new());
         for chunk in hosts.chunks(DEVICES_PER_QUERY) {

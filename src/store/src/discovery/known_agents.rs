@@ -3,7 +3,7 @@
 use super::{HostSummary, decode};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
@@ -53,6 +53,7 @@ pub(super) async fn load(c: &mut MySqlConnection) -> Result<Vec<KnownAgent>, sql
 
 impl Store {
     /// Returns all agents, for matching them with discovered hosts.
+    #[boxed]
     pub async fn known_agents(&self) -> Result<Vec<KnownAgent>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the addresses of agents", |c| Ok(load(c).await?))

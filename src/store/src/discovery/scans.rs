@@ -6,7 +6,7 @@ use crate::command::json_ids;
 use crate::credentials::{self, Credential, CredentialSet};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{AuditContext, CommitError, Scope, Store, StoreError, Writer};
+use crate::{AuditContext, CommitError, Scope, Store, StoreError, Writer, boxed};
 use elpis_monitor::AgentId;
 use elpis_monitor::format::ellipsize;
 use serde_json::{Value, json};
@@ -128,6 +128,7 @@ async fn insert_event(
 
 impl Store {
     /// Queues a scan of each task that is due.
+    #[boxed]
     pub async fn queue_due_scans(&self, w: &Writer, cluster: &str, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "queueing scheduled scans", |c| {
             let due: Vec<u32> =
@@ -137,6 +138,7 @@ impl Store {
     }
 
     /// Records the start of an attempt. Returns `false` if the scan is no longer wanted.
+    #[boxed]
     pub async fn start_scan(&self, w: &Writer, task: &Task, now: i64) -> Result<bool, CommitError> {
         Ok(fenced!(self, w, "starting a scan", |c| {
             let is_wanted = lock_scan(c, task).await?;
@@ -154,6 +156,7 @@ impl Store {
     }
 
     /// Records the progress of queued and running scans, which also shows that a worker is handling them.
+    #[boxed]
     pub async fn record_scan_progress(
         &self,
         w: &Writer,
@@ -171,6 +174,7 @@ impl Store {
     }
 
     /// Returns a task's credentials. Fails if one is missing or unreadable.
+    #[boxed]
     pub async fn scan_credentials(&self, task: &Task) -> Result<CredentialSet, StoreError> {
         let (names, mut conn) = (task.settings.credentials(), self.acquire().await?);
         let set = run!(conn, "reading credentials", |c| credentials::load(c, &names, &Scope::All).await)?;
@@ -184,6 +188,7 @@ impl Store {
 
     /// Stores hosts in several transactions. Returns `false` if the scan is no longer wanted. After an error, the hosts
     /// must be matched with the stored ones again.
+    #[boxed]
     pub async fn save_found_hosts(
         &self,
         w: &Writer,
@@ -210,6 +215,7 @@ impl Store {
     }
 
     /// Accepts hosts on behalf of the task's rule, with audit log entries.
+    #[boxed]
     pub async fn accept_by_rule(
         &self,
         w: &Writer,
@@ -234,6 +240,7 @@ impl Store {
     }
 
     /// Ends a scan successfully, with an event if hosts are new or gone.
+    #[boxed]
     pub async fn complete_scan(
         &self,
         w: &Writer,
@@ -267,6 +274,7 @@ impl Store {
     }
 
     /// Ends a scan with an error and an event.
+    #[boxed]
     pub async fn fail_scan(&self, w: &Writer, task: &Task, error: &str, now: i64) -> Result<(), CommitError> {
         let error = ellipsize(error, 990);
         Ok(fenced!(self, w, "recording a failed scan", |c| {

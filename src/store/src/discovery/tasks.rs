@@ -3,11 +3,11 @@
 use super::{TaskSettings, decode};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, json_ids};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{AuditAction, AuditChange, Scope, ScopedStore, Store, StoreError};
+use crate::{AuditAction, AuditChange, Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use elpis_monitor::format::ellipsize;
 use sqlx::Row;
@@ -235,12 +235,14 @@ pub(super) async fn list(c: &mut MySqlConnection, scope: &Scope) -> Result<Vec<T
 
 impl Store {
     /// Returns the discovery tasks, sorted by name.
+    #[boxed]
     pub async fn discovery_tasks(&self) -> Result<Vec<Task>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing the discovery tasks", |c| Ok(list(c, self.scope()).await?))
     }
 
     /// Returns the discovery task with this name.
+    #[boxed]
     pub async fn discovery_task(&self, name: &str) -> Result<Task, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a discovery task", |c| {

@@ -4,7 +4,8 @@ use crate::batch::TxAbort;
 use crate::command::{Applied, AuditAction, AuditChange, Command};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of days: a hundred years.
@@ -99,6 +100,7 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<CompactionSettings, 
 
 impl Store {
     /// Returns the downsampling settings.
+    #[boxed]
     pub async fn compaction(&self) -> Result<CompactionSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the downsampling settings", |c| Ok(read(c).await?))
@@ -114,6 +116,7 @@ pub struct SetCompaction {
     pub step_h: u32,
 }
 
+#[async_trait]
 impl Command for SetCompaction {
     type Output = ();
     const DESCRIPTION: &'static str = "saving the downsampling settings";

@@ -1,12 +1,12 @@
 //! The cluster's keys for enrolled agents. They are created once, and replaced only if they cannot be decrypted.
 
 use crate::batch::{TxAbort, fenced};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::columns::{ENDPOINT_BUNDLE, SIGNING_KEY};
 use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
-use crate::{CommitError, Secret, Store, StoreError, Writer};
+use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::SigningKey;
 use sqlx::mysql::MySqlConnection;
 use std::sync::Arc;
@@ -82,6 +82,7 @@ pub(crate) async fn lock(c: &mut MySqlConnection) -> Result<(), TxAbort> {
 
 impl Store {
     /// Stores `candidate` unless the cluster has keys already, and returns the keys in use.
+    #[boxed]
     pub async fn ensure_agent_authority(
         &self,
         w: &Writer,
@@ -91,6 +92,7 @@ impl Store {
     }
 
     /// Returns the cluster's keys for enrolled agents, or `None` if they have not been created yet.
+    #[boxed]
     pub async fn agent_authority(&self) -> Result<Option<Authority>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the enrollment keys", |c| read_authority(c).await)

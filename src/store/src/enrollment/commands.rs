@@ -7,9 +7,12 @@ use crate::agent_config::identity_changed;
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::truncate;
 use crate::command::{CommandScope, GroupTargets, agent_scope};
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer};
+use crate::{
+    Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer, boxed,
+};
+use async_trait::async_trait;
 use elpis_agent_protocol::messages::AgentInfo;
 use elpis_agent_protocol::{EncryptionKey, PublicKey};
 use elpis_monitor::GroupId;
@@ -96,6 +99,7 @@ fn info_text(text: &str) -> String {
     truncate(text, 64).replace(char::is_control, " ")
 }
 
+#[async_trait]
 impl Command for EnrollAgent {
     /// The identity, or the state of a token that cannot be used; `None` = there is no such token.
     type Output = Result<Identity, Option<TokenState>>;
@@ -179,6 +183,7 @@ async fn lock_identity(c: &mut MySqlConnection, name: &str) -> Result<Identity, 
 #[derive(Clone, Debug)]
 pub struct RevokeIdentity(pub String);
 
+#[async_trait]
 impl Command for RevokeIdentity {
     type Output = ();
     const DESCRIPTION: &'static str = "revoking an agent identity";
@@ -202,6 +207,7 @@ impl Command for RevokeIdentity {
 #[derive(Clone, Debug)]
 pub struct DeleteIdentity(pub String);
 
+#[async_trait]
 impl Command for DeleteIdentity {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an agent identity";
@@ -220,6 +226,7 @@ impl Command for DeleteIdentity {
 
 impl Store {
     /// Records that the agent with this key has checked in and received a certificate.
+    #[boxed]
     pub async fn record_check_in(
         &self,
         w: &Writer,

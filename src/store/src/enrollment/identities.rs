@@ -2,10 +2,10 @@
 
 use crate::columns::Reader;
 use crate::command::agent_scope::group_of_name;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_agent_protocol::{EncryptionKey, PublicKey};
 use elpis_monitor::GroupId;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -90,6 +90,7 @@ pub(super) async fn read_by_key(
 
 impl Store {
     /// Returns the active or revoked identity with this name.
+    #[boxed]
     pub async fn identity(&self, name: &str) -> Result<Option<Identity>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an agent identity", |c| {
@@ -99,6 +100,7 @@ impl Store {
     }
 
     /// Returns the active or revoked identity with this key.
+    #[boxed]
     pub async fn identity_by_key(&self, key: &PublicKey) -> Result<Option<Identity>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an agent identity", |c| Ok(read_by_key(c, key).await?))

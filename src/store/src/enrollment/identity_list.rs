@@ -2,11 +2,11 @@
 
 use super::identities::{Identity, identity, identity_columns};
 use crate::columns::Reader;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use sqlx::mysql::MySqlRow;
 
@@ -64,6 +64,7 @@ fn identity_row(row: &MySqlRow) -> Result<IdentityRow, sqlx::Error> {
 
 impl Store {
     /// Returns a page of identities, sorted by name, and the number of all that match.
+    #[boxed]
     pub async fn identity_list(
         &self,
         filter: &IdentityFilter,

@@ -4,10 +4,11 @@ use super::authority::{self, Authority};
 use crate::batch::TxAbort;
 use crate::columns::Reader;
 use crate::command::{CommandScope, GroupTargets, top_group};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, Secret, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::setting::parse_line;
 use elpis_monitor::{GroupId, normalize_name};
@@ -132,6 +133,7 @@ pub(super) async fn read_by_secret(
 
 impl Store {
     /// Returns all enrollment tokens, newest first.
+    #[boxed]
     pub async fn enrollment_tokens(&self) -> Result<Vec<Token>, StoreError> {
         let mut conn = self.acquire().await?;
         let tokens: Vec<Token> = run!(conn, "reading the enrollment tokens", |c| Ok(read_all(c).await?))?;
@@ -139,6 +141,7 @@ impl Store {
     }
 
     /// Returns the token with this secret, whatever its state.
+    #[boxed]
     pub async fn enrollment_token(&self, secret: &Secret) -> Result<Option<Token>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an enrollment token", |c| Ok(read_by_secret(c, secret).await?))
@@ -183,6 +186,7 @@ impl CreateToken {
     }
 }
 
+#[async_trait]
 impl Command for CreateToken {
     /// The token and the cluster's keys.
     type Output = (Token, Authority);
@@ -254,6 +258,7 @@ impl Command for CreateToken {
 #[derive(Clone, Copy, Debug)]
 pub struct RevokeToken(pub u32);
 
+#[async_trait]
 impl Command for RevokeToken {
     type Output = ();
     const DESCRIPTION: &'static str = "revoking an enrollment token";

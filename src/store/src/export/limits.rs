@@ -2,10 +2,10 @@
 
 use crate::batch::{fenced, write};
 use crate::encryption_report::system_event;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -97,6 +97,7 @@ impl Queue {
 
 impl Store {
     /// Enforces the limits of all queues, deletes those of deleted targets, and records the sizes.
+    #[boxed]
     pub async fn maintain_export_queues(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
         let mut queues = self.measure_export_queues(now).await.map_err(CommitError::NotCommitted)?;
         for (target, queue) in &mut queues {

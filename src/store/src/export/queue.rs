@@ -10,7 +10,7 @@ use crate::bulk::truncate;
 use crate::command::json_ids;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::export::{EXPORTED_AGENT_VERSION, QueueEntry, Series, Tally};
 use elpis_monitor::{ModuleId, ModuleType};
 
@@ -50,6 +50,7 @@ pub struct QueueHead {
 
 impl Store {
     /// Records that the job runs on `node`, and binds new targets to this cluster. Those of another cluster stay with it.
+    #[boxed]
     pub async fn claim_export_targets(
         &self,
         w: &Writer,
@@ -64,6 +65,7 @@ impl Store {
     }
 
     /// Returns the oldest rows of a target's queue.
+    #[boxed]
     pub async fn export_queue_head(&self, target: u32) -> Result<QueueHead, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an export queue", |c| {
@@ -95,6 +97,7 @@ impl Store {
     }
 
     /// Returns the names and types of those of these modules that still exist.
+    #[boxed]
     pub async fn export_series(&self, modules: &[ModuleId]) -> Result<Vec<(ModuleId, Series)>, StoreError> {
         type Row = (u32, String, String, u32, String, String, u16, String, u32);
         let (mut conn, ids) = (self.acquire().await?, json_ids(modules.iter().map(|id| id.0)));
@@ -124,6 +127,7 @@ impl Store {
     }
 
     /// Deletes delivered rows and counts their samples. Repeating this counts nothing twice.
+    #[boxed]
     pub async fn finish_export_delivery(
         &self,
         w: &Writer,
@@ -148,6 +152,7 @@ impl Store {
     }
 
     /// Records a temporary error. The target counts as failing until it has taken samples again.
+    #[boxed]
     pub async fn record_export_error(
         &self,
         w: &Writer,

@@ -2,10 +2,10 @@
 
 use crate::alerts::{GROUP_TREE, with_descendants};
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::alert::Scope;
 
 /// Data servers enforce the queues' limits if the job has not done so for this many seconds.
@@ -33,6 +33,7 @@ pub(super) fn parse_group_ids(json: &str) -> Result<Vec<u32>, sqlx::Error> {
 
 impl Store {
     /// Returns the modules of all targets, including paused ones.
+    #[boxed]
     pub async fn export_selection(&self) -> Result<ExportSelection, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the exported modules", |c| {
@@ -53,6 +54,7 @@ impl Store {
     }
 
     /// Enforces the queues' limits if the job has stopped doing so. Of concurrent callers, only one does the work.
+    #[boxed]
     pub async fn maintain_overdue_export_queues(
         &self,
         w: &Writer,
@@ -67,6 +69,6 @@ impl Store {
             Ok(sqlx::query(CLAIM_MAINTENANCE).bind(now).bind(overdue).execute(&mut *c).await?.rows_affected()
                 > 0)
         })?;
-        if is_claimed { Box::pin(self.maintain_export_queues(w, now)).await } else { Ok(()) }
+        if is_claimed { self.maintain_export_queues(w, now).await } else { Ok(()) }
     }
 }

@@ -2,12 +2,12 @@
 
 use super::selection::parse_group_ids;
 use crate::columns::Reader;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::columns::EXPORT_SECRET;
 use crate::secrets::{Codec, require_readable};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use elpis_monitor::export::{Destination, Protocol};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -270,6 +270,7 @@ pub(crate) async fn names_in_group(
 
 impl Store {
     /// Returns all export targets, sorted by name.
+    #[boxed]
     pub async fn export_targets(&self) -> Result<Vec<ExportTargetRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the export targets", |c| Ok(Box::pin(read(c)).await?))

@@ -2,7 +2,7 @@
 //! no privileges.
 
 use crate::pool::run;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{Executor, Row};
 use std::collections::HashMap;
@@ -21,6 +21,7 @@ const QUERIES: [&str; 2] = [
 
 impl Store {
     /// Returns the server settings that endanger committed data, each with its remedy.
+    #[boxed]
     pub async fn server_warnings(&self) -> Result<Vec<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the server's settings", |c| Ok(read_warnings(c).await?))

@@ -11,7 +11,7 @@ use crate::late_samples::delete_samples_sql;
 use crate::load::pad_keys;
 use crate::pool::run;
 use crate::purge::partitions;
-use crate::{CommitError, HistorySettings, Store, StoreError, Writer};
+use crate::{CommitError, HistorySettings, Store, StoreError, Writer, boxed};
 use elpis_monitor::Value;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -106,6 +106,7 @@ pub struct ArchiveStats {
 impl Store {
     /// Archives data that is old enough, for about `time_limit`. `None` = no history database is configured,
     /// or archiving is off.
+    #[boxed]
     pub async fn archive_history(
         &self,
         w: &Writer,

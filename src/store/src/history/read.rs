@@ -6,10 +6,10 @@
 
 use super::explain_error;
 use super::plan::{ArchiveState, Progress};
-use crate::agent_info::is_schema_outdated;
 use crate::pool::{Conn, run};
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{HistorySettings, Store, StoreError};
+use crate::{HistorySettings, Store, StoreError, boxed};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore};
@@ -92,6 +92,7 @@ pub(crate) struct ArchiveBoundary {
 impl Store {
     /// Returns the archiving progress for this history database. It is empty if the schema predates
     /// archiving.
+    #[boxed]
     pub async fn history_progress(&self, history: &HistorySettings) -> Result<Progress, StoreError> {
         let mut conn = self.acquire().await?;
         let json: Option<String> = run!(conn, "reading the archiving progress", |c| {
@@ -111,6 +112,7 @@ impl Store {
     }
 
     /// Returns the host name that the main database's server reports.
+    #[boxed]
     pub async fn host_name(&self) -> Result<String, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the server's host name", |c| Ok(sqlx::query_scalar(HOST)

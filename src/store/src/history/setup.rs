@@ -3,7 +3,7 @@
 use super::target::ownership_problem;
 use super::{explain_error, has_error_number};
 use crate::migrate::migrate_history;
-use crate::{HistoryRetention, HistorySettings, StoreError, TableSize};
+use crate::{HistoryRetention, HistorySettings, StoreError, TableSize, boxed};
 use serde::Serialize;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
@@ -74,6 +74,7 @@ impl HistoryInspection {
 }
 
 /// Inspects the server, the account and the database's content, for at most `limit`.
+#[boxed]
 pub async fn inspect_history(history: &HistorySettings, limit: Duration) -> HistoryInspection {
     let mut inspection = HistoryInspection::default();
     let timed_out =
@@ -168,6 +169,7 @@ async fn run_inspection(
 }
 
 /// Stores the retention periods in the history database. Its tables must exist.
+#[boxed]
 pub async fn set_history_retention(
     history: &HistorySettings,
     retention: HistoryRetention,
@@ -201,6 +203,7 @@ fn quote_account(account: &str) -> String {
 
 /// Creates or migrates the history database's tables, and returns its ID. The caller has already inspected
 /// the database.
+#[boxed]
 pub async fn create_history_schema(history: &HistorySettings) -> Result<String, StoreError> {
     let create = async {
         let endpoint = history.endpoint();
@@ -218,6 +221,7 @@ pub async fn create_history_schema(history: &HistorySettings) -> Result<String, 
 
 /// Records which cluster owns the history database, because module IDs of different clusters overlap. Fails
 /// if another cluster owns it, unless `take_over` is set. The tables must exist.
+#[boxed]
 pub async fn claim_history(
     history: &HistorySettings,
     cluster: &str,

@@ -2,13 +2,14 @@
 
 use super::{Mapping, Provider, read, revoke};
 use crate::access::{Catalog, NamedGrant, ROLES_SHARED, RoleGrant, load_catalog};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::TxAbort;
 use crate::error::{DUPLICATE, number};
+use crate::schema_state::is_schema_outdated;
 use crate::secrets::Codec;
 use crate::secrets::columns::PROVIDER_SECRET;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, HIDDEN_VALUE, StoreError};
+use async_trait::async_trait;
 use elpis_access::{Access, Permission};
 use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::setting::{format_bool, parse_line};
@@ -209,6 +210,7 @@ async fn update(c: &mut MySqlConnection, before: Option<&Provider>, after: &Prov
     Ok(())
 }
 
+#[async_trait]
 impl Command for SaveProvider {
     type Output = ();
     const DESCRIPTION: &'static str = "saving an identity provider";
@@ -277,6 +279,7 @@ pub struct DeleteProvider {
     pub name: String,
 }
 
+#[async_trait]
 impl Command for DeleteProvider {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an identity provider";

@@ -3,7 +3,7 @@
 use super::Provider;
 use crate::batch::fenced;
 use crate::statements::statements;
-use crate::{CommitError, Store, Writer};
+use crate::{CommitError, Store, Writer, boxed};
 use elpis_monitor::format::ellipsize;
 
 /// Minimum time between two events about one provider, in seconds.
@@ -21,6 +21,7 @@ statements! {
 
 impl Store {
     /// Stores a provider's last error, and raises a warning event unless there was one recently.
+    #[boxed]
     pub async fn record_provider_failure(
         &self,
         w: &Writer,
@@ -46,6 +47,7 @@ impl Store {
     }
 
     /// Clears a provider's last error.
+    #[boxed]
     pub async fn record_provider_success(&self, w: &Writer, provider: &Provider) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "clearing an identity provider's error", |c| {
             sqlx::query(CLEAR_PROVIDER_ERROR).bind(provider.id).execute(&mut *c).await?;
@@ -54,6 +56,7 @@ impl Store {
     }
 
     /// Claims the re-check that follows the one at `previous`. Returns `false` if another node has claimed it.
+    #[boxed]
     pub async fn claim_provider_recheck(
         &self,
         w: &Writer,

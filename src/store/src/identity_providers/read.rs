@@ -2,12 +2,12 @@
 
 use super::{Provider, ProviderType};
 use crate::access::{Catalog, ROLES, RoleGrant, load_catalog};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::secrets::columns::PROVIDER_SECRET;
 use crate::statements::statements;
-use crate::{ScopedStore, Secret, Store, StoreError};
+use crate::{ScopedStore, Secret, Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeSet, HashMap};
 
@@ -160,12 +160,14 @@ pub(super) async fn users(c: &mut MySqlConnection, provider: &str) -> Result<Vec
 
 impl Store {
     /// Returns all identity providers, by name.
+    #[boxed]
     pub async fn identity_providers(&self) -> Result<Vec<ProviderRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading identity providers", |c| fetch(c, ALL_PROVIDERS, None).await)
     }
 
     /// Returns all identity providers, with what their mappings refer to.
+    #[boxed]
     pub async fn provider_list(&self) -> Result<ProviderList, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading identity providers", |c| {
@@ -178,6 +180,7 @@ impl Store {
     }
 
     /// Returns the users of a provider, by name.
+    #[boxed]
     pub async fn provider_users(&self, provider: &str) -> Result<Vec<ProviderUser>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an identity provider's users", |c| Ok(users(c, provider).await?))

@@ -1,9 +1,9 @@
 //! The state of the enabled providers, for self-monitoring.
 
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 
 statements! {
     PROVIDER_STATES = "SELECT name, last_error FROM tidentity_provider WHERE enabled<>0 ORDER BY name";
@@ -20,6 +20,7 @@ pub struct ProviderState {
 
 impl Store {
     /// Returns the state of each enabled provider, by name. Before the migration, there are none.
+    #[boxed]
     pub async fn provider_states(&self) -> Result<Vec<ProviderState>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the state of identity providers", |c| {

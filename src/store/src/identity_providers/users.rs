@@ -6,6 +6,7 @@ use crate::batch::TxAbort;
 use crate::error::{DUPLICATE, number};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of users of one provider, which also bounds a re-check.
@@ -123,6 +124,7 @@ impl ProvisionUser<'_> {
     }
 }
 
+#[async_trait]
 impl Command for ProvisionUser<'_> {
     /// The user's name; `None` = the user has no role, and must not sign in.
     type Output = Option<String>;
@@ -177,6 +179,7 @@ pub struct UpdateProviderUser<'a> {
     pub mappings: Result<Vec<Mapping>, &'static str>,
 }
 
+#[async_trait]
 impl Command for UpdateProviderUser<'_> {
     type Output = ();
     const DESCRIPTION: &'static str = "updating a directory user";

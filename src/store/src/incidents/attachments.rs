@@ -4,7 +4,8 @@ use super::{lock, log_change, part_not_found, read, with_part};
 use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Applied, Command, GroupTargets, Store, StoreError};
+use crate::{Applied, Command, GroupTargets, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
@@ -98,6 +99,7 @@ impl std::fmt::Debug for AddAttachment {
     }
 }
 
+#[async_trait]
 impl Command for AddAttachment {
     type Output = u32;
     const DESCRIPTION: &'static str = "attaching a file to an incident";
@@ -151,6 +153,7 @@ pub struct DeleteAttachment {
     pub user: String,
 }
 
+#[async_trait]
 impl Command for DeleteAttachment {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an attachment of an incident";
@@ -172,6 +175,7 @@ impl Command for DeleteAttachment {
 
 impl Store {
     /// Returns the name and content of an attachment.
+    #[boxed]
     pub async fn incident_attachment(&self, incident: u32, id: u32) -> Result<(String, Vec<u8>), StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an attachment", |c| {

@@ -9,6 +9,7 @@ use crate::batch::TxAbort;
 use crate::command::{CommandScope, top_group, writable_group};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, SettingsUpdate, StoreError};
+use async_trait::async_trait;
 use elpis_access::Permission;
 use elpis_monitor::setting::{SettingChange, apply_changes};
 use elpis_monitor::{GroupId, SettingValues};
@@ -93,6 +94,7 @@ pub struct OpenIncident {
     pub request_key: [u8; 16],
 }
 
+#[async_trait]
 impl Command for OpenIncident {
     type Output = u32;
     const DESCRIPTION: &'static str = "opening an incident";
@@ -150,6 +152,7 @@ pub struct SetIncident {
     pub user: String,
 }
 
+#[async_trait]
 impl Command for SetIncident {
     type Output = ();
     const DESCRIPTION: &'static str = "changing an incident";
@@ -195,6 +198,7 @@ impl Command for SetIncident {
 #[derive(Clone, Debug)]
 pub struct DeleteIncident(pub u32);
 
+#[async_trait]
 impl Command for DeleteIncident {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an incident";

@@ -11,7 +11,8 @@ use crate::pool::run;
 use crate::read::scoped_event_text;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Applied, Command, GroupTargets, ModuleRow, Problem, Scope, Store, StoreError};
+use crate::{Applied, Command, GroupTargets, ModuleRow, Problem, Scope, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::format::ellipsize;
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -158,6 +159,7 @@ pub struct AddLinks {
     pub links: Vec<LinkRow>,
 }
 
+#[async_trait]
 impl Command for AddLinks {
     type Output = ();
     const DESCRIPTION: &'static str = "linking problems and events to an incident";
@@ -193,6 +195,7 @@ pub struct DeleteLink {
     pub id: u32,
 }
 
+#[async_trait]
 impl Command for DeleteLink {
     type Output = ();
     const DESCRIPTION: &'static str = "removing a link from an incident";
@@ -217,6 +220,7 @@ impl Store {
     ///
     /// # Errors
     /// If one of them is not in the main database, or not in the scope.
+    #[boxed]
     pub async fn linkable_events(&self, ids: &[u64]) -> Result<Vec<LinkRow>, StoreError> {
         let list = Value::from_iter(ids.iter().copied().collect::<BTreeSet<u64>>()).to_string();
         let mut conn = self.acquire().await?;

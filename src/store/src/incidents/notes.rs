@@ -5,6 +5,7 @@ use super::{lock, log_change, part_not_found, touch, with_part};
 use crate::batch::TxAbort;
 use crate::statements::statements;
 use crate::{Applied, Command, GroupTargets, StoreError};
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 
 const MAX_NOTES: i64 = 500;
@@ -31,6 +32,7 @@ pub struct AddNote {
     pub request_key: [u8; 16],
 }
 
+#[async_trait]
 impl Command for AddNote {
     type Output = u32;
     const DESCRIPTION: &'static str = "adding a note to an incident";
@@ -76,6 +78,7 @@ pub struct DeleteNote {
     pub user: String,
 }
 
+#[async_trait]
 impl Command for DeleteNote {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a note of an incident";

@@ -9,7 +9,7 @@ use crate::columns::Reader;
 use crate::pool::run;
 use crate::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::statements::statements;
-use crate::{Scope, Store, StoreError};
+use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use serde_json::{Value, json};
 use sqlx::Row;
@@ -268,6 +268,7 @@ async fn add_related(
 
 impl Store {
     /// Returns a page of the matching incidents and their total number. The newest come first, and closed ones last.
+    #[boxed]
     pub async fn incidents(&self, filter: &IncidentFilter) -> Result<(Vec<IncidentRow>, u64), StoreError> {
         let values = filter_values(filter)?;
         let query = |sql: &'static str| {
@@ -284,12 +285,14 @@ impl Store {
     }
 
     /// Returns an incident.
+    #[boxed]
     pub async fn incident(&self, id: u32) -> Result<IncidentRow, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an incident", |c| incident(c, id, self.scope()).await)
     }
 
     /// Returns an incident with its notes, attachments, links and related activity.
+    #[boxed]
     pub async fn incident_record(&self, id: u32) -> Result<IncidentRecord, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading an incident's timeline", |c| {

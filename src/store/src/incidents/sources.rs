@@ -5,7 +5,8 @@ use super::schema_error;
 use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
 
@@ -46,6 +47,7 @@ pub(super) async fn resolve(c: &mut MySqlConnection, name: &str) -> Result<Strin
 #[derive(Clone, Debug)]
 pub struct AddSource(pub String);
 
+#[async_trait]
 impl Command for AddSource {
     type Output = ();
     const DESCRIPTION: &'static str = "adding an incident source";
@@ -73,6 +75,7 @@ impl Command for AddSource {
 #[derive(Clone, Debug)]
 pub struct DeleteSource(pub String);
 
+#[async_trait]
 impl Command for DeleteSource {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting an incident source";
@@ -88,6 +91,7 @@ impl Command for DeleteSource {
 
 impl Store {
     /// Lists the sources of incidents by name.
+    #[boxed]
     pub async fn incident_sources(&self) -> Result<Vec<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "listing incident sources", |c| list(c).await)

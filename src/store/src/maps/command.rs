@@ -10,6 +10,7 @@ use crate::named_object::{Audited, explain_duplicate, invalid, parse_name, requi
 use crate::share_links::{self, ObjectEdit, SharedObject};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::{GroupId, SettingValues};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -334,6 +335,7 @@ impl SaveMap {
     }
 }
 
+#[async_trait]
 impl Command for SaveMap {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a map";
@@ -386,6 +388,7 @@ impl Command for SaveMap {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteMap(pub u32);
 
+#[async_trait]
 impl Command for DeleteMap {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a map";

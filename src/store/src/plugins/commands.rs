@@ -5,6 +5,7 @@ use crate::batch::TxAbort;
 use crate::credentials::SaveMode;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, Scope, SettingsUpdate, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::format::count_of;
 use elpis_monitor::plugin::{
     MAX_ARGUMENT_BYTES, MAX_TIMEOUT_S, builtin_plugin, validate_name, validate_parameters,
@@ -144,6 +145,7 @@ fn require_fit(plugins: &[Plugin], new: &Plugin) -> Result<(), StoreError> {
     Err(StoreError::Invalid(problem))
 }
 
+#[async_trait]
 impl Command for SavePlugin {
     /// The plugin as it is stored.
     type Output = Plugin;
@@ -183,6 +185,7 @@ impl Command for SavePlugin {
 #[derive(Clone, Debug)]
 pub struct DeletePlugin(pub String);
 
+#[async_trait]
 impl Command for DeletePlugin {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a plugin";

@@ -2,11 +2,11 @@
 
 use super::{Plugin, PluginFile, not_uploaded, parse_output};
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Scope, Store, StoreError};
+use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::plugin::builtin_plugins;
 use sqlx::mysql::MySqlConnection;
@@ -136,18 +136,21 @@ async fn list(c: &mut MySqlConnection, scope: &Scope) -> Result<Vec<PluginRow>, 
 
 impl Store {
     /// Returns the uploaded plugins followed by the built-in ones, each sorted by name.
+    #[boxed]
     pub async fn plugins(&self) -> Result<Vec<PluginRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading plugins", |c| list(c, self.scope()).await)
     }
 
     /// Returns the uploaded plugins, or `None` if the database has not been migrated.
+    #[boxed]
     pub async fn uploaded_plugins(&self) -> Result<Option<Vec<Plugin>>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the uploaded plugins", |c| fetch(c, ALL).await?.map(from_rows).transpose())
     }
 
     /// Returns the files with these SHA-256 hashes, by hash. The caller must limit their total size.
+    #[boxed]
     pub async fn plugin_contents(&self, hashes: &[&str]) -> Result<HashMap<String, Vec<u8>>, StoreError> {
         if hashes.is_empty() {
             return Ok(HashMap::new());
@@ -160,6 +163,7 @@ impl Store {
     }
 
     /// Returns the file with this SHA-256 hash.
+    #[boxed]
     pub async fn plugin_content(&self, sha256: &str) -> Result<Vec<u8>, StoreError> {
         let content = self.plugin_contents(&[sha256]).await?.remove(sha256);
         content.ok_or_else(|| {

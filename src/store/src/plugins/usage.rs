@@ -3,7 +3,7 @@
 use super::{Plugin, read};
 use crate::StoreError;
 use crate::batch::TxAbort;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use elpis_monitor::check::wmi;
 use elpis_monitor::format::is_typo_of;

@@ -1,10 +1,10 @@
 //! Reads the policies that apply to one agent.
 
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{ScopedStore, Store, StoreError};
+use crate::{ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 
 statements! {
@@ -14,6 +14,7 @@ statements! {
 
 impl Store {
     /// Returns the names of the visible policies that apply to an agent.
+    #[boxed]
     pub async fn agent_policies(&self, agent: AgentId) -> Result<Vec<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the policies of an agent", |c| {

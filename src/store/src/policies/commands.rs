@@ -9,6 +9,7 @@ use crate::command::{CommandScope, GroupTargets, find_group, name_unavailable, t
 use crate::named_object::{Audited, invalid, parse_name};
 use crate::templates::StoredTemplate;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError, credentials};
+use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::setting::{check_length, format_bool, parse_line};
@@ -344,6 +345,7 @@ impl SavePolicy {
     }
 }
 
+#[async_trait]
 impl Command for SavePolicy {
     /// The policy's ID.
     type Output = u32;
@@ -407,6 +409,7 @@ pub struct DeletePolicy {
     pub removal: Removal,
 }
 
+#[async_trait]
 impl Command for DeletePolicy {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a policy";
@@ -437,6 +440,7 @@ impl Command for DeletePolicy {
 #[derive(Clone, Debug)]
 pub struct RefreshPolicy(pub String);
 
+#[async_trait]
 impl Command for RefreshPolicy {
     type Output = ();
     const DESCRIPTION: &'static str = "refreshing a policy";

@@ -8,6 +8,7 @@ use crate::batch::TxAbort;
 use crate::command::{CommandScope, GroupTargets};
 use crate::templates::{SaveTemplate, TemplateRow};
 use crate::{Applied, Command, StoreError};
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 
 /// Returns the error for a change that is based on an outdated version of a policy or template.
@@ -26,6 +27,7 @@ pub struct IfUnchanged<'a, C, T> {
     pub base: Option<&'a T>,
 }
 
+#[async_trait]
 impl Command for IfUnchanged<'_, SavePolicy, PolicySpec> {
     type Output = u32;
     const DESCRIPTION: &'static str = SavePolicy::DESCRIPTION;
@@ -45,10 +47,11 @@ impl Command for IfUnchanged<'_, SavePolicy, PolicySpec> {
                 return Err(outdated("policy").into());
             }
         }
-        Box::pin(self.command.apply(c, now)).await
+        self.command.apply(c, now).await
     }
 }
 
+#[async_trait]
 impl Command for IfUnchanged<'_, SaveTemplate, TemplateRow> {
     type Output = u32;
     const DESCRIPTION: &'static str = SaveTemplate::DESCRIPTION;
@@ -69,6 +72,6 @@ impl Command for IfUnchanged<'_, SaveTemplate, TemplateRow> {
                 return Err(outdated("template").into());
             }
         }
-        Box::pin(self.command.apply(c, now)).await
+        self.command.apply(c, now).await
     }
 }

@@ -1,10 +1,10 @@
 //! Which policies are not fully applied, for self-monitoring.
 
 use super::catalog::Definition;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 
 statements! {
     HEALTH = "SELECT p.id, p.definition, p.applied_revision<>p.revision, p.error<>'', \
@@ -27,6 +27,7 @@ pub struct PolicyHealth {
 
 impl Store {
     /// Returns the state of each enabled policy.
+    #[boxed]
     pub async fn policy_health(&self) -> Result<Vec<PolicyHealth>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the state of policies", |c| {

@@ -10,6 +10,7 @@ use crate::command::{CommandScope, GroupTargets, writable_agent};
 use crate::named_object::invalid;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::ModuleId;
 use elpis_monitor::setting::compat::released_key;
 use sqlx::mysql::MySqlConnection;
@@ -28,6 +29,7 @@ pub struct ResetOverrides {
     pub settings: Vec<String>,
 }
 
+#[async_trait]
 impl Command for ResetOverrides {
     type Output = ();
     const DESCRIPTION: &'static str = "resetting a module to its policy";
@@ -69,6 +71,7 @@ pub struct RestorePolicyItems {
     pub item: Option<String>,
 }
 
+#[async_trait]
 impl Command for RestorePolicyItems {
     /// The number of checks and rules.
     type Output = u64;

@@ -9,14 +9,17 @@ use crate::batch::TxAbort;
 use crate::columns::{self, module_columns};
 use crate::command::modules::update_modules;
 use crate::command::{GroupTargets, json_ids};
-use crate::error::or_default_before_migration;
 use crate::keep_alive::KeepAlive;
 use crate::named_object::invalid;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::scoped_reads;
 use crate::secrets::decrypt_modules;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError};
+use crate::{
+    Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError, boxed,
+};
+use async_trait::async_trait;
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{module_settings, parse_line};
 use elpis_monitor::{AgentId, Module, ModuleId, normalize_name};
@@ -110,6 +113,7 @@ async fn read_overrides(
 
 impl Store {
     /// Returns the local changes to the checks of all policies, sorted by agent and check.
+    #[boxed]
     pub async fn policy_overrides(&self) -> Result<Vec<ExportedOverride>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the overrides of policies", |c| Box::pin(read_overrides(c, self.scope())).await)
@@ -159,6 +163,7 @@ impl CheckOverride {
     }
 }
 
+#[async_trait]
 impl Command for ImportOverrides {
     type Output = ();
     const DESCRIPTION: &'static str = "overriding a policy's checks";

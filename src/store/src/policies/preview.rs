@@ -7,7 +7,7 @@ use super::state::{BATCH_AGENTS, PlannedAgent, PolicySet, read_agents};
 use super::{PolicySpec, Removal, SavePolicy};
 use crate::batch::TxAbort;
 use crate::pool::run;
-use crate::{Command, CommitError, ScopedStore, StoreError, templates};
+use crate::{Command, CommitError, ScopedStore, StoreError, boxed, templates};
 use elpis_monitor::setting::SettingChange;
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::{AgentId, ModuleId};
@@ -124,6 +124,7 @@ fn to_store_error(error: impl Into<CommitError>) -> StoreError {
 
 impl ScopedStore {
     /// Returns what [`SavePolicy`] would change, or the error with which it would fail.
+    #[boxed]
     pub async fn preview_policy(
         &self,
         spec: &PolicySpec,
@@ -131,8 +132,10 @@ impl ScopedStore {
     ) -> Result<Preview, StoreError> {
         let command = SavePolicy { spec: spec.clone(), removal, create_only: false };
         command.check()?;
-        let (scope, mut conn) =
-            (self.command_scope(&command).await.map_err(to_store_error)?, self.store.acquire().await?);
+        let (scope, mut conn) = (
+            self.command_scope(&command.group_targets()).await.map_err(to_store_error)?,
+            self.store.acquire().await?,
+        );
         let (mut catalog, mut policy) = run!(conn, "previewing a policy", |c| {
             let resolve = async {
                 let (catalog, agents) = (Catalog::load(c).await?, read_agents(c).await?);
@@ -154,6 +157,7 @@ impl ScopedStore {
     }
 
     /// Returns what saving a template would change through the visible policies that use it.
+    #[boxed]
     pub async fn preview_template(&self, source: &str) -> Result<Preview, StoreError> {
         let (template, mut conn) = (templates::parse(source)?, self.store.acquire().await?);
         let mut catalog = run!(conn, "previewing a template", |c| Catalog::load(c).await)?;

@@ -4,11 +4,11 @@ use super::PolicySpec;
 use super::catalog::{Catalog, StoredPolicy, from_json};
 use super::commands::to_spec;
 use super::state::{read_agents, read_managed_module};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, agent_in_scope, in_scope, scoped_reads};
 use crate::statements::statements;
-use crate::{AgentSummary, HIDDEN_VALUE, ScopedStore, Store, StoreError, displayed_value};
+use crate::{AgentSummary, HIDDEN_VALUE, ScopedStore, Store, StoreError, boxed, displayed_value};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::setting::module_settings;
 use elpis_monitor::{AgentId, Module, ModuleId, RollupStatus};
@@ -196,7 +196,7 @@ impl Store {
         drop(conn);
         let ids: Vec<AgentId> =
             rows.iter().map(|(_, agent)| AgentId(*agent)).collect::<HashSet<_>>().into_iter().collect();
-        let summaries = Box::pin(self.agent_summaries(Some(&ids), now)).await?;
+        let summaries = self.agent_summaries(Some(&ids), now).await?;
         let summaries: HashMap<u32, AgentSummary> =
             summaries.into_iter().map(|one| (one.agent.id.0, one)).collect();
         let mut agents = HashMap::<u32, Vec<AgentSummary>>::new();
@@ -244,6 +244,7 @@ impl Store {
     }
 
     /// Returns all policies, sorted by name.
+    #[boxed]
     pub async fn policies(&self) -> Result<Vec<PolicyRow>, StoreError> {
         let catalog = self.policy_catalog().await?;
         let visible: Vec<_> =
@@ -252,6 +253,7 @@ impl Store {
     }
 
     /// Returns the policy with this name, ignoring case.
+    #[boxed]
     pub async fn policy(&self, name: &str) -> Result<PolicyRow, StoreError> {
         let catalog = self.policy_catalog().await?;
         let mut rows = self.policy_rows(&catalog, &[catalog.visible_policy(name, self.scope())?]).await?;
@@ -259,6 +261,7 @@ impl Store {
     }
 
     /// Returns a policy's agents, the worst first.
+    #[boxed]
     pub async fn policy_agents(&self, name: &str, limit: u32) -> Result<Vec<PolicyAgent>, StoreError> {
         let id = self.policy_catalog().await?.visible_policy(name, self.scope())?.id;
         let mut agents = self.agents_by_policy((id, id)).await?.remove(&id).unwrap_or_default();
@@ -275,6 +278,7 @@ impl Store {
     }
 
     /// Returns a policy's items, failures and conflicts first. Exceptions are those that are overridden or not active.
+    #[boxed]
     pub async fn policy_items(
         &self,
         name: &str,
@@ -305,6 +309,7 @@ impl Store {
     }
 
     /// Returns where a module's settings come from; `None` = no policy manages it.
+    #[boxed]
     pub async fn module_origin(&self, module: ModuleId) -> Result<Option<ModuleOrigin>, StoreError> {
         let mut conn = self.acquire().await?;
         let found =
@@ -330,6 +335,7 @@ impl Store {
     }
 
     /// Returns the checks, settings and rules that policies manage.
+    #[boxed]
     pub async fn policy_managed(&self) -> Result<PolicyManaged, StoreError> {
         let (catalog, mut conn) = (self.policy_catalog().await?, self.acquire().await?);
         let rows: Vec<(u32, Option<String>)> = run!(conn, "reading the modules of policies", |c| {

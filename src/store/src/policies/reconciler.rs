@@ -4,7 +4,7 @@ use super::catalog::Catalog;
 use super::state::{AgentDirectory, BATCH_AGENTS, PlannedAgent, PolicySet, read_agents};
 use super::walks::{DueWalk, WalkId, WalkSchedule};
 use crate::pool::run;
-use crate::{Changes, CommitError, Store, StoreError, Writer};
+use crate::{Changes, CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::AgentId;
 use elpis_templates::{ItemState, TableRow};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -82,6 +82,7 @@ impl Reconciler {
     }
 
     /// Reads what has changed, and applies the policies to one batch of agents. Returns whether there was any work.
+    #[boxed]
     pub async fn step(&mut self, now: i64) -> Result<bool, CommitError> {
         let Some(version) = self.store.policy_version().await.map_err(CommitError::NotCommitted)? else {
             return Ok(false);
@@ -174,11 +175,13 @@ impl Reconciler {
     }
 
     /// Returns at most `limit` tables that are due. Each must be passed to [`Reconciler::finish_walks`].
+    #[boxed]
     pub async fn start_walks(&mut self, limit: usize, now: i64) -> Result<Vec<DueWalk>, StoreError> {
         self.walks.start(&self.store, limit, now).await
     }
 
     /// Records the results of walks. The next steps add and retire the checks of their rows.
+    #[boxed]
     pub async fn finish_walks(
         &mut self,
         results: Vec<(WalkId, Result<Vec<TableRow>, String>)>,

@@ -5,7 +5,7 @@ use super::catalog::{Catalog, StoredPolicy};
 use crate::alerts::load_alerting;
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, lock_rule_settings};
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{AuditChange, Command, DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, StoreError};
 use elpis_monitor::alert::Rule;
@@ -130,7 +130,7 @@ async fn write_rules(
     let unwanted: Vec<String> =
         unwanted.filter_map(|(_, link)| Some(rule_of(link)?.rule.template.name.clone())).collect();
     for name in unwanted {
-        affected.extend(Box::pin(DeleteRule(name).apply(c, now)).await?.affected);
+        affected.extend(DeleteRule(name).apply(c, now).await?.affected);
     }
     for (key, applied) in wanted {
         let name = format!("{}: {key}", stored.name);
@@ -161,7 +161,7 @@ async fn write_rules(
         };
         let command = PutRule { name, values };
         command.check()?;
-        let result = Box::pin(command.apply(c, now)).await?;
+        let result = command.apply(c, now).await?;
         affected.extend(result.affected);
         links.insert(key, RuleLink { id: result.output, applied });
     }

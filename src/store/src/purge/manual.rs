@@ -3,14 +3,14 @@
 
 use super::rows::{AGENT_EVENTS, Database, MODULE_EVENTS, OwnedRows, SAMPLES};
 use super::{DAY, PurgeOutcome};
-use crate::agent_info::is_schema_outdated;
 use crate::batch::{TxAbort, fenced};
 use crate::command::{Applied, AuditAction, AuditChange, Command, REQUEST_JOB_RUN};
-use crate::error::or_default_before_migration;
 use crate::jobs::SAVE_JOB_STATE;
 use crate::pool::run;
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
+use async_trait::async_trait;
 use elpis_monitor::{AgentId, GroupId, ModuleType};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -237,6 +237,7 @@ macro_rules! bound {
 
 impl Store {
     /// Counts the rows that a purge would delete.
+    #[boxed]
     pub async fn count_purge(&self, selection: &PurgeSelection) -> Result<PurgeCount, StoreError> {
         let mut conn = self.acquire().await?;
         let mut counts = [0; 3];
@@ -265,6 +266,7 @@ impl Store {
     }
 
     /// Returns why the `purge` job has postponed deletions from the history database, if it has.
+    #[boxed]
     pub async fn purge_postponement(&self) -> Result<Option<String>, StoreError> {
         Ok(parse::<PurgeProgress>(Some(self.job_state_text(JOB).await?))?.history_problem)
     }
@@ -385,6 +387,7 @@ pub struct RequestPurge {
     pub counts: PurgeCount,
 }
 
+#[async_trait]
 impl Command for RequestPurge {
     type Output = ();
     const DESCRIPTION: &'static str = "requesting a purge";

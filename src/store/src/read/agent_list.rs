@@ -2,6 +2,7 @@
 //! exactly by group.
 
 use super::*;
+use crate::boxed;
 use sqlx::mysql::MySqlRow;
 
 /// Maximum number of words in a search.
@@ -90,6 +91,7 @@ fn summary(row: &MySqlRow, now: i64, fired: &rows::FiredCounts) -> Result<AgentS
 
 impl Store {
     /// Returns all agents, or those in `only`, in no particular order. `now` is cluster time.
+    #[boxed]
     pub async fn agent_summaries(
         &self,
         only: Option<&[AgentId]>,
@@ -121,6 +123,7 @@ impl Store {
 
     /// Returns the parents of at least the descendants of `agent` and the children of its nearest `ancestors`, where both
     /// child and parent are in the scope. If `agent` has children, it returns the parents of all agents.
+    #[boxed]
     pub async fn family_parents(
         &self,
         agent: AgentId,
@@ -140,6 +143,7 @@ impl Store {
     }
 
     /// Returns the number of agents.
+    #[boxed]
     pub async fn count_agents(&self) -> Result<u64, StoreError> {
         read!(self, "counting agents", |c| {
             Ok(sqlx::query_scalar::<_, i64>(COUNT_AGENTS)
@@ -151,6 +155,7 @@ impl Store {
     }
 
     /// Finds words in the names, addresses, descriptions, custom IDs and operating systems of agents, ignoring case.
+    #[boxed]
     pub async fn match_agents(&self, words: &[String]) -> Result<WordMatches, StoreError> {
         if words.len() > MAX_SEARCH_WORDS {
             return Err(StoreError::Invalid(format!(

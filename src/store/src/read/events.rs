@@ -1,8 +1,9 @@
 //! Event search, across the main database and the archived events in the history database.
 
 use super::*;
-use crate::agent_info::is_schema_outdated;
+use crate::boxed;
 use crate::history::query_history;
+use crate::schema_state::is_schema_outdated;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection, MySqlRow};
 use sqlx::query::Query;
@@ -324,12 +325,14 @@ async fn add_names(c: &mut MySqlConnection, scope: &Scope, rows: &mut [EventRow]
 
 impl Store {
     /// Returns events from the main database, newest first.
+    #[boxed]
     pub async fn events(&self, f: &EventFilter) -> Result<Vec<EventRow>, StoreError> {
         read!(self, "reading events", |c| events(c, self.scope(), f, (row_limit(f), f.offset)).await)
     }
 
     /// Returns events from both databases. The history database is queried only if the main one has fewer
     /// events than requested, or if some in between may have been archived.
+    #[boxed]
     pub async fn event_list(&self, f: &EventFilter) -> Result<EventList, StoreError> {
         let mut rows = self.events(f).await?;
         let boundary = self.event_boundary().await?;
@@ -381,11 +384,13 @@ impl Store {
 
     /// Returns the number of matching events in both databases, regardless of the limit and the offset. `None` = counting
     /// takes too long, or the history database is unreachable.
+    #[boxed]
     pub async fn event_count(&self, f: &EventFilter) -> Result<Option<u64>, StoreError> {
         self.event_count_up_to(f, None).await
     }
 
     /// Like [`Store::event_count`], but stops counting at `max`.
+    #[boxed]
     pub async fn event_count_up_to(
         &self,
         f: &EventFilter,

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::AlertMode;
-use crate::agent_info::is_schema_outdated;
+use crate::boxed;
+use crate::schema_state::is_schema_outdated;
 use elpis_monitor::alert::Rule;
 
 statements! {
@@ -25,6 +26,7 @@ pub struct ModuleAlert {
 
 impl Store {
     /// Returns the enabled rules that apply to a module, sorted by name.
+    #[boxed]
     pub async fn module_alerts(&self, row: &ModuleRow) -> Result<Vec<ModuleAlert>, StoreError> {
         let key = format!("id:{}", row.module.agent);
         let (alerting, agent) = tokio::try_join!(self.alerting(None), self.resolve_agent(&key, 0))?;

@@ -6,6 +6,7 @@
 use super::module_names::{ModuleNames, SortedAgents};
 use super::*;
 use crate::ServerKind;
+use crate::boxed;
 use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::format::natural_cmp;
 use std::cmp::Ordering;
@@ -256,11 +257,13 @@ pub(crate) async fn deleted_ids(c: &mut MySqlConnection) -> Result<HashSet<u32>,
 
 impl Store {
     /// Returns the IDs on one page of the module list, and the number of all modules that match.
+    #[boxed]
     pub async fn search_modules(&self, search: &ModuleSearch) -> Result<(Vec<ModuleId>, u64), StoreError> {
         Ok(Box::pin(self.module_catalog(search)).await?.page(search))
     }
 
     /// Like [`Store::search_modules`], but also returns the agents that contain all the words.
+    #[boxed]
     pub async fn search_names(&self, search: &ModuleSearch) -> Result<NameMatches, StoreError> {
         let catalog = Box::pin(self.module_catalog(search)).await?;
         let (modules, module_count) = catalog.page(search);
@@ -305,6 +308,7 @@ impl Store {
     }
 
     /// Returns modules with their states, in the given order. Those that no longer exist are omitted.
+    #[boxed]
     pub async fn modules_by_id(&self, ids: &[ModuleId]) -> Result<Vec<ModuleRow>, StoreError> {
         let list = serde_json::Value::from_iter(ids.iter().map(|id| id.0)).to_string();
         let mut modules: Vec<ModuleRow> = read!(self, "reading modules", |c| {
@@ -317,6 +321,7 @@ impl Store {
     }
 
     /// Returns the number of modules, of one agent or of all.
+    #[boxed]
     pub async fn count_modules(&self, agent: Option<AgentId>) -> Result<u64, StoreError> {
         read!(self, "counting modules", |c| {
             let query = match (agent.map(|id| id.0), self.scope()) {

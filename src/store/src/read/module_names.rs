@@ -6,8 +6,9 @@
 use super::module_list::{PACKED_NAMES, PACKED_NAMES_IN_SCOPE, unpack_ids, unpack_names};
 use super::*;
 use crate::alerts::scope_coverage::MODULE_NAMES as NAMES_BY_AGENT_IDS;
+use crate::boxed;
 use crate::changes::MAX_CHANGES_PER_READ;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use elpis_monitor::format::natural_cmp;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -140,6 +141,7 @@ async fn read_names(
 
 impl Store {
     /// Returns the IDs and names of all modules.
+    #[boxed]
     pub async fn module_names(&self) -> Result<ModuleNames, StoreError> {
         let names = self.module_names_of_any_scope().await?;
         if self.scope().is_all() {

@@ -11,7 +11,7 @@ pub use filter::{PROBLEM_SEVERITIES, ProblemFilter};
 
 use super::*;
 use crate::alerts::channel_access::limiting_group;
-use crate::{NotificationFilter, NotificationRow};
+use crate::{NotificationFilter, NotificationRow, boxed};
 use collect::{Collector, collect};
 use elpis_monitor::alert::{
     AlertingConfig, CascadeNode, Condition, Downtime, Rule, find_suppressing_ancestor,
@@ -308,6 +308,7 @@ impl Store {
 
     /// Returns all problems that match the filter, in no particular order and without their names, values and
     /// notifications. `now` is cluster time.
+    #[boxed]
     pub async fn problem_outlines(
         &self,
         now: i64,
@@ -317,11 +318,13 @@ impl Store {
     }
 
     /// Returns one page of the current problems. `now` is cluster time.
+    #[boxed]
     pub async fn problems(&self, now: i64, query: ProblemQuery) -> Result<ProblemPage, StoreError> {
         self.matching_problems(now, &ProblemFilter::default(), query).await
     }
 
     /// Returns one page of the problems that match the filter. `now` is cluster time.
+    #[boxed]
     pub async fn matching_problems(
         &self,
         now: i64,
@@ -421,6 +424,7 @@ impl Store {
 
     /// Returns the modules of the problems with these ids. An agent that stopped reporting is one problem
     /// that covers all its unknown modules.
+    #[boxed]
     pub async fn modules_of_problems(&self, ids: &[ModuleId], now: i64) -> Result<Vec<ModuleId>, StoreError> {
         let list = json_ids(ids.iter().copied());
         let agent_modules: Vec<u32> = read!(self, "reading the modules of problems", |c| {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ServerKind;
-use crate::agent_info::is_schema_outdated;
+use crate::schema_state::is_schema_outdated;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 
 /// A filter for agents.

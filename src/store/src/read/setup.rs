@@ -1,6 +1,7 @@
 //! What a new installation monitors so far.
 
 use super::*;
+use crate::boxed;
 use elpis_monitor::self_monitoring::AGENT_NAME;
 
 statements! {
@@ -22,6 +23,7 @@ pub struct DataSources {
 
 impl Store {
     /// Returns which kinds of data sources exist.
+    #[boxed]
     pub async fn data_sources(&self) -> Result<DataSources, StoreError> {
         read!(self, "checking for agents and checks", |c| {
             let (check, agent): (i64, i64) =

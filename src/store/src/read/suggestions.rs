@@ -3,7 +3,7 @@
 use crate::pool::run;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Scope, Store, StoreError};
+use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 
 macro_rules! name_has_words {
@@ -34,6 +34,7 @@ fn search_terms(words: &[&str]) -> [String; 3] {
 
 impl Store {
     /// Returns up to 200 modules whose name or agent alias contains each word, as ID, name and agent alias.
+    #[boxed]
     pub async fn suggest_modules(
         &self,
         words: &[&str],
@@ -53,6 +54,7 @@ impl Store {
     }
 
     /// Returns up to 200 distinct module names that contain each word.
+    #[boxed]
     pub async fn suggest_module_names(&self, words: &[&str]) -> Result<Vec<String>, StoreError> {
         let [first, second, rest] = &search_terms(words);
         let mut conn = self.acquire().await?;

@@ -2,10 +2,10 @@
 
 use crate::batch::fenced;
 use crate::bulk::truncate;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 
 /// The age in seconds beyond which a status says nothing about the gateway. Consoles must save it more often.
 pub const GATEWAY_STATUS_MAX_AGE_S: i64 = 90;
@@ -38,6 +38,7 @@ impl GatewayStatus {
 
 impl Store {
     /// Saves the status of a gateway. Does nothing before the database is migrated.
+    #[boxed]
     pub async fn save_remote_gateway(&self, w: &Writer, status: &GatewayStatus) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "saving the status of a remote gateway", |c| {
             let query = sqlx::query(SAVE_GATEWAY).bind(truncate(&status.node, 100)).bind(status.checked_at);
@@ -47,6 +48,7 @@ impl Store {
     }
 
     /// Returns the last status of every gateway, sorted by node. It may include nodes that have left the cluster.
+    #[boxed]
     pub async fn remote_gateways(&self) -> Result<Vec<GatewayStatus>, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, i64, u32, String)> = run!(conn, "reading the remote gateways", |c| {

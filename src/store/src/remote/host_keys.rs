@@ -6,8 +6,9 @@ use crate::batch::{TxAbort, fenced};
 use crate::command::denied;
 use crate::statements::statements;
 use crate::{
-    Applied, AuditAction, Command, CommitError, GroupTargets, Store, StoreError, Writer, credentials,
+    Applied, AuditAction, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed, credentials,
 };
+use async_trait::async_trait;
 use elpis_monitor::setting::SettingChange;
 use elpis_remote_protocol::{HostKey, Protocol};
 use sqlx::mysql::MySqlConnection;
@@ -37,6 +38,7 @@ pub enum HostKeyVerdict {
 impl Store {
     /// Compares the key that a session's device presents with the pinned one. If none is pinned, it pins the key and
     /// writes the audit record `remote host-key pin`. Of concurrent first sessions, only one pins its key.
+    #[boxed]
     pub async fn verify_remote_host_key(
         &self,
         w: &Writer,
@@ -89,6 +91,7 @@ pub struct ResetHostKey {
     pub protocol: Protocol,
 }
 
+#[async_trait]
 impl Command for ResetHostKey {
     type Output = ();
     const DESCRIPTION: &'static str = "resetting a host key";

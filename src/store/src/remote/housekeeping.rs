@@ -4,10 +4,10 @@ use super::SESSION_STALE_AFTER_S;
 use super::lifecycle::audit;
 use super::session_list::{decode, session_columns};
 use crate::batch::{TxAbort, fenced};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, PurgeOutcome, Store, Writer};
+use crate::{CommitError, PurgeOutcome, Store, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
 const DAY: i64 = 86_400;
@@ -51,6 +51,7 @@ async fn close(c: &mut MySqlConnection, w: &Writer, ids: &[u64], now: i64) -> Re
 impl Store {
     /// Ends up to 500 sessions that have not been updated for [`SESSION_STALE_AFTER_S`], as of their last update, and
     /// writes their audit records. This includes the sessions that were open in a restored backup. Returns their number.
+    #[boxed]
     pub async fn close_lost_remote_sessions(&self, w: &Writer, now: i64) -> Result<usize, CommitError> {
         let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
         let ids: Vec<u64> = run!(conn, "finding lost remote sessions", |c| {

@@ -5,7 +5,7 @@ use super::{RemoteSession, settings};
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::truncate;
 use crate::statements::statements;
-use crate::{AuditAction, AuditChange, CommitError, Store, Writer};
+use crate::{AuditAction, AuditChange, CommitError, Store, Writer, boxed};
 use elpis_monitor::GroupId;
 use elpis_monitor::time::format_duration;
 use serde_json::{Value, json};
@@ -155,6 +155,7 @@ pub(super) async fn lock_session(c: &mut MySqlConnection, id: u64) -> Result<Rem
 
 impl Store {
     /// Records that the gateway of `node` has logged in to `address`, and writes the audit record `remote connect`.
+    #[boxed]
     pub async fn mark_remote_session_connected(
         &self,
         w: &Writer,
@@ -188,6 +189,7 @@ impl Store {
 
     /// Saves the traffic of all of a console's sessions, including those that are still connecting, and returns the
     /// status of each, in the same order. It runs three statements, however many sessions there are.
+    #[boxed]
     pub async fn update_remote_sessions(
         &self,
         w: &Writer,
@@ -210,6 +212,7 @@ impl Store {
 
     /// Ends a session, and writes the audit record `remote disconnect` or, if it never connected, a failed
     /// `remote connect`. Does nothing if it has already ended.
+    #[boxed]
     pub async fn finish_remote_session(
         &self,
         w: &Writer,

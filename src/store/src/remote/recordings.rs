@@ -4,12 +4,13 @@ use super::{require_migrated, session_list};
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::{Binder, Bulk};
 use crate::command::writable_group;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{
-    Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Store, StoreError, Writer,
+    Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed,
 };
+use async_trait::async_trait;
 use elpis_monitor::GroupId;
 use elpis_monitor::setting::{SettingChange, format_bool};
 use sqlx::mysql::MySqlConnection;
@@ -87,6 +88,7 @@ pub struct SetRecording {
     pub is_enabled: bool,
 }
 
+#[async_trait]
 impl Command for SetRecording {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the recording of remote sessions";
@@ -109,6 +111,7 @@ impl Command for SetRecording {
 
 impl Store {
     /// Returns for every group whether its sessions are recorded, sorted by name.
+    #[boxed]
     pub async fn group_recordings(&self) -> Result<Vec<GroupRecording>, StoreError> {
         let mut conn = self.acquire().await?;
         let mut groups = run!(conn, "reading the recorded groups", |c| Ok(read_groups(c).await?))?;
@@ -119,6 +122,7 @@ impl Store {
     /// Appends to a session's recording. `offset` is the number of bytes that earlier calls have stored. After a failure,
     /// call it again with the same offset and the same data, to which more may have been added. The caller enforces the
     /// size limit.
+    #[boxed]
     pub async fn append_remote_recording(
         &self,
         w: &Writer,
@@ -144,6 +148,7 @@ impl Store {
 
     /// Returns the next part of a session's recording, at most 4 MiB; empty = there is no more. `offset` is the number of
     /// bytes that earlier calls have returned.
+    #[boxed]
     pub async fn remote_recording(&self, session: u64, offset: u64) -> Result<Vec<u8>, StoreError> {
         let mut conn = self.acquire().await?;
         let chunks: Vec<(u64, Vec<u8>)> = run!(conn, "reading a recording", |c| {

@@ -6,12 +6,13 @@ use crate::batch::TxAbort;
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::command::CommandScope;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::read::contains_pattern;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Store, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Store, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_monitor::{AgentId, GroupId};
 use elpis_remote_protocol::Protocol;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection, MySqlRow};
@@ -255,6 +256,7 @@ pub(super) fn not_found(id: u64) -> StoreError {
 
 impl Store {
     /// Returns a page of sessions, the open ones first and then the newest, and the number of all that match.
+    #[boxed]
     pub async fn remote_sessions(
         &self,
         filter: &SessionFilter,
@@ -270,6 +272,7 @@ impl Store {
     }
 
     /// Returns a session, or [`StoreError::NotFound`].
+    #[boxed]
     pub async fn remote_session(&self, id: u64) -> Result<RemoteSession, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a remote session", |c| find(c, id, self.scope()).await)
@@ -285,6 +288,7 @@ pub struct EndSession {
     pub requested_by: String,
 }
 
+#[async_trait]
 impl Command for EndSession {
     type Output = ();
     const DESCRIPTION: &'static str = "ending a remote session";

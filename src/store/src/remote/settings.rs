@@ -2,7 +2,7 @@
 
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::time::{Unit, parse_duration_in};
 use sqlx::mysql::MySqlConnection;
 
@@ -108,6 +108,7 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<RemoteSettings, sqlx
 
 impl Store {
     /// Returns the cluster's settings for remote access.
+    #[boxed]
     pub async fn remote_settings(&self) -> Result<RemoteSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the remote access settings", |c| Ok(read(c).await?))

@@ -4,9 +4,10 @@ use super::{RemoteTarget, TARGET_SETTINGS, require_migrated, target_read};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, denied, writable_agent};
 use crate::credentials::Credential;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError, credentials};
+use async_trait::async_trait;
 use elpis_monitor::{AgentId, SettingValues};
 use elpis_remote_protocol::Protocol;
 use sqlx::mysql::MySqlConnection;
@@ -79,6 +80,7 @@ pub struct SaveTarget {
     pub values: SettingValues,
 }
 
+#[async_trait]
 impl Command for SaveTarget {
     type Output = RemoteTarget;
     const DESCRIPTION: &'static str = "saving a remote target";
@@ -164,6 +166,7 @@ pub struct DeleteTarget {
     pub protocol: Protocol,
 }
 
+#[async_trait]
 impl Command for DeleteTarget {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a remote target";

@@ -3,11 +3,11 @@
 use super::{ConnectionMethod, RemoteTarget, decode_protocol};
 use crate::columns::Reader;
 use crate::command::json_ids;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Scope, Store, StoreError};
+use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::{AgentId, GroupId};
 use elpis_remote_protocol::{HostKey, Protocol};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -105,6 +105,7 @@ pub(crate) async fn credential_uses(
 
 impl Store {
     /// Returns an agent's remote targets, in the order of [`Protocol::ALL`].
+    #[boxed]
     pub async fn remote_targets(&self, agent: AgentId) -> Result<Vec<RemoteTarget>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading remote targets", |c| {
@@ -115,6 +116,7 @@ impl Store {
     }
 
     /// Returns all remote targets, sorted by agent name and protocol.
+    #[boxed]
     pub async fn all_remote_targets(&self) -> Result<Vec<RemoteTarget>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading remote targets", |c| {
@@ -125,6 +127,7 @@ impl Store {
     }
 
     /// Returns the protocols for which these agents have targets. Agents without a target are left out.
+    #[boxed]
     pub async fn remote_protocols(
         &self,
         agents: &[AgentId],

@@ -5,11 +5,13 @@ use super::{RemoteSettings, RemoteTarget, SESSION_STALE_AFTER_S, recordings, set
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::truncate;
 use crate::credentials::{self, Credential};
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Scope, Store, StoreError, Writer,
+    boxed,
 };
+use async_trait::async_trait;
 use elpis_remote_protocol::{Login, Protocol, Secret};
 use sqlx::mysql::MySqlConnection;
 
@@ -53,6 +55,7 @@ pub struct IssueTicket {
     pub avoid_node: String,
 }
 
+#[async_trait]
 impl Command for IssueTicket {
     type Output = RemoteTarget;
     const DESCRIPTION: &'static str = "issuing a ticket for a remote session";
@@ -182,6 +185,7 @@ pub(super) fn login_for(target: &RemoteTarget, credential: Option<&Credential>) 
 impl Store {
     /// Redeems a ticket and starts a session, if the limits allow it. Any attempt by the ticket's owner uses it up. The
     /// caller must audit a refusal.
+    #[boxed]
     pub async fn redeem_remote_ticket(
         &self,
         w: &Writer,

@@ -6,11 +6,12 @@ use super::{Schedule, select_schedules, unfinished};
 use crate::access::user_access;
 use crate::batch::TxAbort;
 use crate::command::denied;
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, explain_duplicate, invalid, require_table};
 use crate::reports::read_summaries;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, Command, GroupTargets, StoreError};
+use async_trait::async_trait;
 use elpis_access::Permission;
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::ellipsize;
@@ -165,6 +166,7 @@ async fn write(c: &mut MySqlConnection, schedule: &Schedule) -> Result<u32, TxAb
     Ok(if *id == 0 { u32::try_from(written.last_insert_id()).unwrap_or(0) } else { *id })
 }
 
+#[async_trait]
 impl Command for SaveSchedule {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a report schedule";
@@ -222,6 +224,7 @@ pub struct DeleteSchedule {
     pub id: u32,
 }
 
+#[async_trait]
 impl Command for DeleteSchedule {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a report schedule";
@@ -249,6 +252,7 @@ pub struct SendNow {
     pub cluster: String,
 }
 
+#[async_trait]
 impl Command for SendNow {
     type Output = ();
     const DESCRIPTION: &'static str = "requesting a scheduled report";

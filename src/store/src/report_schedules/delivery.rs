@@ -3,10 +3,10 @@
 use super::generation::ReportEmail;
 use super::{fit_column, split_addresses};
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use sqlx::Row;
 use sqlx::mysql::MySqlRow;
 
@@ -117,6 +117,7 @@ fn queued_report(run: &MySqlRow, email: &MySqlRow) -> Result<QueuedReport, sqlx:
 
 impl Store {
     /// Queues the reports again whose delivery was interrupted, as possible repeats. The job's fence must have been raised.
+    #[boxed]
     pub async fn requeue_interrupted_reports(&self, w: &Writer, cluster: &str) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "requeueing interrupted reports", |c| {
             let interrupted = sqlx::query(INTERRUPTED).bind(cluster).fetch_optional(&mut *c).await;
@@ -128,6 +129,7 @@ impl Store {
     }
 
     /// Returns the report that has been due for delivery the longest.
+    #[boxed]
     pub async fn next_queued_report(
         &self,
         cluster: &str,
@@ -148,6 +150,7 @@ impl Store {
     }
 
     /// Records that an attempt starts. Returns `false` if the run has been cancelled or generated again.
+    #[boxed]
     pub async fn start_report_delivery(
         &self,
         w: &Writer,
@@ -160,6 +163,7 @@ impl Store {
     }
 
     /// Records the result of an attempt. It is idempotent.
+    #[boxed]
     pub async fn finish_report_delivery(
         &self,
         w: &Writer,

@@ -4,10 +4,10 @@ use super::read::find_user;
 use super::{Schedule, fit_column, select_schedules};
 use crate::access::user_access;
 use crate::batch::fenced;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_access::Access;
 use sqlx::Row;
 
@@ -87,6 +87,7 @@ impl std::fmt::Debug for ReportEmail {
 
 impl Store {
     /// Returns the previous claim of a run that is due or was abandoned.
+    #[boxed]
     pub async fn next_report_run(&self, cluster: &str, now: i64) -> Result<Option<Claim>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "looking for a report to generate", |c| {
@@ -101,6 +102,7 @@ impl Store {
     }
 
     /// Takes the claim that follows `previous`. Returns `None` if another console has taken it.
+    #[boxed]
     pub async fn claim_report_run(
         &self,
         w: &Writer,
@@ -133,6 +135,7 @@ impl Store {
     }
 
     /// Stores the email and queues the run, unless the claim was lost. `warning` names what the report lacks.
+    #[boxed]
     pub async fn queue_report_email(
         &self,
         w: &Writer,
@@ -175,6 +178,7 @@ impl Store {
     }
 
     /// Records why a report was not generated, unless the claim was lost. Without `retry_at`, the run has failed.
+    #[boxed]
     pub async fn record_report_error(
         &self,
         w: &Writer,

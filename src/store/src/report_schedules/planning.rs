@@ -4,10 +4,10 @@
 
 use super::{OVERDUE_AFTER_S, Schedule, select_schedules, unfinished};
 use crate::batch::{TxAbort, fenced};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeSet;
@@ -161,6 +161,7 @@ async fn raise_events(c: &mut MySqlConnection, cluster: &str, now: i64) -> Resul
 
 impl Store {
     /// Does one bounded step of the bookkeeping.
+    #[boxed]
     pub async fn plan_report_runs(&self, w: &Writer, cluster: &str, now: i64) -> Result<(), CommitError> {
         let work = self.pending_report_work(cluster, now).await.map_err(CommitError::NotCommitted)?;
         if work == (false, false, false, None) {
@@ -202,6 +203,7 @@ impl Store {
     }
 
     /// Returns the health of each enabled schedule.
+    #[boxed]
     pub async fn report_schedule_health(
         &self,
         cluster: &str,

@@ -3,10 +3,10 @@
 use super::{Schedule, select_schedules};
 use crate::access::user_access;
 use crate::command::denied;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{ScopedStore, StoreError};
+use crate::{ScopedStore, StoreError, boxed};
 use elpis_access::{Access, Permission};
 use sqlx::Row;
 use sqlx::mysql::MySqlConnection;
@@ -133,12 +133,14 @@ fn run_from_row(
 
 impl ScopedStore {
     /// Lists the schedules that the requester may access.
+    #[boxed]
     pub async fn report_schedules(&self, requester: &Requester) -> Result<Vec<ScheduleStatus>, StoreError> {
         let mut conn = self.store.acquire().await?;
         run!(conn, "listing the report schedules", |c| list(c, requester).await)
     }
 
     /// Returns a schedule with its latest runs, newest first.
+    #[boxed]
     pub async fn report_schedule(
         &self,
         requester: &Requester,

@@ -7,8 +7,9 @@ use crate::pool::run;
 use crate::scoped::reads;
 use crate::statements::statements;
 use crate::{
-    Applied, AuditAction, AuditChange, Command, ScopedStore, Secret, SettingsUpdate, Store, StoreError,
+    Applied, AuditAction, AuditChange, Command, ScopedStore, Secret, SettingsUpdate, Store, StoreError, boxed,
 };
+use async_trait::async_trait;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use elpis_monitor::check::definition::parse_host_port;
@@ -173,6 +174,7 @@ fn parse<T: serde::de::DeserializeOwned>(token: &str, value: &str) -> Result<T, 
 
 impl Store {
     /// Returns the settings and status of SQL access.
+    #[boxed]
     pub async fn sql_access(&self) -> Result<SqlAccess, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the settings of SQL access", |c| {
@@ -210,6 +212,7 @@ impl ScopedStore {
 #[derive(Clone, Debug)]
 pub struct SetSqlAccess(pub SettingsUpdate<()>);
 
+#[async_trait]
 impl Command for SetSqlAccess {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the settings of SQL access";
@@ -239,6 +242,7 @@ impl Command for SetSqlAccess {
 #[derive(Clone, Debug)]
 pub struct SetSqlPassword(pub Secret);
 
+#[async_trait]
 impl Command for SetSqlPassword {
     type Output = ();
     const DESCRIPTION: &'static str = "replacing the password of the SQL account";

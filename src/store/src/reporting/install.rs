@@ -3,7 +3,7 @@
 use super::access::{SETTINGS_TOKEN, SqlSettings};
 use super::{COLLATION, fingerprint, schema_name, template_items, views};
 use crate::db_accounts::provision_reporting_accounts;
-use crate::{DbAccount, DbRole, Endpoint, StoreError};
+use crate::{DbAccount, DbRole, Endpoint, StoreError, boxed};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor};
@@ -46,6 +46,7 @@ pub(super) struct Status {
 /// # Errors
 /// With the cause and the remedy, which are also stored for the console. Monitoring does not depend on this schema, so the
 /// caller should carry on.
+#[boxed]
 pub async fn install(admin: &Endpoint, created: &[DbAccount], existing: &[DbAccount]) -> Result<(), String> {
     let (mut conn, before) = within(STATUS_TIMEOUT, connect(admin)).await?;
     let mut status = before.clone();

@@ -2,7 +2,7 @@
 
 use super::{COLLATION, Query, SqlSettings, schema_name};
 use crate::db_accounts::reporting_login;
-use crate::{Endpoint, StoreError};
+use crate::{Endpoint, StoreError, boxed};
 use elpis_monitor::check::definition::parse_host_port;
 use futures_util::TryStreamExt;
 use sqlx::mysql::{MySqlColumn, MySqlConnectOptions, MySqlConnection, MySqlDatabaseError};
@@ -162,6 +162,7 @@ async fn connect_replica(options: &MySqlConnectOptions, now: i64) -> Result<MySq
 }
 
 /// Returns why statements cannot run on a replica at the moment, or `None` if they can.
+#[boxed]
 pub async fn replica_problem(endpoint: &Endpoint, settings: &SqlSettings, now: i64) -> Option<String> {
     let check = async {
         let primary = primary_options(endpoint).map_err(|error| error.to_string())?;
@@ -176,6 +177,7 @@ pub async fn replica_problem(endpoint: &Endpoint, settings: &SqlSettings, now: i
 ///
 /// # Errors
 /// If the database is unavailable, or the statement fails or exceeds a limit.
+#[boxed]
 pub async fn run(request: SqlRequest) -> Result<SqlResult, SqlError> {
     let primary =
         primary_options(&request.endpoint).map_err(|error| SqlError::Unavailable(error.to_string()))?;

@@ -4,12 +4,13 @@ use super::{DEFAULT_PERIOD, Report, item_not_found, items, not_found, read};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, GroupTargets, top_group, writable_group};
 use crate::dashboards::{Container, Editor, Widget, WidgetChange};
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::widgets::SourceResolver;
 use crate::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};
 use crate::{Applied, AuditAction, Command, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
 
@@ -141,6 +142,7 @@ impl SaveReport {
     }
 }
 
+#[async_trait]
 impl Command for SaveReport {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a custom report";
@@ -171,6 +173,7 @@ impl Command for SaveReport {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteReport(pub u32);
 
+#[async_trait]
 impl Command for DeleteReport {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a custom report";

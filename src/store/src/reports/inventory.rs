@@ -3,7 +3,7 @@
 use crate::pool::run;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use serde_json::json;
 
@@ -35,6 +35,7 @@ pub struct InventoryLines {
 
 impl Store {
     /// Returns the first `limit` items of a section, in the order of `agents`. The case of its name is ignored.
+    #[boxed]
     pub async fn inventory_lines(
         &self,
         agents: &[AgentId],

@@ -3,11 +3,12 @@
 use super::{DEFAULT_RANGE_S, MAX_MODULES, SavedGraph, not_found, read};
 use crate::batch::TxAbort;
 use crate::command::{CommandScope, GroupTargets, json_ids, top_group, writable_group};
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
 use crate::{Applied, AuditAction, Command, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::graph::MAX_WINDOW_S;
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use elpis_monitor::{GroupId, ModuleId, ModuleType, ValueKind, normalize_name};
@@ -248,6 +249,7 @@ impl SaveGraph {
     }
 }
 
+#[async_trait]
 impl Command for SaveGraph {
     type Output = u32;
     const DESCRIPTION: &'static str = "saving a graph";
@@ -275,6 +277,7 @@ impl Command for SaveGraph {
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteGraph(pub u32);
 
+#[async_trait]
 impl Command for DeleteGraph {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a saved graph";

@@ -11,7 +11,7 @@ use crate::statements::statements;
 use crate::{
     AgentFilter, AgentRow, AgentSummary, EventFilter, EventList, EventRow, Group, GroupSettings, ModuleEvent,
     ModuleFilter, ModuleHistory, ModulePattern, ModuleRow, ModuleSearch, NameMatches, Overview, Problem,
-    ProblemFilter, ProblemPage, ProblemQuery, Samples, ScopedStore, StoreError, WordMatches,
+    ProblemFilter, ProblemPage, ProblemQuery, Samples, ScopedStore, StoreError, WordMatches, boxed,
 };
 use elpis_monitor::graph::{Graph, Window};
 use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, Module, ModuleId, Value};
@@ -29,6 +29,7 @@ statements! {
 macro_rules! agent_reads {
     ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) of $agent:expr => $output:ty;)+) => {$(
         #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ") if the agent is in the scope.")]
+        #[$crate::boxed]
         pub async fn $name(&self, $($arg: $arg_type),*) -> $output {
             if !self.scope.is_all() {
                 Box::pin(self.check_agent_in_scope($agent)).await?;
@@ -117,6 +118,7 @@ impl ScopedStore {
     }
 
     /// Calls [`Store::sparklines`](crate::Store::sparklines) for those modules that are in the scope.
+    #[boxed]
     pub async fn sparklines(&self, modules: &[ModuleId], window: Window) -> Result<HashMap<ModuleId, Graph>> {
         if self.scope.is_all() {
             return self.store.sparklines(modules, window).await;

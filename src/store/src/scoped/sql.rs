@@ -34,6 +34,7 @@ pub(crate) use agent_in_scope;
 macro_rules! scoped_reads {
     ($type:ident, |$store:ident| $target:expr; $($name:ident($($arg:ident: $arg_type:ty),*) -> $output:ty;)+) => {$(
         #[doc = concat!("Calls [`", stringify!($type), "::", stringify!($name), "`](crate::", stringify!($type), "::", stringify!($name), ") within the scope.")]
+        #[$crate::boxed]
         pub async fn $name(&self, $($arg: $arg_type),*) -> $output {
             let $store = &self.store.with_scope(self.scope.clone());
             $target.$name($($arg),*).await

@@ -5,6 +5,7 @@ use super::{KeyCache, status};
 use crate::batch::TxAbort;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
+use async_trait::async_trait;
 use elpis_secrets::{DataKey, WrappingKey};
 use sqlx::mysql::MySqlConnection;
 use std::fmt;
@@ -94,6 +95,7 @@ pub struct ScheduleEncryption {
     pub at: Option<i64>,
 }
 
+#[async_trait]
 impl Command for ScheduleEncryption {
     type Output = ();
     const DESCRIPTION: &'static str = "scheduling the encryption of credentials";
@@ -108,6 +110,7 @@ impl Command for ScheduleEncryption {
 #[derive(Clone, Copy, Debug)]
 pub struct EnableEncryption;
 
+#[async_trait]
 impl Command for EnableEncryption {
     type Output = ();
     const DESCRIPTION: &'static str = "enabling the encryption of credentials";
@@ -134,6 +137,7 @@ impl fmt::Debug for RotateDataKey {
     }
 }
 
+#[async_trait]
 impl Command for RotateDataKey {
     type Output = ();
     const DESCRIPTION: &'static str = "rotating the data key";
@@ -151,6 +155,7 @@ pub struct DisableEncryption {
     pub encrypt_at: i64,
 }
 
+#[async_trait]
 impl Command for DisableEncryption {
     type Output = ();
     const DESCRIPTION: &'static str = "disabling the encryption of credentials";
@@ -192,6 +197,7 @@ impl RecoverDataKeys {
     }
 }
 
+#[async_trait]
 impl Command for RecoverDataKeys {
     /// The number of keys recovered; 0 = all were readable.
     type Output = usize;

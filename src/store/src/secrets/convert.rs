@@ -6,7 +6,7 @@ use super::scan::{self, Cursor, Selection, StoredValue};
 use crate::batch::{TxAbort, fenced};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::sha256_hex;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
@@ -106,6 +106,7 @@ async fn save_page(
 impl Store {
     /// Performs one bounded step of converting all credentials to the active key, or to clear text if there is none.
     /// The last step deletes the retired keys that no value uses. Several processes may do this at once.
+    #[boxed]
     pub async fn convert_secrets(&self, w: &Writer, now: i64) -> Result<ConversionProgress, CommitError> {
         let keys = self.read_data_keys().await.map_err(CommitError::NotCommitted)?;
         if keys.is_empty() {

@@ -9,6 +9,7 @@ use crate::batch::TxAbort;
 use crate::enrollment::{self, Authority};
 use crate::statements::statements;
 use crate::{Applied, Command, StoreError, agent_config, agent_files};
+use async_trait::async_trait;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 
@@ -70,6 +71,7 @@ pub struct DiscardUnreadable {
     pub new_authority: Authority,
 }
 
+#[async_trait]
 impl Command for DiscardUnreadable {
     type Output = ();
     const DESCRIPTION: &'static str = "discarding unreadable values";

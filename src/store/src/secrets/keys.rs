@@ -2,7 +2,8 @@
 
 use super::KeyCache;
 use crate::StoreError;
-use crate::error::{NO_TABLE, number, or_default_before_migration};
+use crate::error::{NO_TABLE, number};
+use crate::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::statements::statements;
 use elpis_age::Recipient;
 use elpis_secrets::{DataKey, WrappingKey};
@@ -58,7 +59,7 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<Vec<StoredKey>, sqlx
 pub(super) async fn load_into_cache(c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
     let cache = KeyCache::current()?;
     let rows: Vec<KeyRow> = match sqlx::query_as(KEYS).fetch_all(c).await {
-        Err(error) if number(&error) == Some(NO_TABLE) => Vec::new(),
+        Err(error) if number(&error) == Some(NO_TABLE) && is_schema_outdated(&error) => Vec::new(),
         rows => rows?,
     };
     for (id, wrapped, ..) in rows {
@@ -93,7 +94,7 @@ pub(crate) async fn insert(
     let query = sqlx::query(INSERT).bind(key.id()).bind(key.wrap(wrapping_key)?);
     let query = query.bind(if is_supplied { "supplied" } else { "generated" }).bind(now);
     match query.execute(c).await {
-        Err(error) if crate::agent_info::is_schema_outdated(&error) => Err(StoreError::Conflict(
+        Err(error) if is_schema_outdated(&error) => Err(StoreError::Conflict(
             "the database schema has not been updated yet; finish updating all nodes or, with an external \
              database, run `elpis database migrate`"
                 .to_owned(),

@@ -6,7 +6,7 @@ use crate::batch::{TxAbort, fenced, write};
 use crate::encryption_report::system_event;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use sqlx::mysql::MySqlConnection;
 
@@ -40,12 +40,14 @@ async fn record(c: &mut MySqlConnection, has_old_node: bool, now: i64) -> Result
 
 impl Store {
     /// Returns whether an event has been raised for a problem that still lasts.
+    #[boxed]
     pub async fn is_old_node_reported(&self) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the encryption state", |c| Ok(is_reported(c).await?))
     }
 
     /// Records whether the problem exists. Its start raises one critical event, however many consoles report it.
+    #[boxed]
     pub async fn report_old_node(&self, w: &Writer, has_old_node: bool, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "reporting a node that cannot decrypt", |c| record(c, has_old_node, now).await)?)
     }

@@ -3,11 +3,11 @@
 use super::columns::{self, SecretColumn};
 use super::keys::{self, StoredKey};
 use super::scan::{self, Cursor, Selection, StoredValue};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::reads;
 use crate::statements::statements;
-use crate::{ScopedStore, Store, StoreError};
+use crate::{ScopedStore, Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 
 const MAX_UNREADABLE_OBJECTS: usize = 20;
@@ -114,6 +114,7 @@ async fn read_keys_and_schedule(c: &mut MySqlConnection) -> Result<SecretStatus,
 impl Store {
     /// Returns the state of the keys and credentials. Reads every credential, so it is not for frequent calls. Needs
     /// the console's database account.
+    #[boxed]
     pub async fn secret_status(&self) -> Result<SecretStatus, StoreError> {
         let mut conn = self.acquire().await?;
         let mut status = run!(conn, "reading the data keys", |c| Ok(read_keys_and_schedule(c).await?))?;
@@ -146,6 +147,7 @@ impl Store {
     }
 
     /// Returns whether encryption is on, and when it is to start. Cheap enough for polling.
+    #[boxed]
     pub async fn encryption_schedule(&self) -> Result<EncryptionSchedule, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the encryption schedule", |c| {

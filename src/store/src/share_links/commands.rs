@@ -6,10 +6,11 @@ use crate::access::user_access;
 use crate::batch::TxAbort;
 use crate::bulk::truncate;
 use crate::command::{CommandScope, GroupTargets};
-use crate::error::or_default_before_migration;
 use crate::named_object::{Audited, invalid, parse_name, require_table};
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, Command, StoreError};
+use async_trait::async_trait;
 use elpis_access::Permission;
 use sqlx::mysql::MySqlConnection;
 
@@ -139,6 +140,7 @@ impl CreateShareLink {
     }
 }
 
+#[async_trait]
 impl Command for CreateShareLink {
     type Output = u32;
     const DESCRIPTION: &'static str = "creating a share link";
@@ -166,6 +168,7 @@ impl Command for CreateShareLink {
 #[derive(Clone, Copy, Debug)]
 pub struct RevokeShareLink(pub u32);
 
+#[async_trait]
 impl Command for RevokeShareLink {
     type Output = ();
     const DESCRIPTION: &'static str = "revoking a share link";

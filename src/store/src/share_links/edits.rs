@@ -3,7 +3,7 @@
 use super::SharedObject;
 use crate::Scope;
 use crate::command::{CommandScope, json_ids};
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;

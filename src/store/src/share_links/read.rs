@@ -5,11 +5,11 @@ use super::{LinkState, ShareLink, SharedObject};
 use crate::api_tokens::{self, ApiToken};
 use crate::batch::{TxAbort, fenced};
 use crate::columns::Reader;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{CommitError, Scope, ScopedStore, Store, StoreError, Writer};
+use crate::{CommitError, Scope, ScopedStore, Store, StoreError, Writer, boxed};
 use elpis_access::{Access, Permission};
 use elpis_monitor::GroupId;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
@@ -149,6 +149,7 @@ impl Store {
     }
 
     /// Returns the link whose token has this hash, if it works.
+    #[boxed]
     pub async fn usable_share_link(
         &self,
         hash: &[u8; 32],
@@ -164,6 +165,7 @@ impl Store {
     }
 
     /// Records when and from which address a link was used.
+    #[boxed]
     pub async fn record_share_link_use(
         &self,
         w: &Writer,
@@ -180,6 +182,7 @@ impl Store {
 
 impl ScopedStore {
     /// Lists the links to the objects that the caller may change, oldest first.
+    #[boxed]
     pub async fn share_links(&self, now: i64) -> Result<Vec<ShareLink>, StoreError> {
         let scope = self.scope_of(Permission::EditChecks).intersection(&self.scope);
         let stored = {

@@ -10,6 +10,7 @@ use crate::secrets::Codec;
 use crate::secrets::columns::TOTP_SECRET;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Secret, StoreError};
+use async_trait::async_trait;
 use elpis_access::Access;
 use sqlx::mysql::MySqlConnection;
 
@@ -60,6 +61,7 @@ pub struct AddFactor {
     pub session: [u8; 32],
 }
 
+#[async_trait]
 impl Command for AddFactor {
     /// Whether this is the user's first factor.
     type Output = bool;
@@ -129,6 +131,7 @@ pub struct RemoveFactor {
     pub session: [u8; 32],
 }
 
+#[async_trait]
 impl Command for RemoveFactor {
     type Output = ();
     const DESCRIPTION: &'static str = "removing a second factor";
@@ -157,6 +160,7 @@ pub struct ReplaceRecoveryCodes {
     pub hashes: Vec<String>,
 }
 
+#[async_trait]
 impl Command for ReplaceRecoveryCodes {
     type Output = ();
     const DESCRIPTION: &'static str = "replacing recovery codes";
@@ -183,6 +187,7 @@ pub struct ResetFactors {
     pub user: String,
 }
 
+#[async_trait]
 impl Command for ResetFactors {
     /// The number of removed factors.
     type Output = usize;

@@ -7,7 +7,7 @@ use crate::scoped::ungrouped_reads;
 use crate::secrets::columns::TOTP_SECRET;
 use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
-use crate::{ScopedStore, Secret, Store, StoreError};
+use crate::{ScopedStore, Secret, Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
 
@@ -151,12 +151,14 @@ pub(super) async fn consume(
 
 impl Store {
     /// Returns a user's second factors.
+    #[boxed]
     pub async fn factors(&self, user: &str) -> Result<UserFactors, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading second factors", |c| Ok(if_migrated(read(c, user).await)?.unwrap_or_default()))
     }
 
     /// Returns the types of all users' second factors, in one query.
+    #[boxed]
     pub async fn factor_types(&self) -> Result<FactorTypesByUser, StoreError> {
         let mut conn = self.acquire().await?;
         let rows: Vec<(String, String)> = run!(conn, "reading the types of second factors", |c| {
@@ -170,6 +172,7 @@ impl Store {
     }
 
     /// Returns the ID and the secret of a user's authenticator app, if there is one.
+    #[boxed]
     pub async fn totp_secret(&self, user: &str) -> Result<Option<(u32, Secret)>, StoreError> {
         let mut conn = self.acquire().await?;
         let found: Option<(u32, String)> = run!(conn, "reading an authenticator's secret", |c| {

@@ -5,7 +5,8 @@ use crate::access::check_manageable;
 use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, StoreError, boxed};
+use async_trait::async_trait;
 use elpis_access::Access;
 use sqlx::mysql::MySqlConnection;
 
@@ -39,6 +40,7 @@ pub struct Unlock {
     pub network: Option<String>,
 }
 
+#[async_trait]
 impl Command for Unlock {
     /// Whether there were any failures.
     type Output = bool;
@@ -85,6 +87,7 @@ async fn erase_failures(
 impl ScopedStore {
     /// Returns the lockouts of a user whom `actor` may manage, or of all such users if `user` is empty. Only
     /// administrators also get the lockouts of addresses.
+    #[boxed]
     pub async fn lockouts(&self, actor: &Access, user: &str, now: i64) -> Result<Vec<Lockout>, StoreError> {
         let allowed_users = self.allowed_users(actor, user).await?;
         let mut conn = self.store.acquire().await?;

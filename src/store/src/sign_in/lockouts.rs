@@ -5,7 +5,7 @@ use crate::batch::{TxAbort, fenced, write};
 use crate::encryption_report::system_event;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use serde::Serialize;
 use serde_json::json;
@@ -90,6 +90,7 @@ pub enum Admission {
 
 impl Store {
     /// Returns the networks and browsers from which a user has signed in recently.
+    #[boxed]
     pub async fn known_sources(&self, user: &str, now: i64) -> Result<Vec<String>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a user's known addresses", |c| {
@@ -100,6 +101,7 @@ impl Store {
     }
 
     /// Counts an attempt, unless one of the counters has reached its limit.
+    #[boxed]
     pub async fn start_attempt(
         &self,
         w: &Writer,
@@ -111,6 +113,7 @@ impl Store {
     }
 
     /// Uncounts an attempt that succeeded, or that ended before anything was verified.
+    #[boxed]
     pub async fn uncount_attempt(
         &self,
         w: &Writer,
@@ -125,6 +128,7 @@ impl Store {
     }
 
     /// Confirms that an attempt failed. Returns the counters whose lockout begins with it.
+    #[boxed]
     pub async fn confirm_failure(
         &self,
         w: &Writer,
@@ -145,6 +149,7 @@ impl Store {
     }
 
     /// Raises the event for a lockout.
+    #[boxed]
     pub async fn raise_lockout_event(&self, w: &Writer, text: &str, now: i64) -> Result<(), CommitError> {
         let events =
             [Event { severity: Severity::Warning, validated: false, ..system_event(text.to_owned(), now) }];

@@ -5,7 +5,10 @@ use crate::access::{check_manageable, manageable_users};
 use crate::batch::{TxAbort, split_connection_error};
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, Store, StoreError};
+use crate::{
+    Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, Store, StoreError, boxed,
+};
+use async_trait::async_trait;
 use elpis_access::Access;
 use sqlx::mysql::MySqlConnection;
 
@@ -67,6 +70,7 @@ pub struct EndSessions {
     pub keep_session: Option<[u8; 32]>,
 }
 
+#[async_trait]
 impl Command for EndSessions {
     /// The user, and the number of ended sessions.
     type Output = (String, u64);
@@ -158,11 +162,13 @@ impl Store {
 
 impl ScopedStore {
     /// Returns the open sessions of `user`, who must be the caller.
+    #[boxed]
     pub async fn own_sessions(&self, user: &str, now: i64) -> Result<Vec<SessionRow>, StoreError> {
         self.store.sessions(user, None, now).await
     }
 
     /// Returns the open sessions of a user whom `actor` may manage, or of all such users if `user` is empty.
+    #[boxed]
     pub async fn managed_sessions(
         &self,
         actor: &Access,

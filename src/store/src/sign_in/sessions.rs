@@ -7,7 +7,7 @@ use crate::batch::{TxAbort, fenced};
 use crate::bulk::truncate;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, Secret, Store, StoreError, Writer};
+use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
 /// How long a user has to enter the second factor, in seconds.
@@ -133,6 +133,7 @@ impl Store {
     /// Opens a session, which is pending if the user has to enter a second factor, and deletes some expired ones.
     /// `verified_hash` is the stored hash that the password was verified against. If that has changed since, or the
     /// user has been deleted, this fails with [`StoreError::NotFound`].
+    #[boxed]
     pub async fn open_session(
         &self,
         w: &Writer,
@@ -144,6 +145,7 @@ impl Store {
 
     /// Uses up `proof`, and replaces the pending session with `session`. Fails with [`StoreError::NotFound`] if the
     /// pending session has ended, and with [`StoreError::Forbidden`] if the proof is not valid (any more).
+    #[boxed]
     pub async fn finish_sign_in(
         &self,
         w: &Writer,
@@ -155,6 +157,7 @@ impl Store {
     }
 
     /// Closes a session. Succeeds if the session does not exist.
+    #[boxed]
     pub async fn close_session(&self, w: &Writer, token: &[u8; 32]) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "closing a session", |c| {
             sqlx::query(CLOSE_SESSION).bind(token.as_slice()).execute(&mut *c).await?;
@@ -163,12 +166,14 @@ impl Store {
     }
 
     /// Returns the session with this token hash, if it is still valid at `now` and its user exists.
+    #[boxed]
     pub async fn session(&self, token: &[u8; 32], now: i64) -> Result<Option<ActiveSession>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a session", |c| Ok(read(c, token, now).await?.map(ActiveSession::from)))
     }
 
     /// Restarts a session's idle timeout.
+    #[boxed]
     pub async fn record_activity(&self, w: &Writer, token: &[u8; 32], now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "recording a session's activity", |c| {
             let query = sqlx::query(RECORD_ACTIVITY).bind(now).bind(now).bind(token.as_slice());
@@ -178,6 +183,7 @@ impl Store {
     }
 
     /// Stores the state of a session's passkey ceremony, so that any node can finish it.
+    #[boxed]
     pub async fn save_challenge(
         &self,
         w: &Writer,
@@ -192,6 +198,7 @@ impl Store {
     }
 
     /// Removes and returns the state of a session's passkey ceremony, unless it has expired.
+    #[boxed]
     pub async fn take_challenge(
         &self,
         w: &Writer,

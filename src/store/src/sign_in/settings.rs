@@ -5,7 +5,10 @@ use crate::batch::TxAbort;
 use crate::pool::run;
 use crate::scoped::ungrouped_reads;
 use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError};
+use crate::{
+    Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError, boxed,
+};
+use async_trait::async_trait;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, check_length, parse_line, parse_u32};
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use serde::{Deserialize, Serialize};
@@ -183,6 +186,7 @@ pub(super) async fn read(c: &mut MySqlConnection) -> Result<SignInSettings, sqlx
 #[derive(Clone, Debug)]
 pub struct SetSignIn(pub SettingsUpdate<()>);
 
+#[async_trait]
 impl Command for SetSignIn {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the sign-in settings";
@@ -209,6 +213,7 @@ impl Command for SetSignIn {
 
 impl Store {
     /// Returns the sign-in settings.
+    #[boxed]
     pub async fn sign_in_settings(&self) -> Result<SignInSettings, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the sign-in settings", |c| Ok(read(c).await?))

@@ -1,22 +1,26 @@
 //! Private MariaDB and MySQL servers.
 
 use super::TestDb;
+use crate::Dialect;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The environment variable that names the MySQL installation on which all test databases are created.
-pub(super) const MYSQL_VARIABLE: &str = "ELPIS_TEST_MYSQL";
+const MYSQL_VARIABLE: &str = "ELPIS_TEST_MYSQL";
 /// Where `scripts/setup` installs MySQL, relative to the repository.
 const DEFAULT_MYSQL: &str = "target/tools/mysql-8.4";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// MariaDB options for tests. Nothing is flushed to disk, because these tests do not simulate power loss.
-pub(super) const MARIADB_SETTINGS: &[&str] = &[
+const MARIADB_SETTINGS: &[&str] = &[
     "--innodb-buffer-pool-size=64M",
     "--innodb-log-file-size=16M",
     "--innodb-log-buffer-size=2M",
+    "--innodb-autoextend-increment=1",
+    // The kernel has too few contexts for many servers.
+    "--innodb-use-native-aio=OFF",
     "--innodb-flush-log-at-trx-commit=0",
     "--innodb-flush-method=nosync",
     "--innodb-doublewrite=OFF",
@@ -99,6 +103,11 @@ pub fn mysql_installation() -> Result<PathBuf, String> {
     })
 }
 
+/// Returns the kind of server for the tests that run on both.
+pub(super) fn default_dialect() -> Dialect {
+    if std::env::var_os(MYSQL_VARIABLE).is_some() { Dialect::MySql } else { Dialect::MariaDb }
+}
+
 /// A running server on which root has no password. Dropping it kills the server and removes its files.
 #[derive(Debug)]
 pub struct TestServer {
@@ -110,18 +119,24 @@ pub struct TestServer {
 impl TestServer {
     /// Starts MariaDB and waits until it accepts connections.
     pub fn mariadb(options: &[&str]) -> Result<TestServer, String> {
-        let mut installer = Command::new("mariadb-install-db");
-        installer.args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"]);
-        TestServer::start(installer, Path::new("mariadbd"), options)
+        TestServer::start(Dialect::MariaDb, None, options)
     }
 
     /// Starts the MySQL of [`mysql_installation`] and waits until it accepts connections. The options override the
     /// defaults for tests.
     pub fn mysql(options: &[&str]) -> Result<TestServer, String> {
-        let program = mysql_installation()?.join("bin/mysqld");
-        let mut installer = Command::new(&program);
-        installer.args(["--no-defaults", "--initialize-insecure"]).args(MYSQL_STORAGE_SETTINGS);
-        TestServer::start(installer, &program, &[MYSQL_STORAGE_SETTINGS, MYSQL_SETTINGS, options].concat())
+        TestServer::start(Dialect::MySql, None, options)
+    }
+
+    /// Starts a server with the options for tests, on a copy of a data directory or else on a new one.
+    pub(super) fn for_tests(dialect: Dialect, files: Option<&Path>) -> Result<TestServer, String> {
+        TestServer::start(dialect, files, if dialect == Dialect::MariaDb { MARIADB_SETTINGS } else { &[] })
+    }
+
+    /// Waits until the server has completed a `SHUTDOWN`, and copies its data directory.
+    pub(super) fn save_after_shutdown(self, destination: &Path) -> Result<(), String> {
+        self.wait_until("stop", || self.log().contains(": Shutdown complete"))?;
+        copy(&self.dir.join("data"), destination)
     }
 
     /// Returns the path of the server's Unix socket.
@@ -145,7 +160,24 @@ impl TestServer {
         TestDb::existing(name, self.socket.clone(), "root")
     }
 
-    fn start(mut installer: Command, program: &Path, options: &[&str]) -> Result<TestServer, String> {
+    fn start(dialect: Dialect, files: Option<&Path>, options: &[&str]) -> Result<TestServer, String> {
+        let (program, mut installer, defaults) = match dialect {
+            Dialect::MariaDb => {
+                let mut installer = Command::new("mariadb-install-db");
+                installer.args([
+                    "--no-defaults",
+                    "--auth-root-authentication-method=normal",
+                    "--skip-test-db",
+                ]);
+                (PathBuf::from("mariadbd"), installer, Vec::new())
+            }
+            Dialect::MySql => {
+                let program = mysql_installation()?.join("bin/mysqld");
+                let mut installer = Command::new(&program);
+                installer.args(["--no-defaults", "--initialize-insecure"]).args(MYSQL_STORAGE_SETTINGS);
+                (program, installer, [MYSQL_STORAGE_SETTINGS, MYSQL_SETTINGS].concat())
+            }
+        };
         let no_dir = |e: std::io::Error| format!("temporary directory: {e}");
         // Use a short name, because socket paths are limited to 107 bytes.
         let temporary = tempfile::Builder::new().prefix("elpis-db").tempdir().map_err(no_dir)?;
@@ -154,37 +186,63 @@ impl TestServer {
         if std::fs::metadata(&dir).map_err(no_dir)?.uid() == 0 {
             common.push("--user=root".to_owned());
         }
-        let name = installer.get_program().display().to_string();
-        // Use a private TMPDIR: a starting server deletes all temporary tables in it, including those of other
-        // servers.
-        let installed = installer.env("TMPDIR", &dir).args(&common).stdin(Stdio::null()).output();
-        let installed = installed.map_err(|e| format!("{name}: {e}; run make setup"))?;
-        if !installed.status.success() {
-            return Err(format!("{name}: {}", String::from_utf8_lossy(&installed.stderr)));
+        match files {
+            Some(files) => copy(files, &dir.join("data"))?,
+            // Use a private TMPDIR: a starting server deletes all temporary tables in it, including those of other
+            // servers.
+            None => run(installer.env("TMPDIR", &dir).args(&common))?,
         }
         let socket = dir.join("s");
         let watchdog = Command::new("sh")
             .env("TMPDIR", &dir)
             .args(["-c", WATCHDOG_SCRIPT, "sh"])
-            .args([dir.as_path(), program])
+            .args([&dir, &program])
             .arg("--no-defaults")
             .args(&common)
             .arg(format!("--socket={}", socket.display()))
             .arg(format!("--pid-file={}", dir.join("pid").display()))
+            .args(defaults)
             .args(options)
             .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
             .spawn()
             .map_err(|e| format!("sh: {e}"))?;
         let server = TestServer { watchdog, dir: temporary.keep(), socket };
+        server.wait_until("start", || std::os::unix::net::UnixStream::connect(&server.socket).is_ok())?;
+        Ok(server)
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.join("log")).unwrap_or_else(|error| format!("no log: {error}"))
+    }
+
+    fn wait_until(&self, action: &str, is_done: impl Fn() -> bool) -> Result<(), String> {
         let deadline = Instant::now() + START_TIMEOUT;
-        while std::os::unix::net::UnixStream::connect(&server.socket).is_err() {
+        while !is_done() {
             if Instant::now() > deadline {
-                let log = std::fs::read_to_string(dir.join("log")).unwrap_or_default();
-                return Err(format!("{} did not start within {START_TIMEOUT:?}:\n{log}", program.display()));
+                return Err(format!(
+                    "the database server did not {action} within {START_TIMEOUT:?}:\n{}",
+                    self.log()
+                ));
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        Ok(server)
+        Ok(())
+    }
+}
+
+/// Copies a data directory. Most of its pages are empty, so the copy is sparse.
+fn copy(from: &Path, to: &Path) -> Result<(), String> {
+    run(Command::new("cp").args(["-R", "--sparse=always"]).args([from, to]))
+}
+
+fn run(command: &mut Command) -> Result<(), String> {
+    let name = command.get_program().display().to_string();
+    let output = command.stdin(Stdio::null()).output().map_err(|e| format!("{name}: {e}; run make setup"))?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr))),
     }
 }
 

@@ -5,6 +5,7 @@ use crate::batch::TxAbort;
 use crate::command::CommandScope;
 use crate::statements::statements;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::trap::{CATCH_ALL_AGENT, is_alert_module_name};
 use elpis_monitor::{ModuleId, ModuleType, Status};
 use sqlx::mysql::MySqlConnection;
@@ -29,6 +30,7 @@ pub struct ClearTrapAlert {
     pub user: String,
 }
 
+#[async_trait]
 impl Command for ClearTrapAlert {
     /// The module's name.
     type Output = String;

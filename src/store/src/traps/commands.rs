@@ -10,6 +10,7 @@ use crate::statements::statements;
 use crate::{
     Applied, AuditAction, AuditChange, Command, DeleteRule, GroupTargets, PutRule, StoreError, Upsert,
 };
+use async_trait::async_trait;
 use elpis_monitor::setting::{FieldType, SettingChange, apply_changes, parse_line};
 use elpis_monitor::trap::{TrapFilter, TrapReceiverSettings, TrapRule, TrapUser};
 use elpis_monitor::{SettingValues, usm};
@@ -201,6 +202,7 @@ upsert!(
     PutTrapUser, TrapUser
 );
 
+#[async_trait]
 impl Command for PutTrapRule {
     /// The rule's ID.
     type Output = u32;
@@ -224,9 +226,9 @@ impl Command for PutTrapRule {
             values.extend([("modules", rule.module_patterns()), ("when", "not normal".to_owned())]);
             let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
             let alert_rule = PutRule { name: rule.module_name(), values };
-            applied.affected.extend(Box::pin(alert_rule.apply(c, now)).await?.affected);
+            applied.affected.extend(alert_rule.apply(c, now).await?.affected);
         } else if affects_alert_rule && has_own {
-            applied.affected.extend(Box::pin(DeleteRule(rule.module_name()).apply(c, now)).await?.affected);
+            applied.affected.extend(DeleteRule(rule.module_name()).apply(c, now).await?.affected);
         }
         Ok(applied)
     }
@@ -236,6 +238,7 @@ impl Command for PutTrapRule {
 #[derive(Clone, Debug)]
 pub struct DeleteTrapRule(pub String);
 
+#[async_trait]
 impl Command for DeleteTrapRule {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a trap rule";
@@ -245,14 +248,13 @@ impl Command for DeleteTrapRule {
         let edit = Edit::<TrapRule>::open(c, &RULES, &self.0).await?;
         let mut applied = edit.delete(c, DELETE_RULE).await?;
         if own_alert_rule(&edit.object, &alert_rules).is_some() {
-            applied
-                .affected
-                .extend(Box::pin(DeleteRule(edit.object.module_name()).apply(c, now)).await?.affected);
+            applied.affected.extend(DeleteRule(edit.object.module_name()).apply(c, now).await?.affected);
         }
         Ok(applied)
     }
 }
 
+#[async_trait]
 impl Command for PutTrapFilter {
     /// The filter's ID.
     type Output = u32;
@@ -271,6 +273,7 @@ impl Command for PutTrapFilter {
 #[derive(Clone, Debug)]
 pub struct DeleteTrapFilter(pub String);
 
+#[async_trait]
 impl Command for DeleteTrapFilter {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a trap filter";
@@ -280,6 +283,7 @@ impl Command for DeleteTrapFilter {
     }
 }
 
+#[async_trait]
 impl Command for PutTrapUser {
     /// The user's ID.
     type Output = u32;
@@ -302,6 +306,7 @@ impl Command for PutTrapUser {
 #[derive(Clone, Debug)]
 pub struct DeleteTrapUser(pub String);
 
+#[async_trait]
 impl Command for DeleteTrapUser {
     type Output = ();
     const DESCRIPTION: &'static str = "deleting a trap user";
@@ -321,6 +326,7 @@ impl std::fmt::Debug for SetTrapReceiver {
     }
 }
 
+#[async_trait]
 impl Command for SetTrapReceiver {
     type Output = ();
     const DESCRIPTION: &'static str = "changing the trap settings";
@@ -377,6 +383,7 @@ pub struct AcknowledgeTraps {
     pub is_acknowledged: bool,
 }
 
+#[async_trait]
 impl Command for AcknowledgeTraps {
     /// The number of traps that changed.
     type Output = u64;
@@ -408,6 +415,7 @@ impl Command for AcknowledgeTraps {
 #[derive(Clone, Debug)]
 pub struct DeleteTraps(pub Vec<u64>);
 
+#[async_trait]
 impl Command for DeleteTraps {
     /// The number of deleted traps.
     type Output = u64;

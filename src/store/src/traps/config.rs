@@ -2,12 +2,12 @@
 
 use super::from_json;
 use crate::command::RuleSettings;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::columns::{SecretColumn, TRAP_COMMUNITIES, TRAP_PASSWORDS};
 use crate::secrets::{Codec, is_unreadable};
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::{Condition, Sample, Scope, format_rule_channels};
 use elpis_monitor::setting::Setting;
 use elpis_monitor::trap::{
@@ -206,6 +206,7 @@ impl Store {
     }
 
     /// Returns all trap rules, sorted by name.
+    #[boxed]
     pub async fn trap_rules(&self) -> Result<Vec<TrapRuleRow>, StoreError> {
         let (rules, alert_rules) = (self.trap_objects().await?, self.rules().await?);
         Ok(rules.into_iter().map(|rule| TrapRuleRow::new(rule, &alert_rules)).collect())
@@ -213,6 +214,7 @@ impl Store {
 
     /// Returns a digest of the trap rules, and the rules without their channels. Returns `None` if the digest is the
     /// `known` one, which saves compiling their patterns.
+    #[boxed]
     pub async fn changed_trap_rules(
         &self,
         known: Option<u64>,
@@ -229,17 +231,20 @@ impl Store {
     }
 
     /// Returns all trap filters, sorted by name.
+    #[boxed]
     pub async fn trap_filters(&self) -> Result<Vec<TrapFilter>, StoreError> {
         self.trap_objects().await
     }
 
     /// Returns all SNMPv3 users, sorted by name. [`TrapUser::validate`] fails for those whose passwords cannot be
     /// decrypted.
+    #[boxed]
     pub async fn trap_users(&self) -> Result<Vec<TrapUser>, StoreError> {
         self.trap_objects().await
     }
 
     /// Returns the settings of the trap servers, in which communities and users that cannot be decrypted are not accepted.
+    #[boxed]
     pub async fn trap_receiver_settings(&self) -> Result<TrapReceiverSettings, StoreError> {
         let settings: TrapReceiverSettings = self.trap_objects().await?.pop().unwrap_or_default();
         let (users, unreadable): (Vec<_>, Vec<_>) =

@@ -4,10 +4,10 @@ use super::list::{decode, select_traps};
 use super::{TrapRow, from_json, json_list, to_json};
 use crate::batch::{TxAbort, fenced};
 use crate::bulk::{Binder, Bulk};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::trap::{AlertChanges, AlertKey, AlertUpdate, CATCH_ALL_AGENT, TrapAlert, TrapSeverity};
 use elpis_monitor::{AgentId, Status};
 use sqlx::mysql::MySqlConnection;
@@ -120,6 +120,7 @@ fn decode_update((id, created_ms, agent, name, module, status, text): UpdateRow)
 
 impl Store {
     /// Returns the oldest traps whose rules have not been evaluated.
+    #[boxed]
     pub async fn pending_traps(&self, limit: u32) -> Result<Vec<TrapRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading pending traps", |c| {
@@ -130,6 +131,7 @@ impl Store {
     }
 
     /// Returns the oldest requests to clear an alert, each with its ID.
+    #[boxed]
     pub async fn trap_clear_requests(&self, limit: u32) -> Result<Vec<(u64, AlertUpdate)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading requests to clear trap alerts", |c| {
@@ -144,6 +146,7 @@ impl Store {
     }
 
     /// Returns the states of all trap alerts.
+    #[boxed]
     pub async fn trap_alerts(&self) -> Result<Vec<(AlertKey, TrapAlert)>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading trap alerts", |c| {
@@ -157,6 +160,7 @@ impl Store {
     }
 
     /// Marks traps as evaluated, and stores the changed alerts and queues their updates, in one transaction.
+    #[boxed]
     pub async fn record_evaluated_traps(
         &self,
         w: &Writer,
@@ -167,6 +171,7 @@ impl Store {
     }
 
     /// Returns the oldest queued updates.
+    #[boxed]
     pub async fn queued_trap_updates(&self, limit: u32) -> Result<Vec<QueuedUpdate>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading queued trap alerts", |c| {
@@ -178,6 +183,7 @@ impl Store {
     }
 
     /// Removes delivered updates from the outbox.
+    #[boxed]
     pub async fn delete_trap_updates(&self, w: &Writer, ids: &[u64]) -> Result<(), CommitError> {
         let list = json_list(ids.iter().copied());
         Ok(fenced!(self, w, "deleting delivered trap alerts", |c| {

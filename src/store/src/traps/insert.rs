@@ -3,10 +3,10 @@
 use super::{explain_outdated_schema, from_json, to_json};
 use crate::batch::{TxAbort, fenced, write};
 use crate::bulk::{Binder, Bulk, truncate};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::trap::{ReceiverStatistics, StormNotice, Trap, loss_event};
 use elpis_monitor::{AgentId, Event, GroupId};
 use sqlx::mysql::MySqlConnection;
@@ -140,6 +140,7 @@ async fn record(c: &mut MySqlConnection, update: &TrapNodeUpdate<'_>, now: i64) 
 impl Store {
     /// Stores the traps that `node` received, in one transaction, and assigns each to the agent that has its source's
     /// address. A trap whose key is already stored is skipped, so the call can be repeated after any error.
+    #[boxed]
     pub async fn insert_traps(&self, w: &Writer, node: &str, traps: &[Trap]) -> Result<(), CommitError> {
         if traps.is_empty() {
             return Ok(());
@@ -152,6 +153,7 @@ impl Store {
     }
 
     /// Stores the statistics of a node's trap server, and events for its storms and losses.
+    #[boxed]
     pub async fn record_trap_node(
         &self,
         w: &Writer,
@@ -164,6 +166,7 @@ impl Store {
     }
 
     /// Returns the last statistics of each node's trap server.
+    #[boxed]
     pub async fn trap_nodes(&self) -> Result<Vec<TrapNodeRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading trap statistics", |c| {

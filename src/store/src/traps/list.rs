@@ -2,13 +2,13 @@
 
 use super::from_json;
 use crate::columns::Reader;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
 use crate::read::contains_pattern;
+use crate::schema_state::or_default_before_migration;
 use crate::scoped::sql::group_list;
 use crate::scoped::{BindScope, in_scope};
 use crate::statements::statements;
-use crate::{Scope, Store, StoreError};
+use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use elpis_monitor::trap::{SnmpVersion, Trap, TrapSeverity, TrapVariable};
 use sqlx::mysql::{MySql, MySqlConnection, MySqlRow};
@@ -220,6 +220,7 @@ pub(super) async fn stored_ids(c: &mut MySqlConnection) -> Result<Option<Range<u
 
 impl Store {
     /// Returns a page of the selected traps.
+    #[boxed]
     pub async fn traps(&self, query: &TrapQuery) -> Result<TrapPage, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading traps", |c| {
@@ -237,6 +238,7 @@ impl Store {
     }
 
     /// Counts the selected traps, ignoring the page size.
+    #[boxed]
     pub async fn count_traps(&self, query: &TrapQuery) -> Result<TrapCount, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "counting traps", |c| {
@@ -252,6 +254,7 @@ impl Store {
     }
 
     /// Returns the trap with this ID.
+    #[boxed]
     pub async fn trap(&self, id: u64) -> Result<Option<TrapRow>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading a trap", |c| {

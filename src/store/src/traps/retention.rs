@@ -3,7 +3,7 @@
 use super::list::stored_ids;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{CommitError, PurgeOutcome, Store, Writer};
+use crate::{CommitError, PurgeOutcome, Store, Writer, boxed};
 use elpis_monitor::trap::TrapReceiverSettings;
 
 const DAY: i64 = 86_400;
@@ -39,6 +39,7 @@ impl Store {
     }
 
     /// Deletes the oldest traps beyond the maximum number. IDs may have gaps, so somewhat fewer may remain.
+    #[boxed]
     pub async fn delete_excess_traps(
         &self,
         w: &Writer,

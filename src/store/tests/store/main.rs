@@ -22,6 +22,7 @@ mod reporting;
 mod samples;
 mod schema;
 mod schema_doc;
+mod schema_state;
 mod secrets;
 mod traps;
 mod writers;

@@ -111,7 +111,7 @@ async fn a_check_always_has_its_plugin() {
 #[tokio::test]
 async fn only_plugins_are_unavailable_before_the_migration() {
     let fixture = Fixture::new().await;
-    fixture.db.execute("DROP TABLE tplugin, tplugin_file, tplugin_use").await.unwrap();
+    fixture.db.undo_migration("DROP TABLE tplugin, tplugin_file, tplugin_use").await.unwrap();
     assert_eq!(fixture.store.uploaded_plugins().await.unwrap(), None);
     assert_eq!(fixture.check_count("check_ssh").await, 0);
     assert_refused(fixture.save("queue", SaveMode::Add, 1).await, "until the update has finished");

@@ -262,7 +262,9 @@ async fn upgrade_encrypts_existing_values_and_a_rollback_decrypts_them() {
 #[tokio::test]
 async fn schema_without_data_keys_stores_clear_text() {
     let f = Fixture::upgraded().await;
-    f.db.execute("DROP TABLE tdata_key; DELETE FROM tconfig WHERE token='secrets_lock'").await.unwrap();
+    f.db.undo_migration("DROP TABLE tdata_key; DELETE FROM tconfig WHERE token='secrets_lock'")
+        .await
+        .unwrap();
     f.run(general(&[("agents_password", "hush"), ("backup_key", "age1x")])).await;
     assert_eq!(f.db.columns_containing(MARKER).await.unwrap(), ["tconfig.value"]);
     assert_eq!((f.convert(NOW).await, f.counts().await), (0, [0, 1, 0, 0]));

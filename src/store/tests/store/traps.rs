@@ -248,7 +248,7 @@ async fn the_old_schema_has_no_traps_and_explains_refused_changes() {
     let f = Fixture::new().await;
     let tables =
         "ttrap, talert_snmp, tsnmp_filter, ttrap_user, ttrap_receiver, ttrap_node, ttrap_alert, ttrap_update";
-    f.db.execute(&format!("DROP TABLE {tables}")).await.unwrap();
+    f.db.undo_migration(&format!("DROP TABLE {tables}")).await.unwrap();
     assert_eq!(f.store.traps(&all()).await.unwrap(), TrapPage::default());
     assert_eq!(f.store.trap_receiver_settings().await.unwrap(), TrapReceiverSettings::default());
     assert!(

@@ -83,14 +83,15 @@ impl World {
     }
 
     async fn start_with(admin_password_stands: bool) -> World {
+        elpis_console_assets::install_from("../..".as_ref()).unwrap();
         let db = TestDb::fresh().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
-        let endpoint = db.endpoint();
+        let endpoint = db.endpoint_for(elpis_store::DbRole::Console);
         let database = Database {
             epoch: 1,
             url: endpoint.url,
             user: endpoint.user,
-            password: String::new(),
+            password: endpoint.password.expose().to_owned(),
             mode: "managed".into(),
             ready: true,
             primary: 0,
@@ -200,6 +201,25 @@ impl World {
     /// Returns the cluster time in Unix seconds.
     pub(crate) fn now(&self) -> i64 {
         (boottime_ms() + OFFSET_MS) / 1000
+    }
+
+    /// Holds the console's time at the next whole second. Its clock runs between leases, and each lease sets it back.
+    pub(crate) async fn freeze_clock(&self) {
+        let (frozen, shift_ms) = (self.now() + 1, self.clock_shift_ms.clone());
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
+            loop {
+                *shift_ms.lock().unwrap() = frozen * 1000 - boottime_ms() - OFFSET_MS;
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }));
+        loop {
+            let (_, time) = socket_request(&self.api_socket(), "GET", "/api/v1/time", "").await;
+            if serde_json::from_str::<Value>(&time).unwrap()["now"] == frozen {
+                break;
+            }
+            assert!(self.now() < frozen + 60, "the console's clock did not stop at {frozen}: {time}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 
     /// Waits until the first user can sign in, and returns that user's password.

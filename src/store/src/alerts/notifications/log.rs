@@ -2,11 +2,11 @@
 
 use super::scope::NotificationScope;
 use super::{NotificationRow, parse_row};
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::secrets::Codec;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use sqlx::Row;
 use sqlx::mysql::{MySql, MySqlArguments};
@@ -96,6 +96,7 @@ fn bind_filter<'q>(
 impl Store {
     /// Returns a page of the notification log, newest first, and the number of entries that match. The notifications
     /// about the modules of an agent that stopped reporting are one entry.
+    #[boxed]
     pub async fn notification_log(
         &self,
         query: &NotificationLogQuery,
@@ -123,6 +124,7 @@ impl Store {
     }
 
     /// Returns the latest test notification of the channel with this ID.
+    #[boxed]
     pub async fn latest_test(
         &self,
         channel: u32,

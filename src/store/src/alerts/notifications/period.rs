@@ -6,7 +6,7 @@ use crate::pool::run;
 use crate::purge::NOTIFICATION_RETENTION_DAYS;
 use crate::secrets::Codec;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use sqlx::Row;
 use std::collections::BTreeMap;
@@ -42,6 +42,7 @@ impl PeriodNotifications {
 
 impl Store {
     /// Returns the notifications of `[from, to)` about these agents; `None` = about any.
+    #[boxed]
     pub async fn period_notifications(
         &self,
         agents: Option<&[AgentId]>,

@@ -6,6 +6,7 @@ use super::key::ChainKey;
 use super::write::{LAST_HEAD, insert_links, read_tip};
 use crate::batch::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
+use async_trait::async_trait;
 use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
 
@@ -26,6 +27,7 @@ pub struct AcceptBreak {
     pub reason: String,
 }
 
+#[async_trait]
 impl Command for AcceptBreak {
     type Output = ();
     const DESCRIPTION: &'static str = "accepting a break in the audit log";

@@ -5,7 +5,7 @@ use crate::columns::Reader;
 use crate::pool::run;
 use crate::secrets::hex;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlRow;
 
@@ -82,6 +82,7 @@ fn read(row: &MySqlRow) -> Result<ExportedLink, sqlx::Error> {
 
 impl Store {
     /// Returns a batch of the links after this sequence number.
+    #[boxed]
     pub async fn export_audit_links(&self, after: u64) -> Result<Vec<ExportedLink>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading audit records for streaming", |c| {

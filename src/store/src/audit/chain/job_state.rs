@@ -1,6 +1,6 @@
 //! What the `audit` job reports to consoles and self-monitoring. Verification does not rely on it.
 
-use crate::{Store, StoreError, Writer};
+use crate::{Store, StoreError, Writer, boxed};
 use serde::{Deserialize, Serialize};
 
 /// The name of the job that chains, seals, verifies and streams the audit log.
@@ -68,6 +68,7 @@ impl AuditJobState {
 
 impl Store {
     /// Returns the state of the `audit` job, or `None` if it has saved none or it is unreadable.
+    #[boxed]
     pub async fn audit_job_state(&self) -> Result<Option<AuditJobState>, StoreError> {
         let text = self.saved_state_text(&Writer::for_job(AUDIT_JOB, 0)).await?;
         Ok(text.and_then(|text| serde_json::from_str(&text).ok()))

@@ -2,7 +2,7 @@
 
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{AuditChange, Store, StoreError};
+use crate::{AuditChange, Store, StoreError, boxed};
 
 /// The object name with which changes of the stream's settings are recorded.
 const OBJECT_NAME: &str = "of the audit stream";
@@ -13,6 +13,7 @@ statements! {
 
 impl Store {
     /// Returns the stream's server according to the last record that changed it; `None` if there is no such record.
+    #[boxed]
     pub async fn audited_stream_server(&self) -> Result<Option<String>, StoreError> {
         let pattern = format!(r#"%"name":"{OBJECT_NAME}"%["server",%"#);
         let mut conn = self.acquire().await?;

@@ -8,7 +8,7 @@ use super::verifier::{Verification, Verifier};
 use crate::columns::Reader;
 use crate::pool::run;
 use crate::statements::statements;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
 use sqlx::mysql::MySqlRow;
 use std::collections::VecDeque;
 
@@ -78,6 +78,7 @@ pub(super) fn read_head(r: &mut Reader<'_>) -> Result<SignedHead, sqlx::Error> {
 
 impl Store {
     /// Verifies the chain against `head`, which must come from outside the database.
+    #[boxed]
     pub async fn verify_audit_chain(
         &self,
         key: &ChainKey,

@@ -7,13 +7,13 @@ use super::key::{ChainKey, SignedHead, is_valid_signature};
 use super::link::{Link, Position, RecordDigest, digest_columns, link_columns};
 use super::recovery::find_unexplained_loss;
 use super::verify::read_head;
-use crate::agent_info::is_schema_outdated;
 use crate::batch::{TxAbort, fenced};
 use crate::columns::Reader;
 use crate::error::{DUPLICATE, number};
 use crate::pool::run;
+use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
-use crate::{CommitError, Store, StoreError, Writer};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of rows that one transaction chains or deletes.
@@ -119,6 +119,7 @@ async fn surviving_head(c: &mut MySqlConnection, key: &ChainKey) -> Result<Optio
 
 impl Store {
     /// Returns the end of the chain, or `None` if the schema has no chain yet.
+    #[boxed]
     pub async fn audit_chain_tip(&self) -> Result<Option<ChainTip>, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading the audit log's chain", |c| match read_tip(c).await {
@@ -128,6 +129,7 @@ impl Store {
     }
 
     /// Returns the first committed records with an ID above `after_id` that have no link.
+    #[boxed]
     pub async fn unchained_audit_records(&self, after_id: u64) -> Result<UnchainedRecords, StoreError> {
         let mut conn = self.acquire().await?;
         run!(conn, "reading new audit records", |c| {
@@ -139,6 +141,7 @@ impl Store {
     }
 
     /// Appends the records to `tip` and returns the new tip. Their sequence numbers are also above `last_used`.
+    #[boxed]
     pub async fn chain_audit_records(
         &self,
         w: &Writer,
@@ -157,6 +160,7 @@ impl Store {
     }
 
     /// Returns whether every record with an ID above `after_id` and up to `last_id` is committed and chained.
+    #[boxed]
     pub async fn is_audit_range_settled(&self, after_id: u64, last_id: u64) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         let count: Result<i64, StoreError> = run!(conn, "counting unchained audit records", |c| {
@@ -169,11 +173,13 @@ impl Store {
     }
 
     /// Stores a head.
+    #[boxed]
     pub async fn save_audit_head(&self, w: &Writer, head: &SignedHead) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "storing the audit log's head", |c| Ok(insert_head(c, head).await?))?)
     }
 
     /// Returns whether another cluster was the last to sign the chain.
+    #[boxed]
     pub async fn is_foreign_audit_chain(&self, key: &ChainKey) -> Result<bool, StoreError> {
         let mut conn = self.acquire().await?;
         let (signer, _) = run!(conn, "reading the audit log's chain", |c| Ok(last_signer(c).await?))?;
@@ -182,6 +188,7 @@ impl Store {
 
     /// Appends the checkpoint for a restore or forced failover, and returns a head for it that follows `head`, and
     /// its event. Only a restore makes another cluster's signatures valid.
+    #[boxed]
     pub async fn record_audit_recovery(
         &self,
         w: &Writer,
@@ -218,6 +225,7 @@ impl Store {
 
     /// Appends the checkpoint that releases expired records for deletion. `expiry` must come from a verification without
     /// findings, so that backdating a record does not get it deleted.
+    #[boxed]
     pub async fn record_audit_expiry(
         &self,
         w: &Writer,
@@ -235,6 +243,7 @@ impl Store {
     }
 
     /// Deletes a batch of the records, links and heads that a checkpoint has released. Returns whether more may remain.
+    #[boxed]
     pub async fn delete_expired_audit_records(
         &self,
         w: &Writer,

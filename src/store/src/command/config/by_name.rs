@@ -9,6 +9,7 @@ use crate::command::{
     SettingsUpdate, lookup, modules,
 };
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::{ModuleId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 
@@ -17,6 +18,7 @@ statements! {
     SET_FULL_NAME = "UPDATE tuser SET fullname=? WHERE id_user=?";
 }
 
+#[async_trait]
 impl Command for Config {
     type Output = ();
     const DESCRIPTION: &'static str = "applying a configuration";
@@ -39,6 +41,7 @@ pub struct ConfigCompound {
     pub module_values: SettingValues,
 }
 
+#[async_trait]
 impl Command for ConfigCompound {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a compound alert";
@@ -75,6 +78,7 @@ pub struct ConfigAlertMode {
     pub mode: AlertMode,
 }
 
+#[async_trait]
 impl Command for ConfigAlertMode {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a module's alert";
@@ -99,6 +103,7 @@ pub struct ConfigFullName {
     pub full_name: String,
 }
 
+#[async_trait]
 impl Command for ConfigFullName {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a user";

@@ -1,10 +1,10 @@
 //! Reads that only the configuration export needs.
 
 use super::ConfigAlertMode;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
-use crate::{AlertMode, GroupSettings, Store, StoreError};
+use crate::{AlertMode, GroupSettings, Store, StoreError, boxed};
 use elpis_monitor::{Agent, GroupId};
 use std::collections::HashMap;
 
@@ -18,6 +18,7 @@ statements! {
 
 impl Store {
     /// Returns the editable settings of all groups, sorted by name.
+    #[boxed]
     pub async fn all_group_settings(&self) -> Result<Vec<GroupSettings>, StoreError> {
         let groups = self.groups().await?;
         let mut conn = self.acquire().await?;
@@ -45,6 +46,7 @@ impl Store {
 
     /// Returns every rule that is disabled or on standby for a module, and whether it still applies to that
     /// module.
+    #[boxed]
     pub async fn all_alert_modes(&self) -> Result<Vec<(ConfigAlertMode, bool)>, StoreError> {
         type Row = (String, String, u32, String, u32, u8, u8);
         let rules = self.alerting(None).await?.unwrap_or_default().rules;

@@ -3,6 +3,7 @@
 use crate::StoreError;
 use crate::batch::TxAbort;
 use crate::command::{Applied, AuditAction, AuditChange, Command};
+use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -67,6 +68,7 @@ impl ConfigStep {
 #[derive(Clone, Copy, Debug)]
 pub struct ApplySteps<'a>(pub &'a [ConfigStep]);
 
+#[async_trait]
 impl Command for ApplySteps<'_> {
     type Output = ();
     const DESCRIPTION: &'static str = "applying a configuration";

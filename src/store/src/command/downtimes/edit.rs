@@ -9,6 +9,7 @@ use crate::alerts::bump_revision;
 use crate::batch::TxAbort;
 use crate::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, lookup};
 use crate::statements::statements;
+use async_trait::async_trait;
 use elpis_monitor::GroupId;
 use elpis_monitor::alert::{Downtime, Scope};
 use elpis_monitor::setting::SettingChange;
@@ -98,6 +99,7 @@ pub struct SetDowntime {
     pub cron: Option<String>,
 }
 
+#[async_trait]
 impl Command for SetDowntime {
     type Output = ();
     const DESCRIPTION: &'static str = "changing a downtime";
@@ -165,6 +167,7 @@ pub struct ExtendDowntime {
     pub by_s: u32,
 }
 
+#[async_trait]
 impl Command for ExtendDowntime {
     /// The ID of the extended downtime, which is a new one for an occurrence.
     type Output = u32;
@@ -207,6 +210,7 @@ impl Command for ExtendDowntime {
 #[derive(Clone, Copy, Debug)]
 pub struct EndOccurrence(pub u32);
 
+#[async_trait]
 impl Command for EndOccurrence {
     type Output = ();
     const DESCRIPTION: &'static str = "ending an occurrence of a downtime";

@@ -4,6 +4,7 @@
 use super::{HistorySettings, SetHistory, read};
 use crate::batch::TxAbort;
 use crate::command::{Applied, Command};
+use async_trait::async_trait;
 use jiff::Timestamp;
 use sqlx::mysql::MySqlConnection;
 
@@ -81,6 +82,7 @@ impl HistorySettings {
 #[derive(Clone, Copy, Debug)]
 pub struct ReleaseRetentionHold;
 
+#[async_trait]
 impl Command for ReleaseRetentionHold {
     type Output = ();
     const DESCRIPTION: &'static str = "releasing the retention hold";

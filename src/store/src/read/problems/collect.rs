@@ -1,7 +1,7 @@
 //! Reads all current problems with as few columns and joins as possible.
 
 use super::*;
-use crate::error::or_default_before_migration;
+use crate::schema_state::or_default_before_migration;
 use elpis_monitor::alert::PRIORITIES;
 use elpis_monitor::check::http::outage::{find_outage, is_availability, is_dependent};
 use elpis_monitor::{ModuleType, safe_mode};

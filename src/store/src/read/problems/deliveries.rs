@@ -2,8 +2,8 @@
 
 use super::Problem;
 use crate::alerts::NotificationScope;
-use crate::error::or_default_before_migration;
 use crate::pool::run;
+use crate::schema_state::or_default_before_migration;
 use crate::statements::statements;
 use crate::{Store, StoreError};
 use elpis_monitor::alert::{AlertingConfig, Condition, Rule, Sample};

@@ -36,7 +36,7 @@ async fn alert_detail_is_ignored_after_an_earlier_release_changed_the_state() {
     assert_eq!(world.stored_state(&module).await.detail, None);
 
     // During a rolling update, the table may not exist yet.
-    world.db.execute("DROP TABLE talert_state").await.unwrap();
+    world.db.undo_migration("DROP TABLE talert_state").await.unwrap();
     let batch = Batch { alerts: batch.alerts, ..world.next_batch() };
     world.store.commit(&batch).await.unwrap();
     assert_eq!(world.stored_state(&module).await, AlertState { detail: None, ..state });

@@ -273,7 +273,7 @@ async fn nothing_is_configured_before_the_migration() {
     let (worker, job) = f.worker().await;
     f.run(&credential("root", &[("secret", "hush"), ("targets", "*")])).await.unwrap();
     let tables = ["target", "ticket", "session", "recording", "recorded_group", "gateway"];
-    f.db.execute(&format!("DROP TABLE {}", tables.map(|name| format!("tremote_{name}")).join(", ")))
+    f.db.undo_migration(&format!("DROP TABLE {}", tables.map(|name| format!("tremote_{name}")).join(", ")))
         .await
         .unwrap();
 
