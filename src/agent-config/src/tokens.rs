@@ -287,7 +287,7 @@ fn edit_distance(a: &str, b: &str) -> usize {
 mod tests {
     #[test]
     fn the_reference_page_lists_every_token() {
-        let page = include_str!("../../../docs/reference/agent-configuration.md");
+        let page = std::fs::read_to_string("../../docs/reference/agent-configuration.md").unwrap();
         let missing: Vec<_> = super::all()
             .filter(|token| !page.contains(&format!("`{token}`")) && !page.contains(&format!("`{token} ")))
             .collect();

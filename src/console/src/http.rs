@@ -18,6 +18,7 @@ pub(crate) mod request_body;
 pub(crate) mod request_limits;
 pub(crate) mod retry;
 pub(crate) mod router;
+pub(crate) mod routing;
 pub(crate) mod security_headers;
 pub(crate) mod serve;
 pub(crate) mod throttle;

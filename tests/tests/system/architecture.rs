@@ -121,13 +121,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "elpis-regex",
             "elpis-remote-protocol",
             "elpis-browser-libraries",
+            "elpis-console-assets",
             "elpis-pdf",
             "elpis-store",
             "elpis-tls",
         ],
     ),
+    ("elpis-console-assets", &[]),
+    ("elpis", &["elpis-cli", "elpis-console-assets"]),
     (
-        "elpis",
+        "elpis-cli",
         &[
             "elpis-panics",
             "elpis-mib",
@@ -186,17 +189,26 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("krilla", &["elpis-pdf"]),
     ("lettre", &["elpis-notify"]),
     ("maud", &["elpis-console"]),
-    ("ratatui", &["elpis-appliance", "elpis"]),
+    ("ratatui", &["elpis-appliance", "elpis-cli"]),
     ("schemars", &["elpis-api"]),
-    ("systemd", &["elpis"]),
+    ("systemd", &["elpis-cli"]),
 ];
 
 #[test]
 fn crates_use_only_allowed_dependencies() {
     let root = root();
     let mut manifests = Vec::from(
-        ["appliance", "cluster", "cluster/core", "cluster/sim", "migrations", "tests", "tests/appliance"]
-            .map(|part| root.join(part).join("Cargo.toml")),
+        [
+            "appliance",
+            "cluster",
+            "cluster/core",
+            "cluster/sim",
+            "migrations",
+            "src/elpis/bin",
+            "tests",
+            "tests/appliance",
+        ]
+        .map(|part| root.join(part).join("Cargo.toml")),
     );
     manifests
         .extend(std::fs::read_dir(root.join("src")).unwrap().map(|e| e.unwrap().path().join("Cargo.toml")));
@@ -250,4 +262,32 @@ fn a_check_type_needs_only_its_settings_its_probe_and_their_registration() {
     }
     users.sort();
     assert_eq!(users, [("monitor/src/check.rs".to_owned(), 1), ("probe/src/lib.rs".to_owned(), 1)]);
+}
+
+/// An unboxed `async fn` is compiled again in every crate that awaits it.
+#[test]
+fn the_stores_public_futures_are_boxed() {
+    let mut unboxed = Vec::new();
+    for path in rust_files(&root().join("src/store/src")) {
+        let text = std::fs::read_to_string(path).unwrap();
+        for (previous, line) in text.lines().zip(text.lines().skip(1)) {
+            let name = line.trim().strip_prefix("pub async fn ").and_then(|rest| rest.split('(').next());
+            // A generic function is compiled in its callers anyway.
+            unboxed.extend(
+                name.filter(|name| !name.contains('<') && !previous.ends_with("boxed]")).map(str::to_owned),
+            );
+        }
+    }
+    unboxed.sort();
+    assert_eq!(unboxed, ["commit", "released_reports"], "add #[boxed] to the others");
+}
+
+#[test]
+fn no_library_embeds_the_manual_styles_or_scripts() {
+    let embeds_asset = |line: &str| {
+        line.contains("include_str!") && ["/web/", "/docs/"].iter().any(|part| line.contains(part))
+    };
+    let mut files = rust_files(&root().join("src"));
+    files.retain(|path| std::fs::read_to_string(path).unwrap().lines().any(embeds_asset));
+    assert!(files.is_empty(), "use elpis-console-assets in {files:?}");
 }

@@ -13,6 +13,7 @@ const ALLOWED_LICENCES: &[&str] = &[
     "BSD-2-Clause",
     "BSD-3-Clause",
     "ISC",
+    "NCSA",
     "0BSD",
     "Zlib",
     "CC0-1.0",

@@ -41,7 +41,7 @@ pub(crate) struct SignInLink {
 
 /// Returns the enabled providers, by name.
 async fn enabled(app: &App) -> Result<Vec<ProviderRow>, ApiError> {
-    let mut rows = Box::pin(app.db.store()?.identity_providers()).await?;
+    let mut rows = app.db.store()?.identity_providers().await?;
     rows.retain(|row| row.provider.is_enabled);
     Ok(rows)
 }
@@ -91,7 +91,7 @@ pub(crate) fn secret(provider: &Provider) -> Result<&str, String> {
 pub(crate) async fn outbound(app: &App, provider: &Provider) -> Result<Outbound, ApiError> {
     secret(provider).map_err(ApiError::unavailable)?;
     let DeliverySettings { mut ca_certificates, proxy, proxy_user, proxy_password, no_proxy, .. } =
-        Box::pin(app.db.store()?.delivery_settings()).await?;
+        app.db.store()?.delivery_settings().await?;
     ca_certificates.extend(provider.settings.get(types::CA_CERTIFICATES).map(|own| format!("\n{own}")));
     let proxy_password = proxy_password.expose().to_owned();
     let settings = OutboundSettings { ca_certificates, proxy, proxy_user, proxy_password, no_proxy };

@@ -131,7 +131,7 @@ fn throttle(throttle: &Throttle, key: &str) -> Result<(), ApiError> {
 
 async fn read_link(app: &App, hash: &TokenHash) -> Result<Option<ShareLink>, ApiError> {
     app.health.check_responsive()?;
-    Ok(Box::pin(app.db.store()?.usable_share_link(hash, app.now())).await?)
+    Ok(app.db.store()?.usable_share_link(hash, app.now()).await?)
 }
 
 async fn find_entry(app: &App, hash: TokenHash) -> Result<Arc<Entry>, ApiError> {

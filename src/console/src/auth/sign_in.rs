@@ -31,8 +31,8 @@ pub(crate) use password_form::{failure_page, failure_page_with_cause};
 pub(crate) use redirects::{redirect, safe_redirect_path};
 
 use crate::app::App;
+use crate::http::routing::{get, post};
 use axum::Router;
-use axum::routing::{get, post};
 use std::sync::Arc;
 
 const SECOND_FACTOR_PATH: &str = "/sign-in/verify";

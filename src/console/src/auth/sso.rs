@@ -5,10 +5,10 @@ mod handlers;
 
 use super::providers::{Provider, ProviderType};
 use crate::app::App;
+use crate::http::routing::{get, post};
 use crate::http::throttle::Throttle;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use client::{Client, ServiceUrls};
 use elpis_identity::sso::Cache;
 use elpis_identity::{TestStep, oidc, saml};

@@ -12,8 +12,8 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, Operation, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ChangeOwn, SignedIn};
 use elpis_api::users::{AccountTimeZone, ChangePasswordRequest, ChangedPassword};
 

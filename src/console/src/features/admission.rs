@@ -8,9 +8,9 @@ pub(crate) use list_page::pending_notice;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{EnrollAgents, View};
 use elpis_api::admission::{ApproveAgentsRequest, PendingAgent, PendingAgentsRequest};
 use elpis_api::common::{Changes, PageQuery};

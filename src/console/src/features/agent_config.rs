@@ -8,8 +8,8 @@ mod validate;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations, path};
+use crate::http::routing::{get, post};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{UploadExecutables, View};
 use elpis_api::agent_config::{
     AgentConfig, ApproveUploadRequest, ConfigDiffQuery, ConfigText, ConfigVersion, RestoreConfigRequest,

@@ -6,7 +6,7 @@ mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations};
-use axum::routing::get;
+use crate::http::routing::get;
 use elpis_access::Permission::View;
 use elpis_api::agent_contacts::{AgentContacts, AgentContactsQuery};
 

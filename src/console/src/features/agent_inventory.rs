@@ -6,7 +6,7 @@ mod log_page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations, path};
-use axum::routing::get;
+use crate::http::routing::get;
 use elpis_access::Permission::View;
 use elpis_api::agent_inventory::{
     AddressChange, AgentLogLine, AgentLogQuery, InventoryItem, InventorySection,

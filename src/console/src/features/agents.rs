@@ -13,10 +13,10 @@ pub(crate) mod tabs;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::agents::{
     AddAgentRequest, AddedAgent, Agent, AgentDetail, BulkSetRequest, CopiedChecks, CopyChecksRequest,

@@ -15,8 +15,8 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, NO_PARAMS, ParamLocation, body, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditAlerts, ManageCluster, View};
 use elpis_api::alerts::{
     AlertCommand, AlertSetup, Channel, CompoundAlert, DeliverySettings, QueuedTest, Recipient, Rule,

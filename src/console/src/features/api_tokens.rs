@@ -7,8 +7,8 @@ mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ChangeOwn, SignedIn};
 use elpis_api::api_tokens::{ApiToken, CreatedApiToken, NewApiToken, TokenListQuery, TokenOwnerQuery};
 use elpis_api::common::Deleted;

@@ -6,8 +6,8 @@ pub(crate) mod page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, ViewAudit};
 use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
 use elpis_api::common::ChangedObject;

@@ -9,8 +9,8 @@ mod verification;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageSecurity, ViewAudit, ViewSystem};
 use elpis_api::audit_integrity::{AcceptBreakRequest, AuditStream, AuditStreamTest, AuditVerification};
 use elpis_api::common::Changes;

@@ -14,8 +14,8 @@ pub(crate) mod summary;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::get;
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::get;
 use elpis_access::Permission::View;
 use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
 

@@ -6,9 +6,9 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::certificates::{Certificate, CertificateSummary, SetCertificateRequest};
 use elpis_api::common::PageQuery;

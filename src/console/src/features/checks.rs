@@ -9,7 +9,7 @@ pub(crate) mod test_run;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
-use axum::routing::{get, post};
+use crate::http::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::checks::{
     AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, Check, CheckTest, TestCheckRequest,

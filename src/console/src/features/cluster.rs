@@ -11,8 +11,8 @@ mod warnings;
 use crate::feature::{Feature, page};
 use crate::http::json::not_found;
 use crate::http::operation::{NO_PARAMS, Operation, op, operations};
+use crate::http::routing::get;
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::get;
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::node_documents::ClusterStatus;
 

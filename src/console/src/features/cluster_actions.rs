@@ -7,8 +7,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::ManageCluster;
 use elpis_api::cluster::ActionRequest;
 use elpis_api::node_documents::ActionResult;

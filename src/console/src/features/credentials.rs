@@ -10,8 +10,8 @@ pub(crate) use service::ensure_supported;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCredentials, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::credentials::Credential;

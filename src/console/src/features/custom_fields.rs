@@ -11,8 +11,8 @@ pub(crate) use teamviewer::TeamViewer;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::custom_fields::{

@@ -13,8 +13,8 @@ pub(crate) use page::refresh_s;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::dashboards::{Dashboard, DashboardSummary, SaveDashboardRequest, Widget};

@@ -11,8 +11,8 @@ pub(crate) use page::module_panel;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, Operation, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::derived::{DerivedModule, SavePredictionRequest, SaveServiceRequest, SaveSyntheticRequest};

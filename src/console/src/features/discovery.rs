@@ -11,9 +11,9 @@ mod task_page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use crate::ui::{View, url_encode};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View as ViewPermission};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::discovery::{DiscoveredHost, DiscoveredHostQuery, DiscoveryTask, HostSelection, HostsChanged};

@@ -12,8 +12,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ScheduleDowntimes, View};
 use elpis_api::common::{Changes, PageQuery};
 use elpis_api::downtimes::{

@@ -7,8 +7,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::PageQuery;
 use elpis_api::drills::{Drill, DrillPrecondition, DrillRequest, PreconditionsQuery};

@@ -8,8 +8,8 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::emergency::EmergencyLogin;
 

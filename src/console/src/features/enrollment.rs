@@ -15,8 +15,8 @@ pub(crate) use service::is_overdue;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EnrollAgents, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::enrollment::{

@@ -5,8 +5,8 @@ pub(crate) mod page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::{get, post};
 use elpis_access::Permission::{Acknowledge, View};
 use elpis_api::events::{Event, EventQuery, MarkRequest, MarkedEvents};
 

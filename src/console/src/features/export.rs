@@ -9,8 +9,8 @@ mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::export::{ExportTarget, ExportTest};

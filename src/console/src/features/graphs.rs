@@ -17,7 +17,7 @@ pub(crate) use comparison::module_label;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, op, operations};
-use axum::routing::get;
+use crate::http::routing::get;
 use elpis_access::Permission::View;
 use elpis_api::modules::{Series, SeriesQuery};
 

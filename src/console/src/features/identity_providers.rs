@@ -10,8 +10,8 @@ mod test_page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, body, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::ManageSecurity;
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::identity_providers::{IdentityProvider, ProviderTest, ProviderTestRequest};

@@ -12,10 +12,10 @@ mod timeline;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{Acknowledge, EditAlerts, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::incidents::{

@@ -6,8 +6,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::cluster::{JoinRequest, JoinStatus, NodeDocument};
 

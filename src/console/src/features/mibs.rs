@@ -11,9 +11,9 @@ pub(crate) use cache::{index, index_of};
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::mibs::{MibContent, MibFile, OidLookup, OidQuery};

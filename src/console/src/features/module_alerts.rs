@@ -6,7 +6,7 @@ pub(crate) mod page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, op, operations, path};
-use axum::routing::post;
+use crate::http::routing::post;
 use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::alerts::{ForcedAlert, ModeRequest, ModuleAlert};
 use elpis_api::common::Changes;

@@ -10,10 +10,10 @@ mod thresholds;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, NO_PARAMS, ParamLocation, op, operations, query, settings};
+use crate::http::routing::{get, post};
 use crate::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 
 use elpis_access::Permission::{Acknowledge, EditChecks, View};
 use elpis_api::common::{BulkChanges, Changes};

@@ -5,8 +5,8 @@ pub(crate) mod page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::alerts::{Notification, NotificationQuery};
 use elpis_api::common::Changes;

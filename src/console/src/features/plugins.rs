@@ -8,9 +8,9 @@ mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, body, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{UploadPlugins, View};
 use elpis_api::common::{ChangesWithNotice, Deleted, PageQuery};
 use elpis_api::plugins::{Plugin, PluginContent};

@@ -11,9 +11,9 @@ mod table;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry};
 use axum::Router;
-use axum::routing::{get, post};
 use elpis_access::Permission::{Acknowledge, View};
 use elpis_api::problems::{AckRequest, Acknowledged, Problem, ProblemListQuery, Unacknowledged};
 

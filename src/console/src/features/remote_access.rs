@@ -18,8 +18,8 @@ mod test_result;
 use crate::feature::{Feature, page};
 use crate::features::remote_sessions::TEST;
 use crate::http::operation::{AGENT_NAME, Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageRemoteAccess, View, ViewSystem};
 use elpis_api::common::{Changes, Deleted};
 use elpis_api::remote_access::{

@@ -28,8 +28,8 @@ use crate::app::App;
 use crate::auth::remote_sessions::{RELAY_PATH, SOCKET_PATH};
 use crate::feature::Feature;
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::get;
 use axum::Router;
-use axum::routing::get;
 use elpis_access::Permission::OpenRemoteSessions;
 use elpis_api::remote_sessions::{RemoteTestRequest, RemoteTestResult, RemoteTicket, RemoteTicketRequest};
 

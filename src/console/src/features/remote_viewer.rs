@@ -8,8 +8,8 @@ mod session_page;
 use crate::feature::{Feature, page};
 use crate::features::remote_access::RECORDING;
 use crate::features::remote_sessions::OPEN;
+use crate::http::routing::get;
 use axum::Router;
-use axum::routing::get;
 
 pub(super) static FEATURE: Feature = Feature {
     pages: &[

@@ -12,8 +12,8 @@ pub(crate) use generator::generate_due_reports;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::{get, post};
 use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::report_schedules::{ReportSchedule, ReportScheduleDetail, SaveReportScheduleRequest};

@@ -6,7 +6,7 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
-use axum::routing::post;
+use crate::http::routing::post;
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::ChangesWithNotice;
 use elpis_api::restore::{RestoreStatus, ResumeRequest};

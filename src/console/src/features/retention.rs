@@ -10,9 +10,9 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::count_of;
 use crate::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::database::{PurgeRequest, PurgeSummary, Retention, RetentionRequest};
 

@@ -5,7 +5,7 @@ mod saved_objects;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::Operation;
-use axum::routing::get;
+use crate::http::routing::get;
 use elpis_access::Permission::{SignedIn, View};
 
 pub(super) static FEATURE: Feature = Feature {

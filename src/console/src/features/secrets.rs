@@ -8,8 +8,8 @@ mod status;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::secrets::{DiscardRequest, EncryptionStatus, RecoverKeysRequest, RotateKeyRequest};
 

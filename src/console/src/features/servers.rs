@@ -6,8 +6,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
+use crate::http::routing::get;
 use crate::ui::menu::{Menu, MenuEntry};
-use axum::routing::get;
 use elpis_access::Permission::ViewSystem;
 use elpis_api::cluster::{Health, Server};
 

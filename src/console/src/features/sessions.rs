@@ -6,8 +6,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::ManageUsers;
 use elpis_api::sign_in::{
     EndedSessions, Lockout, OpenSession, RemovedFactors, UnlockRequest, Unlocked, UserQuery,

@@ -8,8 +8,8 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, Operation, ParamLocation, op, operations, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, SignedIn, ViewSystem};
 use elpis_api::common::Changes;
 use elpis_api::settings::GeneralSettings;

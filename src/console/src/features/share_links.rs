@@ -10,9 +10,9 @@ pub(crate) use form_page::{editor_notice, share_button};
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::Router;
-use axum::routing::{get, post};
 use elpis_access::Permission::EditChecks;
 use elpis_api::common::{Deleted, PageQuery};
 use elpis_api::share_links::{CreatedShareLink, NewShareLink, ShareLink};

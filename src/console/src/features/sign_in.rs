@@ -6,8 +6,8 @@ mod page;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::common::Changes;
 use elpis_api::sign_in::SignInSettings;

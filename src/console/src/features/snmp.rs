@@ -8,7 +8,7 @@ mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations};
-use axum::routing::{get, post};
+use crate::http::routing::{get, post};
 use elpis_access::Permission::EditChecks;
 use elpis_api::snmp::{AddOfferedChecksRequest, AddedOfferedChecks, BrowsedDevice, SnmpDevice};
 

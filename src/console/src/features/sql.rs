@@ -12,8 +12,8 @@ pub(crate) use listener::serve;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, ManageSecurity, ViewSystem};
 use elpis_api::common::Changes;
 use elpis_api::sql::{SqlAccess, SqlPassword, SqlQueryRequest, SqlQueryResponse};

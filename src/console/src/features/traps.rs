@@ -15,8 +15,8 @@ mod tabs;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::routing::{get, post};
 use elpis_access::Permission::{Acknowledge, EditAlerts, EditChecks, ManageCluster, View, ViewSystem};
 use elpis_api::alerts::SaveOptions;
 use elpis_api::common::{Changes, ChangesWithNotice, Deleted, PageQuery};

@@ -7,9 +7,9 @@ pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
+use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
 use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::cluster::DownloadRequest;
 use elpis_api::node_documents::{UpdateImage, UpdateOptions, UpdatePlan};

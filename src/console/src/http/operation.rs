@@ -284,19 +284,19 @@ macro_rules! op {
 }
 macro_rules! method {
     (GET, $handler:path) => {
-        axum::routing::get($handler)
+        $crate::http::routing::get($handler)
     };
     (POST, $handler:path) => {
-        axum::routing::post($handler)
+        $crate::http::routing::post($handler)
     };
     (PUT, $handler:path) => {
-        axum::routing::put($handler)
+        $crate::http::routing::put($handler)
     };
     (PATCH, $handler:path) => {
-        axum::routing::patch($handler)
+        $crate::http::routing::patch($handler)
     };
     (DELETE, $handler:path) => {
-        axum::routing::delete($handler)
+        $crate::http::routing::delete($handler)
     };
 }
 

@@ -2,6 +2,7 @@
 
 use super::error::ApiError;
 use super::json::{MAX_BODY_BYTES, not_found, rejection_as_json};
+use super::routing::{get, post};
 use super::{access_log, api_rate_limit, retry, security_headers};
 use crate::app::App;
 use crate::auth::{require_permission, sign_in};
@@ -15,7 +16,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get, post};
+use axum::routing::any;
 use elpis_node_api::Exposition;
 use std::sync::Arc;
 

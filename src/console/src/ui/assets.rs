@@ -9,6 +9,30 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use std::sync::LazyLock;
 
+const WEB: &str = "src/console/web/";
+/// The styles of a downloaded graph.
+pub(crate) const GRAPH_FILE_STYLES: &[&str] = &["graph.css"];
+/// The styles of a downloaded report.
+pub(crate) const REPORT_FILE_STYLES: &[&str] = &["style.css", "reports.css"];
+const ICON_FILE: &str = "icon.svg";
+
+/// Returns the embedded files below a directory of the repository, such as `docs/`, with their paths relative to it.
+pub(crate) fn files_in(directory: &'static str) -> impl Iterator<Item = elpis_console_assets::File> {
+    #[cfg(test)]
+    tests::install();
+    let files = elpis_console_assets::files().iter();
+    files.filter_map(move |(path, text)| Some((path.strip_prefix(directory)?, *text)))
+}
+
+/// Joins files of the `web` directory.
+pub(crate) fn concatenate(names: &[&str]) -> String {
+    names
+        .iter()
+        .flat_map(|name| files_in(WEB).filter(move |(path, _)| path == name))
+        .map(|(_, text)| text)
+        .collect()
+}
+
 struct Asset {
     /// File name with the content hash, such as `style.0123456789abcdef.css`.
     name: String,
@@ -16,64 +40,63 @@ struct Asset {
     text: &'static str,
 }
 
-fn asset(stem: &str, extension: &str, content_type: &'static str, text: &'static str) -> Asset {
+fn asset(stem: &str, extension: &str, content_type: &'static str, files: &[&str]) -> Asset {
+    let text = concatenate(files).leak();
     let hash = digest::digest(&digest::SHA256, text.as_bytes());
     Asset { name: format!("{stem}.{}.{extension}", hex(&hash.as_ref()[..8])), content_type, text }
 }
 
 /// The stylesheets, which are served as one file.
 const STYLES: &[&str] = &[
-    include_str!("../../web/style.css"),
+    "style.css",
     // Components and features.
-    include_str!("../../web/agents.css"),
-    include_str!("../../web/forms.css"),
-    include_str!("../../web/manual.css"),
-    include_str!("../../web/alerts.css"),
-    include_str!("../../web/availability.css"),
-    include_str!("../../web/contacts.css"),
-    include_str!("../../web/cluster.css"),
-    include_str!("../../web/discovery.css"),
-    include_str!("../../web/drills.css"),
-    include_str!("../../web/graphs.css"),
-    include_str!("../../web/dashboards.css"),
-    include_str!("../../web/reports.css"),
-    include_str!("../../web/lists.css"),
-    include_str!("../../web/maps.css"),
-    include_str!("../../web/news-links.css"),
-    include_str!("../../web/schedules.css"),
-    include_str!("../../web/config.css"),
-    include_str!("../../web/templates.css"),
-    include_str!("../../web/problems.css"),
-    include_str!("../../web/incidents.css"),
-    include_str!("../../web/remote-access.css"),
-    include_str!("../../web/sign-in.css"),
+    "agents.css",
+    "forms.css",
+    "manual.css",
+    "alerts.css",
+    "availability.css",
+    "contacts.css",
+    "cluster.css",
+    "discovery.css",
+    "drills.css",
+    "graphs.css",
+    "dashboards.css",
+    "reports.css",
+    "lists.css",
+    "maps.css",
+    "news-links.css",
+    "schedules.css",
+    "config.css",
+    "templates.css",
+    "problems.css",
+    "incidents.css",
+    "remote-access.css",
+    "sign-in.css",
 ];
 
 /// The scripts, which are served as one file. Each has its own scope.
 const SCRIPTS: &[&str] = &[
-    include_str!("../../web/live.js"),
+    "live.js",
     // Components and features.
-    include_str!("../../web/forms.js"),
-    include_str!("../../web/line-numbers.js"),
-    include_str!("../../web/alerts.js"),
-    include_str!("../../web/config.js"),
-    include_str!("../../web/graphs.js"),
-    include_str!("../../web/dashboards.js"),
-    include_str!("../../web/maps.js"),
-    include_str!("../../web/outage.js"),
-    include_str!("../../web/checks.js"),
-    include_str!("../../web/problems.js"),
-    include_str!("../../web/passkeys.js"),
+    "forms.js",
+    "line-numbers.js",
+    "alerts.js",
+    "config.js",
+    "graphs.js",
+    "dashboards.js",
+    "maps.js",
+    "outage.js",
+    "checks.js",
+    "problems.js",
+    "passkeys.js",
 ];
 
-static STYLE: LazyLock<Asset> =
-    LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", STYLES.concat().leak()));
+static STYLE: LazyLock<Asset> = LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", STYLES));
 
 static SCRIPT: LazyLock<Asset> =
-    LazyLock::new(|| asset("live", "js", "text/javascript; charset=utf-8", SCRIPTS.concat().leak()));
+    LazyLock::new(|| asset("live", "js", "text/javascript; charset=utf-8", SCRIPTS));
 
-static ICON: LazyLock<Asset> =
-    LazyLock::new(|| asset("icon", "svg", "image/svg+xml", include_str!("../../web/icon.svg")));
+static ICON: LazyLock<Asset> = LazyLock::new(|| asset("icon", "svg", "image/svg+xml", &[ICON_FILE]));
 
 fn path(asset: &Asset) -> String {
     format!("/static/{}", asset.name)
@@ -99,5 +122,22 @@ pub(crate) async fn serve(Path(name): Path<String>) -> Response {
             ([(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, cache_control)], asset.text).into_response()
         }
         None => StatusCode::NOT_FOUND.into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    pub(super) fn install() {
+        elpis_console_assets::install_from("../..".as_ref()).unwrap();
+    }
+
+    #[test]
+    fn every_listed_file_exists_and_every_file_is_listed() {
+        let listed = [STYLES, SCRIPTS, GRAPH_FILE_STYLES, REPORT_FILE_STYLES, &[ICON_FILE]].concat();
+        let existing = files_in(WEB).map(|(path, _)| path).filter(|path| !path.starts_with("remote/"));
+        assert_eq!(BTreeSet::from_iter(listed), existing.collect());
     }
 }

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::fmt::Write;
 
 const PATH: &str = "../../docs/reference/commands.md";
-const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 cargo test --workspace --bin elpis reference";
+const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 scripts/nextest reference_tests";
 
 fn one_line(text: Option<&clap::builder::StyledStr>) -> String {
     let text = text.map(ToString::to_string).unwrap_or_default();

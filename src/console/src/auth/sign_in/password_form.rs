@@ -150,7 +150,7 @@ fn strip_domain(name: &str) -> Option<&str> {
 }
 
 async fn has_directory(app: &App) -> Result<bool, ApiError> {
-    let rows = Box::pin(app.db.store()?.identity_providers()).await?;
+    let rows = app.db.store()?.identity_providers().await?;
     Ok(rows.iter().any(|row| row.provider.is_enabled && row.provider.provider_type == ProviderType::Ldap))
 }
 

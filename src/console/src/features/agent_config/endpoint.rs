@@ -4,11 +4,11 @@ use crate::app::App;
 use crate::auth::EnrolledAgent;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
+use crate::http::routing::{get, post};
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
 use elpis_agent_protocol::messages::{CONFIG_PATH, ConfigOffer, ConfigStatus, FILES_PREFIX};
 use std::sync::Arc;
 

@@ -37,7 +37,7 @@ pub(super) async fn load_with_modules(
     hours: u32,
     now: i64,
 ) -> Result<AgentContacts, ApiError> {
-    let stored = Box::pin(store.agent_contacts(agent.id, now)).await?;
+    let stored = store.agent_contacts(agent.id, now).await?;
     let history = ContactHistory {
         agent,
         modules: &modules.iter().map(|row| &row.module).collect::<Vec<_>>(),

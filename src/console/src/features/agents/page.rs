@@ -62,10 +62,9 @@ pub(crate) async fn show(
     let downtime =
         Box::pin(crate::features::downtimes::notice::render(&view, &app, &row.agent, None)).await?;
     let identity = Box::pin(enrollment::identity_line(&view, &app, &row.agent.name)).await?;
-    let pin = pinning::summary::fact(&view, Box::pin(store.effective_pin(row.agent.id)).await?.as_ref());
+    let pin = pinning::summary::fact(&view, store.effective_pin(row.agent.id).await?.as_ref());
     let policies = Box::pin(crate::features::policies::origin::agent_fact(&store, row.agent.id)).await?;
-    let fields =
-        display_all(&Box::pin(store.custom_field_definitions()).await?, &overrides.fields, &info.fields);
+    let fields = display_all(&store.custom_field_definitions().await?, &overrides.fields, &info.fields);
     let body = html! {
         (tabs::header(&view, &row, "modules"))
         (downtime)

@@ -118,7 +118,7 @@ async fn plan_channels(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
 
 async fn export_rules(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let (mut rules, defaults) = (exporter.store.rules().await?, RuleSettings::default());
-    let managed = Box::pin(exporter.store.policy_managed()).await?.rules;
+    let managed = exporter.store.policy_managed().await?.rules;
     rules.retain(|rule| !managed.contains(&rule.rule.id));
     rules.sort_by(|a, b| a.rule.template.name.cmp(&b.rule.template.name));
     let items = rules.iter().map(|rule| {

@@ -64,7 +64,7 @@ pub(crate) async fn rule_coverage(
     name: &str,
     values: &SettingValues,
 ) -> Result<ScopeCoverage, ApiError> {
-    let (rules, groups) = (Box::pin(store.rules()).await?, store.groups().await?);
+    let (rules, groups) = (store.rules().await?, store.groups().await?);
     let stored =
         rules.into_iter().find(|one| is_same_name(&one.rule.template.name, name)).unwrap_or_default();
     let value =

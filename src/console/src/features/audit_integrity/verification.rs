@@ -43,8 +43,7 @@ async fn run(caller: &Caller, app: &App) -> Result<Result<(SignedHead, Verificat
     };
     let AuditHead { sequence, hash, settled_id, signed_at, public_key, signature } = head;
     let head = SignedHead { sequence, hash, settled_id, signed_at, public_key, signature };
-    let verification =
-        Box::pin(store.verify_audit_chain(&chain_key(app)?, &head, Extent::All, app.now())).await?;
+    let verification = store.verify_audit_chain(&chain_key(app)?, &head, Extent::All, app.now()).await?;
     Ok(Ok((head, verification)))
 }
 

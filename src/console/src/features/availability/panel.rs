@@ -44,7 +44,7 @@ pub(crate) async fn for_agent(
 /// Renders the panel for one module.
 pub(crate) async fn for_module(app: &App, store: &ScopedStore, module: ModuleId, now: i64) -> Markup {
     let selection = ModuleSelection { modules: format!("id:{module}"), ..ModuleSelection::default() };
-    let totals = match Box::pin(store.select_modules(&selection, now)).await {
+    let totals = match store.select_modules(&selection, now).await {
         Ok(selected) => load(app, store, selected, now).await,
         Err(error) => Err(error.into()),
     };
@@ -73,7 +73,7 @@ async fn load(
 
 async fn calculate(store: &ScopedStore, selected: SelectedModules, now: i64) -> Result<Metrics, ApiError> {
     let [day, week, month] = PERIODS.map(|(.., days)| now - days * 86_400..now);
-    let data = Box::pin(store.availability_data(&selected.modules, &month, MAX_STATUS_CHANGES)).await?;
+    let data = store.availability_data(&selected.modules, &month, MAX_STATUS_CHANGES).await?;
     let input = Input { selected, data, samples: LoadedSamples::default(), now };
     run_blocking(move || {
         let metrics = |period: Range<i64>| {

@@ -117,8 +117,7 @@ async fn load_samples(
                 "stores no numeric history, so a value range cannot apply to it; report by status",
             );
         }
-        let stored =
-            Box::pin(store.samples(module, period.start, period.end, MAX_SAMPLES_PER_MODULE)).await?;
+        let stored = store.samples(module, period.start, period.end, MAX_SAMPLES_PER_MODULE).await?;
         if stored.truncated {
             return refuse(&format!(
                 "has more than {MAX_SAMPLES_PER_MODULE} samples in this period; select a shorter one"
@@ -157,7 +156,7 @@ pub(super) async fn calculate_report(
     };
     let selected = match modules {
         Some(modules) => modules,
-        None => Box::pin(store.select_modules(&request.selection, now)).await?,
+        None => store.select_modules(&request.selection, now).await?,
     };
     let Some(agent) = selected.modules.first().map(|row| row.module.agent) else {
         return Err(ApiError::not_found(
@@ -172,7 +171,7 @@ pub(super) async fn calculate_report(
         Some(_) => Box::pin(load_samples(store, &selected.modules, period)).await?,
         None => LoadedSamples::default(),
     };
-    let data = Box::pin(store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES)).await?;
+    let data = store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES).await?;
     let input = Input { selected, data, samples, now };
     run_blocking(move || {
         // The calculation continues if the client disconnects, so it must hold the slot itself.

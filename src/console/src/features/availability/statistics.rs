@@ -28,7 +28,7 @@ pub(crate) async fn calculate(
     period: &Range<i64>,
     now: i64,
 ) -> Result<(Vec<(ModuleRow, Statistics)>, Vec<String>), ApiError> {
-    let data = Box::pin(store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES)).await?;
+    let data = store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES).await?;
     let input = Input { selected, data, samples: LoadedSamples::default(), now };
     let (mut results, mut oversized, mut history_unavailable) = (Vec::new(), Vec::new(), false);
     let (unknown_interval, outages) = (input.data.settings.unknown_interval, &input.data.monitoring_outages);
@@ -36,7 +36,7 @@ pub(crate) async fn calculate(
         let mut builder = StatisticsBuilder::new(&input.history(row)?, period, unknown_interval, outages);
         let mut push = |at, value| builder.push(at, value);
         let (is_truncated, is_incomplete) =
-            Box::pin(store.for_each_number(&row.module, (period.start, period.end), &mut push)).await?;
+            store.for_each_number(&row.module, (period.start, period.end), &mut push).await?;
         history_unavailable |= is_incomplete;
         oversized.extend(is_truncated.then_some(row));
         results.push(if is_truncated { Statistics::default() } else { builder.finish() });

@@ -64,8 +64,8 @@ pub(crate) async fn calculate_all(
     let mut modules: Vec<ModuleRow> = sets.concat();
     modules.sort_by_key(|row| row.module.id);
     modules.dedup_by_key(|row| row.module.id);
-    let data = Box::pin(store.availability_data(&modules, &period, MAX_STATUS_CHANGES)).await?;
-    let agents = Box::pin(store.agents(&AgentFilter::default(), now)).await?;
+    let data = store.availability_data(&modules, &period, MAX_STATUS_CHANGES).await?;
+    let agents = store.agents(&AgentFilter::default(), now).await?;
     let agents = agents.into_iter().map(|row| (row.agent.id, row.agent)).collect();
     let mut input = Input {
         selected: SelectedModules { modules: Vec::new(), agents },

@@ -19,7 +19,7 @@ pub(super) fn parse_widget_id(id: &str) -> Result<u32, ApiError> {
 }
 
 pub(super) async fn find(store: &ScopedStore, id: &str) -> Result<Dashboard, ApiError> {
-    Box::pin(store.dashboards(Some(parse_id(id)?))).await?.pop().ok_or_else(|| not_found(id).into())
+    store.dashboards(Some(parse_id(id)?)).await?.pop().ok_or_else(|| not_found(id).into())
 }
 
 pub(super) fn find_widget<'a>(dashboard: &'a Dashboard, id: &str) -> Result<&'a Widget, ApiError> {

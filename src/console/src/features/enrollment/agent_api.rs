@@ -6,10 +6,10 @@ use crate::auth::enrollment::{self, agent_authority};
 use crate::auth::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest};
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
+use crate::http::routing::{get, post, put};
 use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post, put};
 use elpis_agent_protocol::messages::{
     AgentInfo, CHECK_IN_PATH, ENROLL_PATH, EnrollRequest, Enrollment, REPORTS_PREFIX,
 };

@@ -118,8 +118,7 @@ pub(crate) async fn list(
         return Ok((StatusCode::BAD_REQUEST, page).into_response());
     }
     let started = Instant::now();
-    let EventList { rows, queried_history, history_unavailable } =
-        Box::pin(store.event_list(&filter)).await?;
+    let EventList { rows, queried_history, history_unavailable } = store.event_list(&filter).await?;
     let is_full = rows.len() >= query.limit().min(MAX_ROWS) as usize;
     let is_past_end = rows.is_empty() && query.offset() > 0;
     let last = u64::from(query.offset()) + rows.len() as u64;
@@ -127,7 +126,7 @@ pub(crate) async fn list(
     let count = if is_full || is_past_end {
         // An export that is too large is refused with the exact number.
         let max = (!query.wants_csv()).then_some(counted_up_to + 1);
-        Box::pin(store.event_count_up_to(&filter, max)).await?
+        store.event_count_up_to(&filter, max).await?
     } else {
         Some(last)
     };

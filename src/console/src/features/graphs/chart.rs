@@ -2,6 +2,7 @@
 
 use super::axis::{AxisUnit, Scale, time_ticks};
 use super::series::Series;
+use crate::ui::assets;
 use elpis_monitor::format::format_number;
 use elpis_monitor::graph::Point;
 use jiff::tz::TimeZone;
@@ -62,7 +63,7 @@ impl Chart<'_> {
         let height = FILE_CHART_SIZE.1 + 60 + legend.len() * LEGEND_ROW_HEIGHT;
         let markup = html! {
             svg xmlns="http://www.w3.org/2000/svg" width=(FILE_CHART_SIZE.0 + 40 + self.right_unit.as_ref().map_or(0, |_| RIGHT_AXIS_WIDTH)) height=(height) {
-                style { (PreEscaped(include_str!("../../../web/graph.css"))) }
+                style { (PreEscaped(assets::concatenate(assets::GRAPH_FILE_STYLES))) }
                 rect width="100%" height="100%" fill="#fff" {}
                 text.title x="20" y="26" { (self.title) }
                 svg x="20" y="40" width=(FILE_CHART_SIZE.0) height=(FILE_CHART_SIZE.1) overflow="visible" { (self.draw()) }

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) async fn load(caller: &Caller, app: &App) -> Result<ProviderList, ApiError> {
-    Ok(Box::pin(caller.store(app)?.provider_list()).await?)
+    Ok(caller.store(app)?.provider_list().await?)
 }
 
 /// Returns whether a mapping's role and group still exist.

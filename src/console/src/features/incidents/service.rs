@@ -60,7 +60,7 @@ pub(super) async fn resolve_links(
     let mut links = Vec::new();
     if !request.problems.is_empty() {
         let requested: BTreeSet<ModuleId> = request.problems.iter().copied().map(ModuleId).collect();
-        let mut problems = Box::pin(store.problem_outlines(now, &ProblemFilter::default())).await?;
+        let mut problems = store.problem_outlines(now, &ProblemFilter::default()).await?;
         problems.retain(|problem| problem.modules.iter().any(|id| requested.contains(id)));
         if let Some(id) = requested.iter().find(|id| problems.iter().all(|one| !one.modules.contains(id))) {
             return Err(ApiError::not_found(format!(
@@ -68,7 +68,7 @@ pub(super) async fn resolve_links(
             )));
         }
         let ids: Vec<ModuleId> = problems.iter().map(|problem| problem.id()).collect();
-        let modules = Box::pin(store.modules_by_id(&ids)).await?;
+        let modules = store.modules_by_id(&ids).await?;
         for problem in &problems {
             let module = modules.iter().find(|row| row.module.id == problem.id()).ok_or_else(|| {
                 ApiError::not_found(format!("the module of problem {} has just been deleted", problem.id()))

@@ -48,7 +48,7 @@ pub(super) async fn statuses(app: &App, store: &ScopedStore, maps: &[Map]) -> Re
     } else {
         (store.groups().await?, None)
     };
-    let agents = Box::pin(store.agent_summaries(only, app.now())).await?;
+    let agents = store.agent_summaries(only, app.now()).await?;
     let cluster = app.node.get().await.ok();
     let (is_stale, now) = (app.health.fault().is_some(), app.now());
     Ok(Statuses::calculate(maps, &agents, &modules, &groups, is_stale, |row| {
@@ -64,7 +64,7 @@ pub(super) async fn topology(app: &App, store: &ScopedStore) -> Result<Topology,
         status: MapStatus::of_agent(&row, is_stale),
         name: if row.agent.alias.is_empty() { row.agent.name } else { row.agent.alias },
     };
-    let rows = Box::pin(store.agent_summaries(None, app.now())).await?;
+    let rows = store.agent_summaries(None, app.now()).await?;
     Ok(Topology::new(rows.into_iter().map(to_agent).collect()))
 }
 

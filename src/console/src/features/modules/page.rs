@@ -128,7 +128,7 @@ pub(super) async fn render(
     let compounds = if may_be_compound { store.compounds().await? } else { Vec::new() };
     let compound = compounds.into_iter().find(|one| one.module == id);
     let pin = match row.module.is_check() {
-        true => Box::pin(store.effective_pin(row.module.agent)).await?,
+        true => store.effective_pin(row.module.agent).await?,
         false => None,
     };
     let last_error = &row.state.last_error;

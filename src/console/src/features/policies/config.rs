@@ -100,7 +100,7 @@ fn export_override(exporter: &mut Exporter, stored: &ExportedOverride) -> Option
 }
 
 async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
-    let (mut items, overrides) = (Vec::new(), Box::pin(exporter.store.policy_overrides()).await?);
+    let (mut items, overrides) = (Vec::new(), exporter.store.policy_overrides().await?);
     for row in exporter.store.policies().await? {
         let mut object = Plan::object(json!(spec::to_request(&row.spec)))?;
         object.remove("dry_run");

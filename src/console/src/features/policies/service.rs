@@ -119,6 +119,6 @@ pub(super) async fn save(
     }
     let changes =
         list_changes(&Box::pin(caller.dry_run(app, &save)).await.map_err(with_request_field)?.affected);
-    let effect = Box::pin(store.preview_policy(&save.command.spec, removal)).await?;
+    let effect = store.preview_policy(&save.command.spec, removal).await?;
     Ok(ChangesWithPreview { changes, preview: Some(preview::describe(effect)) })
 }

@@ -2,6 +2,7 @@
 //! files are in one directory, whose name is a hash of their content.
 
 use crate::auth::sessions::hex;
+use crate::ui::assets::files_in;
 use aws_lc_rs::digest;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -14,24 +15,6 @@ use std::sync::LazyLock;
 /// The path of the libraries' licence texts.
 pub(super) const LICENCES: &str = "licences.txt";
 
-macro_rules! own_files {
-    ($($name:literal),+) => { &[$(($name, include_str!(concat!("../../../web/remote/", $name)))),+] };
-}
-
-const OWN_FILES: &[(&str, &str)] = own_files![
-    "asciicast.js",
-    "connection.js",
-    "dom.js",
-    "login.js",
-    "panels.js",
-    "playback.js",
-    "session.js",
-    "terminal.js",
-    "viewer.css",
-    "vnc.js",
-    "xterm.js"
-];
-
 struct Bundle {
     version: String,
     files: BTreeMap<String, &'static str>,
@@ -39,7 +22,7 @@ struct Bundle {
 
 static BUNDLE: LazyLock<Bundle> = LazyLock::new(|| {
     let mut files: BTreeMap<_, _> =
-        OWN_FILES.iter().map(|(name, text)| ((*name).to_owned(), *text)).collect();
+        files_in("src/console/web/remote/").map(|(name, text)| (name.to_owned(), text)).collect();
     if let Ok(libraries) = &LIBRARIES {
         files.extend(libraries.files.iter().map(|(path, text)| (format!("lib/{path}"), *text)));
         files.insert(LICENCES.to_owned(), libraries.notices);

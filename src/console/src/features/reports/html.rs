@@ -3,13 +3,11 @@
 use super::load::LoadedReport;
 use crate::features::graphs::page::swatch;
 use crate::ui::format::emphasized_badge;
-use crate::ui::labelled_badge;
+use crate::ui::{assets, labelled_badge};
 use elpis_api::reports::ReportSection;
 use elpis_pdf::{Align, Axis, Block, LineChart, Metric, Table, Timeline, Tone};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-const FILE_STYLES: [&str; 2] =
-    [include_str!("../../../web/style.css"), include_str!("../../../web/reports.css")];
 /// A longer text may wrap within its cell.
 const MAX_UNWRAPPED_CHARS: usize = 24;
 
@@ -144,7 +142,7 @@ pub(super) fn to_file(loaded: &LoadedReport) -> String {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'";
                 title { (loaded.report.name) }
-                style { (PreEscaped(FILE_STYLES.concat())) }
+                style { (PreEscaped(assets::concatenate(assets::REPORT_FILE_STYLES))) }
             }
             body { main.report-file { div.head { h1 { (loaded.report.name) } } (render(loaded, |_, _| html! {})) } }
         }

@@ -130,8 +130,7 @@ impl Loader<'_> {
         self.inventory
             .add_modules(selection, &item.source, item.names.is_none(), MAX_MODULES)
             .map_err(Failure::permanent)?;
-        let mut modules =
-            Box::pin(self.store.modules_by_id(&selection.modules)).await.map_err(Failure::of_read)?;
+        let mut modules = self.store.modules_by_id(&selection.modules).await.map_err(Failure::of_read)?;
         modules.retain(|row| self.agents.contains_key(&row.module.agent));
         if modules.is_empty() {
             return Err(Failure::permanent("No module that you can view matches.".to_owned()));
@@ -210,16 +209,16 @@ impl Loader<'_> {
             limit: limit as u32 + 1,
             ..filter
         };
-        let list = Box::pin(self.store.event_list(&filter)).await?;
+        let list = self.store.event_list(&filter).await?;
         let total = match list.rows.len() {
             count if count <= limit => Some(count as u64),
-            _ => Box::pin(self.store.event_count(&filter)).await?,
+            _ => self.store.event_count(&filter).await?,
         };
         let mut section = sections::events(&list.rows, total, limit, self.zone);
         if list.history_unavailable {
             section.notes.push("Older events are missing: the history database is unreachable.".to_owned());
         } else {
-            let days = Box::pin(self.store.event_retention_days()).await?;
+            let days = self.store.event_retention_days().await?;
             section.notes.extend(self.retention_note("Events", days));
         }
         Ok(section)
@@ -230,7 +229,7 @@ impl Loader<'_> {
         agents: Option<&[AgentId]>,
         limit: usize,
     ) -> Result<ReportSection, ApiError> {
-        let found = Box::pin(self.store.period_notifications(agents, self.span(), limit as u32)).await?;
+        let found = self.store.period_notifications(agents, self.span(), limit as u32).await?;
         let notes = Vec::from_iter(self.retention_note("Notifications", PeriodNotifications::RETENTION_DAYS));
         Ok(ReportSection { notes, ..sections::notifications(&found, self.zone) })
     }
@@ -247,7 +246,7 @@ impl Loader<'_> {
             Some(section) => {
                 let ids: Vec<AgentId> = agents.iter().map(|row| row.agent.id).collect();
                 sections::inventory_items(
-                    &Box::pin(self.store.inventory_lines(&ids, section, limit)).await?,
+                    &self.store.inventory_lines(&ids, section, limit).await?,
                     &self.agents,
                 )
             }
@@ -416,12 +415,12 @@ pub(super) async fn load(
         )
     };
     let module_names = match report.items.iter().any(selects_modules) {
-        true => Box::pin(store.module_names()).await?,
+        true => store.module_names().await?,
         false => ModuleNames::default(),
     };
-    let summaries = Box::pin(store.agent_summaries(None, now)).await?;
+    let summaries = store.agent_summaries(None, now).await?;
     let inventory = Inventory::of_agents(store.groups().await?, summaries, module_names);
-    let agents = Box::pin(store.agents(&AgentFilter::default(), now)).await?;
+    let agents = store.agents(&AgentFilter::default(), now).await?;
     let agents = agents.into_iter().map(|row| (row.agent.id, row)).collect();
     let is_monitoring = app.health.fault().is_none();
     let loader = Loader { store, inventory, agents, requested, period, zone, now, is_monitoring };

@@ -115,7 +115,7 @@ pub(super) async fn resolve(store: &ScopedStore, text: &str) -> Result<Entry, Ap
 
 pub(super) async fn find(store: &ScopedStore, reference: ReportRef) -> Result<Report, ApiError> {
     let report = match reference {
-        ReportRef::Saved(id) => Box::pin(store.custom_reports(Some(id))).await?.pop(),
+        ReportRef::Saved(id) => store.custom_reports(Some(id)).await?.pop(),
         _ => built_in(reference),
     };
     report.ok_or_else(|| not_found(&reference.to_string()).into())

@@ -38,14 +38,14 @@ pub(crate) async fn show(
     let words = search_words(&text.replace('*', " "));
     let search =
         ModuleSearch { words, order: ModuleOrder::Agent, limit: MAX_RESULTS, ..ModuleSearch::default() };
-    let found = Box::pin(store.search_names(&search)).await?;
+    let found = store.search_names(&search).await?;
     // Go straight to the only agent whose name or alias matches exactly.
     let mut exact = found.agents.iter().filter(|(_, name, alias)| *name == text || *alias == text);
     if let (Some((id, ..)), None) = (exact.next(), exact.next()) {
         return Ok(redirect(&format!("/agents/id:{id}")));
     }
     let ids: Vec<_> = found.agents.iter().take(MAX_RESULTS as usize).map(|(id, ..)| *id).collect();
-    let mut agents = Box::pin(store.agent_summaries(Some(&ids), view.now)).await?;
+    let mut agents = store.agent_summaries(Some(&ids), view.now).await?;
     agents.sort_by_key(|row| ids.iter().position(|id| *id == row.agent.id));
     let modules = store.modules_by_id(&found.modules).await?;
     let list_query = url_encode(&search.words.join(" "));

@@ -33,7 +33,7 @@ pub(super) fn object_path(object: SharedObject) -> String {
 }
 
 pub(super) async fn list(caller: &Caller, app: &App) -> Result<Vec<ShareLink>, ApiError> {
-    Ok(Box::pin(caller.store(app)?.share_links(app.now())).await?)
+    Ok(caller.store(app)?.share_links(app.now()).await?)
 }
 
 /// Returns whether the caller may create a link that has another user's view.

@@ -93,7 +93,7 @@ pub(super) async fn save(
     let save = IfUnchanged { command, base: stored };
     let result = if request.dry_run {
         let changes = list_changes(&caller.dry_run(app, &save).await?.affected);
-        let effect = Box::pin(caller.store(app)?.preview_template(&save.command.source)).await?;
+        let effect = caller.store(app)?.preview_template(&save.command.source).await?;
         ChangesWithPreview { changes, preview: Some(preview::describe(effect)) }
     } else {
         ChangesWithPreview { changes: command_changes(&caller.execute(app, &save).await?), preview: None }

@@ -45,7 +45,7 @@ pub(super) async fn list(
     let includes_last_trap = rows.len() < limit as usize && (offset == 0 || !rows.is_empty());
     let count = match includes_last_trap {
         true => TrapCount { count: u64::from(offset) + rows.len() as u64, is_lower_bound: false },
-        false => Box::pin(store.count_traps(&filters)).await?,
+        false => store.count_traps(&filters).await?,
     };
     let response =
         json_response(&rows.into_iter().map(|row| service::decode(row, &index)).collect::<Vec<_>>());

@@ -149,7 +149,7 @@ pub(super) async fn show(
     rows.truncate(limit as usize);
     let (mut total, mut is_lower_bound) = (u64::from(query.offset()) + found, false);
     if has_more || (found == 0 && query.offset() > 0) {
-        let counted = Box::pin(store.count_traps(selection)).await?;
+        let counted = store.count_traps(selection).await?;
         total = if has_more { total.max(counted.count) } else { counted.count };
         is_lower_bound = counted.is_lower_bound;
     }

@@ -164,7 +164,7 @@ impl TrapObject for TrapRule {
     common_items!(RULES, TRAP_RULE_SETTINGS, PutTrapRule, DeleteTrapRule, TrapRule);
 
     async fn load(store: &ScopedStore) -> Result<Vec<Entry<Self>>, ApiError> {
-        let rows = Box::pin(store.trap_rules()).await?;
+        let rows = store.trap_rules().await?;
         let index = Box::pin(mibs::index_of(store)).await?;
         Ok(rows
             .into_iter()

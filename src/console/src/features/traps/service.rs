@@ -27,7 +27,7 @@ pub(super) async fn read(
     for _ in 0..MAX_PAGES {
         let missing = to_skip.saturating_add(limit - rows.len());
         query.limit = u32::try_from(missing).unwrap_or(u32::MAX).min(MAX_TRAP_PAGE);
-        let page = Box::pin(store.traps(&query)).await?;
+        let page = store.traps(&query).await?;
         let skipped = to_skip.min(page.rows.len());
         to_skip -= skipped;
         for row in page.rows.into_iter().skip(skipped) {

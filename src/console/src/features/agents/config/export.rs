@@ -40,7 +40,7 @@ pub(super) async fn agents(exporter: &mut Exporter) -> Result<Value, ApiError> {
     // A compound alert creates its own module.
     let compound_modules: HashSet<ModuleId> = compounds.iter().map(|compound| compound.module).collect();
     // A policy creates its own checks.
-    let managed = Box::pin(store.policy_managed()).await?;
+    let managed = store.policy_managed().await?;
     let mut modules_by_agent: HashMap<AgentId, Vec<&ModuleRow>> = HashMap::new();
     for row in modules.iter().filter(|row| !compound_modules.contains(&row.module.id)) {
         modules_by_agent.entry(row.module.agent).or_default().push(row);

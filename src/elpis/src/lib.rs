@@ -1,4 +1,4 @@
-//! The single Elpis binary: all processes of a node, the administration commands and the development cluster.
+//! The code of the `elpis` binary: all processes of a node, the administration commands and the development cluster.
 //!
 //! `cli` defines the command line, `run` assembles the processes from the libraries, `commands` talks to a
 //! running cluster through its local sockets, and `dev` runs a whole cluster in one directory.
@@ -24,15 +24,12 @@ use cli::{Command, Housekeeping, PandoraDb};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// With the system allocator, the data server spent a fifth of its time allocating the many small strings in
-/// reports.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Name under which existing Pandora FMS crontabs run housekeeping. It is a link to this executable.
 const PANDORA_DB: &str = "pandora_db";
 
-fn main() -> ExitCode {
+/// Runs the command that the arguments select.
+pub fn main() -> ExitCode {
+    elpis_panics::install_hook();
     if let Some(code) = elpis_tentacle_cli::run_if_selected(&std::env::args_os().collect::<Vec<_>>()) {
         return code;
     }
