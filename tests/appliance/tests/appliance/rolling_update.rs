@@ -69,7 +69,8 @@ fn update(cluster: &Cluster<'_>, containers: &[&Container]) {
         assert_eq!(count(" stopped, "), 0, "{}", screens.join("\n"));
         let now_updated = count(&format!("Elpis {NEXT_VERSION}"));
         if now_updated > updated && count(RUNNING_REDUNDANTLY) == 3 {
-            updated = now_updated;
+            updated += 1;
+            assert_eq!(now_updated, updated, "the cluster must recover after each node");
             cluster.log(&format!("{updated} of 3 nodes run the new version"));
             // Every mix of versions must monitor. An updated node does not reboot again.
             let index = screens.iter().position(|screen| screen.contains(&format!("Elpis {NEXT_VERSION}")));

@@ -42,9 +42,10 @@ fn wait_for_results_after(api: &Api<'_>, after: i64) -> i64 {
 
 pub(crate) fn assert_none_ran_twice(api: &Api<'_>) {
     let mut history = json!(null);
-    api.machine.wait_until("the run history is available", TIMEOUT, || {
-        history = api.get("/api/v1/run-history");
-        history["recorded_twice"].is_number()
+    api.machine.wait_until("the run history has runs", TIMEOUT, || {
+        // The default range omits the last 30 s, and with them the fault that has just happened.
+        history = api.get("/api/v1/run-history?to=now");
+        history["recorded"].as_u64() > Some(0)
     });
     println!("run history: {history}");
     assert_eq!(history["recorded_twice"], 0, "{history}");

@@ -4,8 +4,8 @@ use super::terminal::{render, tail};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Timeout from power-on until a machine works. Emulation on a slow host takes over 200 s.
-pub(crate) const BOOT_TIMEOUT: Duration = Duration::from_secs(400);
+/// Timeout from power-on until a machine works. Emulation on a slow, busy host takes over 400 s.
+pub(crate) const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
