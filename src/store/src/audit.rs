@@ -9,6 +9,7 @@ use crate::batch::TxAbort;
 use crate::bulk::truncate;
 use crate::columns::Reader;
 use crate::command::{AuditAction, AuditChange};
+use crate::error::{DUPLICATE, number};
 use crate::pool::run;
 use crate::read::contains_pattern;
 use crate::schema_state::is_schema_outdated;
@@ -35,12 +36,12 @@ macro_rules! matching {
 
 statements! {
     INSERT = "INSERT INTO taudit (order_key, utimestamp, id_user, means, address, node, operation, refused, objects, \
-        summary, detail) VALUES (?,?,?,?,?,?,?,?,?,?,?) ON DUPLICATE KEY UPDATE id_audit=LAST_INSERT_ID(id_audit)";
+        summary, detail) VALUES (?,?,?,?,?,?,?,?,?,?,?)";
     LIST = concat!("SELECT id_audit, utimestamp, id_user, means, address, node, operation, refused, objects, summary ",
         matching!(), " ORDER BY id_audit DESC LIMIT ? OFFSET ?");
     COUNT = concat!("SELECT COUNT(*) ", matching!());
     DETAILS = "SELECT detail FROM taudit WHERE id_audit=?";
-    KEY_EXISTS = "SELECT 1 FROM taudit WHERE order_key=?";
+    ID_BY_KEY = "SELECT id_audit FROM taudit WHERE order_key=?";
 }
 
 /// The origin of a command: the user, the interface and the client address.
@@ -209,8 +210,8 @@ pub(crate) async fn is_recorded(
     c: &mut MySqlConnection,
     context: &AuditContext,
 ) -> Result<bool, sqlx::Error> {
-    let found: Result<Option<i32>, _> =
-        sqlx::query_scalar(KEY_EXISTS).bind(context.key.as_slice()).fetch_optional(&mut *c).await;
+    let found: Result<Option<u64>, _> =
+        sqlx::query_scalar(ID_BY_KEY).bind(context.key.as_slice()).fetch_optional(&mut *c).await;
     match found {
         Err(error) if is_schema_outdated(&error) => Ok(false),
         found => Ok(found?.is_some()),
@@ -237,6 +238,10 @@ async fn write(
     let query = query.bind(u8::from(refused)).bind(u32::try_from(objects).unwrap_or(u32::MAX));
     match query.bind(truncate(summary, 16_000)).bind(detail).execute(&mut *c).await {
         Ok(written) => Ok(Some(written.last_insert_id())),
+        // An earlier attempt was committed. `ON DUPLICATE KEY` would need the privilege to update the log.
+        Err(error) if number(&error) == Some(DUPLICATE) => {
+            sqlx::query_scalar(ID_BY_KEY).bind(context.key.as_slice()).fetch_one(c).await.map(Some)
+        }
         Err(error) if is_schema_outdated(&error) => Ok(None),
         Err(error) => Err(error),
     }

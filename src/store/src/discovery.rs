@@ -41,7 +41,7 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
     match role {
         crate::DbRole::Console => lists.push(commands::STATEMENTS),
         crate::DbRole::Worker => {
-            lists.push(scans::STATEMENTS);
+            lists.extend([scans::STATEMENTS, crate::audit::STATEMENTS, crate::audit::values::STATEMENTS]);
             texts = crate::create::agent_sql_texts();
             texts.push(crate::credentials::SHARE_CREDENTIALS.to_owned());
         }
