@@ -218,7 +218,7 @@ pub(crate) struct DatabaseEndpoint(MySqlConnectOptions);
 impl DatabaseEndpoint {
     pub(crate) async fn connect(&self) -> Result<MySqlPool> {
         let pool = MySqlPoolOptions::new().max_connections(3).acquire_timeout(CONNECT_TIMEOUT);
-        Ok(pool.connect_with(self.0.clone()).await?)
+        Ok(Box::pin(pool.connect_with(self.0.clone())).await?)
     }
 }
 

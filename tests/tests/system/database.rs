@@ -1,7 +1,7 @@
 //! Tests of the managed database: every fault once on a three-node cluster with writers and checks running,
 //! and clusters of other sizes. `make faults-db` repeats the faults many times and measures them.
 
-use crate::support::{dev, lock_exclusive, writers};
+use crate::support::{dev, writers};
 
 mod audit;
 mod backup;
@@ -37,7 +37,6 @@ async fn no_fault_loses_a_row() {
 
 /// Injects the faults one after another into a three-node cluster.
 async fn run_faults(faults: &[Fault]) {
-    let _lock = lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
     cluster.add_checks(60).await.unwrap();
     cluster.start_writers(3).await.unwrap();
@@ -77,7 +76,6 @@ async fn run_faults(faults: &[Fault]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn one_two_and_three_nodes() {
-    let _lock = lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     cluster.start_writers(1).await.unwrap();
     let status = cluster.status().await.unwrap();
@@ -160,7 +158,6 @@ async fn one_two_and_three_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn five_nodes_survive_two_failures() {
-    let _lock = lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 5, None).unwrap();
     cluster.start_writers(5).await.unwrap();
     cluster

@@ -56,6 +56,8 @@ fn package_installs_sets_up_a_node_and_purges() {
             Command::new(root().join("deb/build"))
                 .arg(dev::program())
                 .arg(file)
+                // xz takes a minute for the test build.
+                .env("DPKG_DEB_COMPRESSOR_TYPE", "zstd")
                 .env("ELPIS_VERSION", "0.1.0"),
         );
     }

@@ -92,7 +92,7 @@ fn wait_for_lag(dev: &DevCluster, what: &str, condition: impl Fn(f64) -> bool) {
 #[ignore = "two minutes: make test-faults"]
 fn every_sample_arrives_after_an_outage_of_the_targets_and_a_node_failure() {
     let dev = DevCluster::managed(&[]);
-    let central = dev.start_second_cluster();
+    let central = DevCluster::up(&["--nodes", "1"]);
     let prometheus_port = free_port();
     let prometheus_url = format!("http://127.0.0.1:{prometheus_port}");
     dev.run(&["export", "add", "metrics", "prometheus", &prometheus_url, "--agents", "web-*"]);

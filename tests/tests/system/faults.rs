@@ -3,7 +3,7 @@
 //! processes are killed, paused and left dead. Afterwards the run history shows whether any check ran twice
 //! or stalled for long.
 
-use crate::support::{ExclusiveGuard, lock_exclusive, writers};
+use crate::support::writers;
 
 mod partition;
 mod virtual_ip;
@@ -13,11 +13,10 @@ use std::time::Duration;
 use world::NetnsCluster;
 
 /// Acquires the lock for creating network namespaces.
-fn lock_namespaces() -> ExclusiveGuard {
+fn require_namespaces() {
     if let Some(why) = NetnsCluster::unavailable_reason() {
         panic!("{why}; run `make setup`, and run this test as root");
     }
-    lock_exclusive()
 }
 
 const CHECK_COUNT: u32 = 60;
@@ -29,7 +28,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 #[test]
 #[ignore = "3 minutes: make test-faults"]
 fn links_and_processes_fail_without_duplicate_runs() {
-    let _lock = lock_namespaces();
+    require_namespaces();
     let mut world = NetnsCluster::new();
     world.form();
     world.add_checks(CHECK_COUNT, 2);

@@ -20,6 +20,7 @@ mod drill;
 mod enrollment;
 mod export_failover;
 mod faults;
+mod field_cases;
 mod history;
 mod image;
 mod mysql;

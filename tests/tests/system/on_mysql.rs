@@ -1,12 +1,10 @@
 //! The product's main functions on MySQL, as both the main and the history database.
 
 use crate::alerts::send_sample;
-use crate::support::dev::{DevCluster, program};
+use crate::support::dev::DevCluster;
 use crate::support::mysql::{ADMIN_PASSWORD, MysqlServer};
 use crate::support::recorder::Recorder;
-use crate::support::{lock_exclusive, root};
 use serde_json::Value;
-use std::process::Command;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -91,16 +89,10 @@ fn stores_reports_alerts_graphs_and_archives() {
 #[test]
 #[ignore = "a minute: make test-mysql"]
 fn field_cases_pass() {
-    let _lock = lock_exclusive();
     let server = MysqlServer::start(&[]);
     server.create_admin();
     let password_file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&password_file, ADMIN_PASSWORD).unwrap();
-    let status = Command::new(root().join("tests/field/run"))
-        .arg(program())
-        .args(["--database-url", &server.url(), "--database-user", "elpis", "--password-file"])
-        .arg(password_file.path())
-        .status()
-        .unwrap();
-    assert!(status.success(), "field cases failed; see the output above");
+    let (url, file) = (server.url(), password_file.path().to_str().unwrap());
+    crate::field_cases::run(&["--database-url", &url, "--database-user", "elpis", "--password-file", file]);
 }

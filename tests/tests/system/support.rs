@@ -1,7 +1,6 @@
 //! Clusters, packages and clients shared by the tests.
 
 use std::path::PathBuf;
-use std::sync::{Condvar, Mutex, PoisonError};
 
 pub(crate) mod debian;
 pub(crate) mod dev;
@@ -36,26 +35,4 @@ pub(crate) fn decode_base64(text: &str) -> Vec<u8> {
         [n >> 16, n >> 8, n].map(|n| u8::try_from(n & 0xff).unwrap())[..four.len() - 1].to_vec()
     };
     digits.chunks(4).flat_map(decode_group).collect()
-}
-
-static BUSY: Mutex<bool> = Mutex::new(false);
-static FREE: Condvar = Condvar::new();
-
-/// Exclusive permission to start a cluster or an emulated machine. Two at once would slow each other down,
-/// and their network namespace names would collide. This is not a `MutexGuard` because a test may end on a
-/// different thread than it started on.
-pub(crate) struct ExclusiveGuard(());
-
-/// Waits for the lock and acquires it.
-pub(crate) fn lock_exclusive() -> ExclusiveGuard {
-    let busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
-    *FREE.wait_while(busy, |busy| *busy).unwrap_or_else(PoisonError::into_inner) = true;
-    ExclusiveGuard(())
-}
-
-impl Drop for ExclusiveGuard {
-    fn drop(&mut self) {
-        *BUSY.lock().unwrap_or_else(PoisonError::into_inner) = false;
-        FREE.notify_one();
-    }
 }

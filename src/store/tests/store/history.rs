@@ -70,6 +70,12 @@ impl World {
         self.store.run_command(&console, &command, NOW).await.unwrap();
     }
 
+    /// Returns the main database, as if it had never had a history database.
+    async fn into_single_database(self) -> TestDb {
+        self.main.execute("DELETE FROM tconfig WHERE token LIKE 'history%'").await.unwrap();
+        self.main
+    }
+
     async fn run(&self, now: i64) -> Result<ArchiveStats, CommitError> {
         self.store
             .archive_history(&self.job, now, TIME_LIMIT)
@@ -127,10 +133,8 @@ async fn read_all(db: &TestDb) -> Vec<String> {
 
 #[tokio::test]
 async fn graph_across_the_archive_boundary_matches_a_single_database() {
+    let single_db = world().await.into_single_database().await;
     let world = world().await;
-    let single_db = TestDb::fresh().await.unwrap();
-    let from = world.main.rows("SELECT DATABASE()").await.unwrap().remove(0);
-    single_db.execute(&format!("INSERT INTO tagent_data SELECT * FROM {from}.tagent_data")).await.unwrap();
     let expected = read_all(&single_db).await;
     assert!(expected[0].contains("truncated: false") && expected[0].len() > 5000);
     assert!(read_all(&world.main).await == expected, "results differ before archiving");

@@ -5,7 +5,7 @@ use elpis_store::testdb::TestDb;
 use elpis_store::{DbAccount, DbRole, Endpoint, Secret, provision_accounts};
 
 const DOC_PATH: &str = "../../docs/reference/sql-views.md";
-const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 cargo test --workspace --test store reporting";
+const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 scripts/nextest reporting::";
 
 async fn render_reference(db: &TestDb, schema: &str) -> String {
     let columns = format!(

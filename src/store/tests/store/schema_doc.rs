@@ -7,7 +7,7 @@ use std::fmt::Write;
 /// Descriptions of all tables and columns, in the order in which the document lists the tables.
 const DESCRIPTIONS: &str = include_str!("schema_descriptions.txt");
 const DOC_PATH: &str = "../../docs/reference/schema.md";
-const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 cargo test --workspace --test store schema_doc";
+const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 scripts/nextest schema_doc::";
 
 /// Columns that reference another table, with that table. There are no foreign keys: writers lock rows in a
 /// fixed order instead.

@@ -94,6 +94,6 @@ fn the_reference_is_current() {
     if std::env::var_os("ELPIS_UPDATE_DOCS").is_some() {
         std::fs::write(DOCUMENT, &expected).unwrap();
     } else {
-        assert!(current == expected, "run ELPIS_UPDATE_DOCS=1 cargo test --workspace --lib shipped::");
+        assert!(current == expected, "run ELPIS_UPDATE_DOCS=1 scripts/nextest shipped::");
     }
 }

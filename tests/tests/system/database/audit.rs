@@ -33,7 +33,6 @@ pub(super) async fn assert_intact_after_restore(cluster: &DatabaseCluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn verify_names_a_changed_row_a_deleted_row_and_a_cut_tail() {
-    let _lock = super::lock_exclusive();
     let cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     for name in ["a", "b", "c", "d", "e", "f"] {
         cluster.run(&["group", "add", name]).unwrap();

@@ -64,7 +64,6 @@ async fn wait_for_checks_since(cluster: &DatabaseCluster, since: i64) {
 /// remain.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restores_onto_a_new_cluster() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     original.add_checks(20).await.unwrap();
@@ -227,7 +226,6 @@ async fn check_remote_backup(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn backs_up_to_s3() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let store = Minio::start(free_address(), &backups.temp_dir.path().join("store"));
     let [right, wrong] = [minio::PASSWORD, "another-key"].map(|secret| {
@@ -249,7 +247,6 @@ async fn backs_up_to_s3() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn backs_up_to_sftp() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let server = Sshd::start(free_address());
     server.create_dir("backups");
@@ -299,7 +296,6 @@ async fn next_second() -> i64 {
 /// The credentials are in no dump or log, and work after the restore although the keys have changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restores_to_a_point_in_time() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     let add = |name: &str| original.run(&["user", "add", name, "--role", "reader"]).unwrap();
@@ -384,7 +380,6 @@ async fn restores_to_a_point_in_time() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn restores_without_the_data_key_and_recovers_it() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let original = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     let planted = PlantedSecrets::plant(&original).await;
@@ -428,7 +423,6 @@ async fn restores_without_the_data_key_and_recovers_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn any_node_continues_binlog_archiving() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
     cluster.wait_until_healthy().await.unwrap();
@@ -515,7 +509,6 @@ async fn row_summary(server: &mut sqlx::mysql::MySqlConnection) -> (i64, u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn cluster_can_grow_after_forced_restore() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     cluster.add_checks(20).await.unwrap();
@@ -553,7 +546,6 @@ async fn cluster_can_grow_after_forced_restore() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn rejects_incomplete_and_damaged_backups() {
-    let _lock = super::lock_exclusive();
     let backups = BackupDir::new();
     let cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     cluster.add_checks(20).await.unwrap();

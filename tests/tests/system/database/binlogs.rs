@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn binary_logs_are_retained_while_a_replica_needs_them() {
-    let _lock = super::lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
     cluster.start_writers(3).await.unwrap();
     cluster.wait_until_healthy().await.unwrap();
@@ -58,7 +57,6 @@ async fn binary_logs_are_retained_while_a_replica_needs_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute: make test-faults"]
 async fn binary_logs_are_retained_until_archived() {
-    let _lock = super::lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 1, None).unwrap();
     cluster.start_writers(1).await.unwrap();
     let nodes = cluster.nodes().unwrap();

@@ -124,7 +124,6 @@ async fn make_primary(cluster: &DatabaseCluster, node: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn full_disk_fails_over_and_nearly_full_disk_switches_over() {
-    let _lock = super::lock_exclusive();
     let scratch = tempfile::Builder::new().prefix("elpis-disk").tempdir().unwrap();
     // Declared in this order so that the cluster is dropped first, then the mount, then the directory.
     let mut small_disk = SmallDisk::default();

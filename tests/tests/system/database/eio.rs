@@ -18,7 +18,6 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(180);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn fsync_failure_loses_no_row() {
-    let _lock = super::lock_exclusive();
     let scratch = tempfile::Builder::new().prefix("elpis-eio").tempdir().unwrap();
     let library = scratch.path().join("eio.so").display().to_string();
     let source = root().join("tests/tests/system/support/eio.c");

@@ -20,7 +20,6 @@ const HANG_RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn recovers_from_commits_that_cannot_be_acknowledged() {
-    let _lock = super::lock_exclusive();
     for nodes in [2, 3] {
         let mut cluster = DatabaseCluster::up(&dev::program(), nodes, None).unwrap();
         cluster.start_writers(nodes).await.unwrap();

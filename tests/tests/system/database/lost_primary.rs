@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn operator_replaces_a_permanently_lost_primary() {
-    let _lock = super::lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
     cluster.start_writers(3).await.unwrap();
     cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await.unwrap();

@@ -85,7 +85,6 @@ pub(crate) fn is_fully_healthy(status: &Value) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn recovers_from_one_survivor_after_quorum_loss() {
-    let _lock = super::lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
     cluster.start_writers(3).await.unwrap();
     cluster.wait_until_healthy().await.unwrap();

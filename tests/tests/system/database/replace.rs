@@ -16,7 +16,6 @@ fn node(status: &Value, name: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a minute or two: make test-faults"]
 async fn new_machine_replaces_a_dead_node() {
-    let _lock = super::lock_exclusive();
     let mut cluster = DatabaseCluster::up(&dev::program(), 3, None).unwrap();
     cluster.start_writers(3).await.unwrap();
     cluster.wait_until_healthy().await.unwrap();

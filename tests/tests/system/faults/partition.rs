@@ -22,7 +22,7 @@ struct Fixture {
 
 #[test]
 fn survives_primary_isolated_with_its_clients() {
-    let _lock = super::lock_namespaces();
+    super::require_namespaces();
     let fixture = Fixture::new();
     fixture.partition_primary("isolated", NetnsCluster::disconnect, NetnsCluster::reconnect);
     fixture.finish();
@@ -31,7 +31,7 @@ fn survives_primary_isolated_with_its_clients() {
 #[test]
 #[ignore = "2 minutes: make test-faults"]
 fn survives_one_way_and_database_only_partitions() {
-    let _lock = super::lock_namespaces();
+    super::require_namespaces();
     let fixture = Fixture::new();
     fixture.partition_primary(
         "outbound traffic dropped",

@@ -11,7 +11,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 #[test]
 #[ignore = "a minute: make test-faults"]
 fn a_virtual_ip_fails_over_to_a_live_node() {
-    let _lock = super::lock_namespaces();
+    super::require_namespaces();
     let mut world = NetnsCluster::new();
     world.virtual_ips = true;
     world.form();

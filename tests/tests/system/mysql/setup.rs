@@ -66,7 +66,7 @@ fn explains_mistakes_restarts_and_is_taken_over() {
         let (success, output) = dev.try_run(command);
         assert!(!success && output.contains("your database server's tools"), "{output}");
     }
-    let second = dev.second_directory();
+    let second = DevCluster::empty();
     refuses(&second, &url, "right", &[], "belongs to another cluster");
     refuses(&second, &url, "right", &["--take-over"], "still writing");
 

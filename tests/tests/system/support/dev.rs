@@ -1,7 +1,6 @@
 //! A development cluster of real processes in a temporary directory, controlled through the CLI.
 #![allow(dead_code)] // each test uses only some of the helpers
 
-use super::{ExclusiveGuard, lock_exclusive};
 use serde_json::Value;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -11,19 +10,17 @@ use std::time::{Duration, Instant};
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Returns the path of the `elpis` binary next to this test, which `cargo build --workspace` builds.
+/// Returns the path of the `elpis` binary next to this test, which `scripts/nextest` builds.
 pub(crate) fn program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let program = test.parent().unwrap().parent().unwrap().join("elpis");
-    assert!(program.is_file(), "{} has not been built; run cargo build --workspace", program.display());
+    assert!(program.is_file(), "{} has not been built; run the test with scripts/nextest", program.display());
     program
 }
 
 /// A development cluster. It is stopped when the test ends, even after a panic.
 pub(crate) struct DevCluster {
     dir: tempfile::TempDir,
-    /// `None` for a second cluster of the same test.
-    _lock: Option<ExclusiveGuard>,
 }
 
 impl DevCluster {
@@ -51,16 +48,6 @@ impl DevCluster {
         )
     }
 
-    /// Creates a second directory under this cluster's lock, without starting anything.
-    pub(crate) fn second_directory(&self) -> DevCluster {
-        DevCluster { _lock: None, dir: tempfile::tempdir().unwrap() }
-    }
-
-    /// Starts a second cluster, with one node, under this cluster's lock.
-    pub(crate) fn start_second_cluster(&self) -> DevCluster {
-        self.second_directory().start(&["--one-database", "--nodes", "1"])
-    }
-
     fn start(self, options: &[&str]) -> DevCluster {
         self.run(&[&["dev", "up", "--detach"], options].concat());
         self.wait_until_settled();
@@ -85,7 +72,7 @@ impl DevCluster {
 
     /// Creates the directory without starting anything.
     pub(crate) fn empty() -> DevCluster {
-        DevCluster { _lock: Some(lock_exclusive()), dir: tempfile::tempdir().unwrap() }
+        DevCluster { dir: tempfile::tempdir().unwrap() }
     }
 
     pub(crate) fn dir(&self) -> &Path {

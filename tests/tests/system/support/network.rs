@@ -1,6 +1,5 @@
 //! Two network namespaces joined by a link: the cluster's network and an isolated one.
 
-use crate::support::lock_exclusive;
 use std::ffi::OsStr;
 use std::process::Command;
 
@@ -79,7 +78,6 @@ pub(crate) fn run_in_central_network(body: impl FnOnce(&IsolatedNetwork)) {
     }
     let test = std::thread::current().name().unwrap().to_owned();
     assert!(nix::unistd::geteuid().is_root(), "this test creates network namespaces; run it as root");
-    let _lock = lock_exclusive();
     let (central, isolated) = (Namespace::create("central"), Namespace::create("isolated"));
     ip(&format!("-n {} link add v0 type veth peer name v0 netns {}", central.0, isolated.0));
     for (Namespace(name), address) in [(&central, CENTRAL_ADDRESS), (&isolated, ISOLATED_ADDRESS)] {

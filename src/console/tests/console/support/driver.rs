@@ -20,12 +20,21 @@ pub(crate) struct Driver {
     artefacts: PathBuf,
 }
 
+/// Returns the path of Chromium's headless shell, which renders like the full browser with much less processor time.
+fn browser_program() -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap();
+    let mut candidates =
+        std::env::split_paths(&path).map(|directory| directory.join("chromium-headless-shell"));
+    candidates
+        .find(|program| program.is_file())
+        .expect("chromium-headless-shell is missing; run `make setup`")
+}
+
 impl Driver {
     /// Starts a browser that saves screenshots in `target/artefacts/<name>`.
     pub(crate) async fn start(name: &str) -> Driver {
         let chromedriver = tokio::task::spawn_blocking(Chromedriver::start).await.unwrap();
         let arguments = [
-            "--headless=new".to_owned(),
             "--no-sandbox".to_owned(),
             "--disable-gpu".to_owned(),
             "--disable-dev-shm-usage".to_owned(),
@@ -34,9 +43,10 @@ impl Driver {
             format!("--user-data-dir={}", chromedriver.profile().display()),
         ];
         let capabilities = json!({"capabilities": {"alwaysMatch": {
+            "browserName": "chrome-headless-shell",
             "acceptInsecureCerts": true,
             "goog:loggingPrefs": {"browser": "ALL"},
-            "goog:chromeOptions": {"args": arguments},
+            "goog:chromeOptions": {"binary": browser_program(), "args": arguments},
         }}});
         let artefacts = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("../artefacts").join(name);
         std::fs::create_dir_all(&artefacts).unwrap();

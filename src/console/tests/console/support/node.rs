@@ -8,6 +8,7 @@ use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use elpis_console::ConsoleConfig;
 use elpis_node_api::{ClusterMap, Database, Frame, Lease, VERSION, Welcome, boottime_ms};
+use elpis_store::DbRole;
 use elpis_store::testdb::TestDb;
 use elpis_test_devices::free_address;
 use futures_util::stream;
@@ -25,6 +26,8 @@ const OFFSET_MS: i64 = 1_767_225_600_000;
 #[derive(Clone)]
 struct MockDaemon {
     node: u64,
+    /// The database account for a worker. The map has the console's.
+    worker_account: elpis_store::Endpoint,
     map: Arc<Mutex<ClusterMap>>,
     status: Arc<Mutex<Value>>,
     lease: Arc<Mutex<bool>>,
@@ -86,7 +89,7 @@ impl World {
         elpis_console_assets::install_from("../..".as_ref()).unwrap();
         let db = TestDb::fresh().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
-        let endpoint = db.endpoint_for(elpis_store::DbRole::Console);
+        let endpoint = db.endpoint_for(DbRole::Console);
         let database = Database {
             epoch: 1,
             url: endpoint.url,
@@ -111,6 +114,7 @@ impl World {
         let audit_seal = Arc::new(Mutex::new(None));
         let daemon = MockDaemon {
             node: 1,
+            worker_account: db.endpoint_for(DbRole::Worker),
             audit_seal: audit_seal.clone(),
             map: map.clone(),
             status: status.clone(),
@@ -160,6 +164,7 @@ impl World {
         let map = Arc::new(Mutex::new(map.clone()));
         let daemon = MockDaemon {
             node: 2,
+            worker_account: self.db.endpoint_for(DbRole::Worker),
             map: map.clone(),
             status: self.status.clone(),
             lease: self.lease.clone(),
@@ -395,8 +400,9 @@ async fn hello(State(daemon): State<MockDaemon>) -> Json<Welcome> {
     })
 }
 
-async fn watch(State(daemon): State<MockDaemon>) -> Body {
-    let frames = stream::unfold((0u64, daemon), |(sent, daemon)| async move {
+async fn watch(State(daemon): State<MockDaemon>, uri: axum::http::Uri) -> Body {
+    let is_worker = uri.query().unwrap().contains("role=worker");
+    let frames = stream::unfold((0u64, daemon), move |(sent, daemon)| async move {
         if sent > 0 {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -409,7 +415,11 @@ async fn watch(State(daemon): State<MockDaemon>) -> Body {
             master: Some(1),
             level: *daemon.level.lock().unwrap(),
         };
-        let map = daemon.map.lock().unwrap().clone();
+        let mut map = daemon.map.lock().unwrap().clone();
+        if let Some(database) = map.database.as_mut().filter(|_| is_worker) {
+            let account = &daemon.worker_account;
+            (database.user, database.password) = (account.user.clone(), account.password.expose().to_owned());
+        }
         let revision = map.revision;
         let frame = Frame {
             version: VERSION,

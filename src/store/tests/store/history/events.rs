@@ -108,12 +108,8 @@ async fn read_all_events(db: &TestDb) -> Vec<String> {
 
 #[tokio::test]
 async fn events_in_two_databases_read_like_a_single_database() {
+    let single_db = world().await.into_single_database().await;
     let world = world().await;
-    let single_db = TestDb::fresh().await.unwrap();
-    let from = world.main.rows("SELECT DATABASE()").await.unwrap().remove(0);
-    for table in ["tagent", "tagent_module", "tmodule_state", "tevent"] {
-        single_db.execute(&format!("INSERT INTO {table} SELECT * FROM {from}.{table}")).await.unwrap();
-    }
     let expected = read_all_events(&single_db).await;
     let assert_unchanged = async |when: &str| {
         for (actual, expected) in read_all_events(&world.main).await.iter().zip(&expected) {
@@ -289,17 +285,10 @@ async fn each_database_applies_its_own_retention_and_unarchived_events_are_kept(
     // archiving.
     let is_recent = format!("utimestamp>={}", NOW - 30 * DAY);
     let count = world.count_events(&world.main, &is_recent).await;
-    let paused = TestDb::fresh().await.unwrap();
-    let from = world.main.rows("SELECT DATABASE()").await.unwrap().remove(0);
-    for sql in [
-        format!("INSERT INTO tevent SELECT * FROM {from}.tevent"),
-        format!(
-            "REPLACE INTO tconfig (token, value) SELECT token, value FROM {from}.tconfig WHERE token LIKE 'history%'"
-        ),
-        "UPDATE tconfig SET value='0' WHERE token='history_db_enabled'".to_owned(),
-    ] {
-        paused.execute(&sql).await.unwrap();
-    }
+    let paused = self::world().await.main;
+    // Without modules, no event belongs to an open problem.
+    let restore = "DELETE FROM tmodule_state; DELETE FROM tagent_module; UPDATE tconfig SET value='0' WHERE token='history_db_enabled'";
+    paused.execute(restore).await.unwrap();
     let store = paused.store().await.unwrap();
     store.register(&purge).await.unwrap();
     store.purge(&purge, NOW).await.unwrap();
