@@ -17,7 +17,8 @@ fn main() -> io::Result<()> {
     let out = env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
     for database in ["main", "history"] {
         println!("cargo::rerun-if-changed={database}");
-        let mut files = fs::read_dir(database)?.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>()?;
+        let mut files =
+            fs::read_dir(database)?.map(|file| Ok(file?.path())).collect::<io::Result<Vec<_>>>()?;
         files.retain(|path| path.extension().is_some_and(|extension| extension == "sql"));
         files.sort();
         let entries = files.iter().zip(1..).map(|(path, version)| entry(path, version));

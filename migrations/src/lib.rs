@@ -79,9 +79,7 @@ mod tests {
     #[test]
     fn released_migrations_are_unchanged() {
         let hex = |bytes: &[u8]| bytes[..12].iter().map(|b| format!("{b:02x}")).collect::<String>();
-        for (list, released, folder) in
-            [(MAIN, RELEASED, "main"), (HISTORY, RELEASED_HISTORY, "history")]
-        {
+        for (list, released, folder) in [(MAIN, RELEASED, "main"), (HISTORY, RELEASED_HISTORY, "history")] {
             let actual: Vec<(i64, String)> =
                 list.iter().map(|(n, _, sql)| (*n, hex(digest(&SHA256, sql.as_bytes()).as_ref()))).collect();
             let released: Vec<(i64, String)> =
