@@ -176,7 +176,8 @@ mod tests {
 
     #[tokio::test]
     async fn reconnects_to_unresponsive_member() {
-        let mut fixture = Fixture::new(&[&[600_000], &[0]]);
+        // The second connection keeps responding, because a request may time out just before its response arrives.
+        let mut fixture = Fixture::new(&[&[600_000], &[0; 300]]);
         let (begin, mut attempts) = (std::time::Instant::now(), 0);
         while fixture.request("a").await != "a" {
             attempts += 1;
