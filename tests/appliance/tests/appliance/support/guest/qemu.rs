@@ -13,8 +13,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// CPU features that the guest's kernel uses, without those that are expensive to emulate.
-const CPU: &str = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+aes,+pclmulqdq";
+/// A processor that is cheap to emulate. Linux trusts the time stamp counter of an Intel processor, and otherwise reads
+/// every timestamp from an emulated timer chip. This model does not speculate, so it needs no mitigations.
+const CPU: &str =
+    "qemu64,vendor=GenuineIntel,family=6,model=28,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+aes,+pclmulqdq";
 
 /// Configuration of an emulated machine.
 #[derive(Clone, Copy)]
