@@ -21,14 +21,17 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Selects the tables of the current schema, each with ordered lists of its columns and primary key columns.
-const SELECT_TABLES: &str = "SELECT c.TABLE_NAME AS name, \
-    GROUP_CONCAT(CONCAT('COALESCE(CAST(`', c.COLUMN_NAME, '` AS BINARY),''~'')') ORDER BY c.ORDINAL_POSITION) AS columns, \
-    (SELECT GROUP_CONCAT(CONCAT('`', k.COLUMN_NAME, '` DESC') ORDER BY k.ORDINAL_POSITION) \
-    FROM information_schema.KEY_COLUMN_USAGE k WHERE k.TABLE_SCHEMA=DATABASE() AND k.TABLE_NAME=c.TABLE_NAME \
-    AND k.CONSTRAINT_NAME='PRIMARY') AS keys_desc, MAX(t.TABLE_ROWS) AS about \
-    FROM information_schema.COLUMNS c JOIN information_schema.TABLES t \
-    ON t.TABLE_SCHEMA=c.TABLE_SCHEMA AND t.TABLE_NAME=c.TABLE_NAME \
-    WHERE c.TABLE_SCHEMA=DATABASE() AND t.TABLE_TYPE='BASE TABLE' GROUP BY c.TABLE_NAME ORDER BY c.TABLE_NAME";
+/// Each catalog table is read once and for this schema only, because every read opens the tables that it describes.
+const SELECT_TABLES: &str = "SELECT TABLE_NAME AS name, columns, keys_desc, TABLE_ROWS AS about \
+    FROM information_schema.TABLES \
+    JOIN (SELECT TABLE_NAME, \
+      GROUP_CONCAT(CONCAT('COALESCE(CAST(`', COLUMN_NAME, '` AS BINARY),''~'')') ORDER BY ORDINAL_POSITION) AS columns \
+      FROM information_schema.COLUMNS WHERE TABLE_SCHEMA=DATABASE() GROUP BY TABLE_NAME) c USING (TABLE_NAME) \
+    LEFT JOIN (SELECT TABLE_NAME, \
+      GROUP_CONCAT(CONCAT('`', COLUMN_NAME, '` DESC') ORDER BY ORDINAL_POSITION) AS keys_desc \
+      FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA=DATABASE() AND CONSTRAINT_NAME='PRIMARY' \
+      GROUP BY TABLE_NAME) k USING (TABLE_NAME) \
+    WHERE TABLE_SCHEMA=DATABASE() AND TABLE_TYPE='BASE TABLE' ORDER BY TABLE_NAME";
 
 /// Compares the replica at `socket` with the primary, reached through the proxy, and then resumes
 /// replication. Returns the names of the tables that differ.
