@@ -139,7 +139,7 @@ impl DatabaseDir {
         let new = self.path("new");
         let _ = fs::remove_dir_all(&new);
         let user = user_name()?;
-        let mut command = tokio::process::Command::new(find_program("mariadb-install-db")?);
+        let mut command = program_command("mariadb-install-db")?;
         command
             .arg("--no-defaults")
             .arg(format!("--datadir={}", new.display()))
@@ -229,9 +229,16 @@ pub fn find_program(name: &str) -> Result<PathBuf, Error> {
     })
 }
 
+/// Returns a command for an installed program. It cannot notify systemd, which only listens to the node daemon.
+pub(crate) fn program_command(name: &str) -> Result<tokio::process::Command, Error> {
+    let mut command = tokio::process::Command::new(find_program(name)?);
+    command.env_remove("NOTIFY_SOCKET");
+    Ok(command)
+}
+
 /// Returns a command that runs at low priority, because backups and seeds run alongside the services.
 pub(crate) fn low_priority_command(name: &str) -> Result<tokio::process::Command, Error> {
-    let mut command = tokio::process::Command::new(find_program("nice")?);
+    let mut command = program_command("nice")?;
     command.args(["-n", "10"]).arg(find_program(name)?);
     Ok(command)
 }

@@ -1,11 +1,10 @@
 //! The MariaDB server process. It runs in its own process group so that it outlives the node daemon, which
 //! adopts it again after a restart.
 
-use crate::datadir::{DatabaseDir, find_program, run_as_root_args};
+use crate::datadir::{DatabaseDir, program_command, run_as_root_args};
 use crate::{Config, Error};
 use elpis_cluster::daemon::pidfd::Process;
 use std::fs;
-use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -46,19 +45,17 @@ impl ServerProcess {
         let settings = self.folder.write_config(config)?;
         let log = self.folder.open_log()?;
         let failed = |e| Error::File("cannot start mariadbd".to_owned(), e);
-        let mut command = std::process::Command::new(find_program("mariadbd")?);
+        let mut command = program_command("mariadbd")?;
         command
             .arg(format!("--defaults-file={}", settings.display()))
             .arg(format!("--init-rpl-role={}", if as_primary { "MASTER" } else { "SLAVE" }))
             .arg(format!("--server-id={server_id}"))
             .args(run_as_root_args())
-            // Stop MariaDB from notifying systemd, which only accepts notifications from the node daemon.
-            .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(failed)?)
             .stderr(log)
             .process_group(0);
-        let child = tokio::process::Command::from(command).spawn().map_err(failed)?;
+        let child = command.spawn().map_err(failed)?;
         let pid = child.id().unwrap_or(0);
         let path = self.folder.pid_file();
         (self.process, self.child) = (Process::find(pid), Some(child));

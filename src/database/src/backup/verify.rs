@@ -6,7 +6,8 @@ use super::checksums::{describe_differences, table_checksums};
 use super::data_keys::{keys_without_backup_copy, partition_by_readability, read_backup_key, read_keys};
 use super::{CHUNK_SIZE, MAX_QUEUED_CHUNKS, SLOW_OPERATION_TIMEOUT, lock, remove_tree, with_timeout};
 use crate::datadir::{
-    DatabaseDir, create_private_dir, find_program, low_priority_command, run_as_root_args, run_to_completion,
+    DatabaseDir, create_private_dir, low_priority_command, program_command, run_as_root_args,
+    run_to_completion,
 };
 use crate::sql::connect;
 use crate::{Error, disk, seed};
@@ -367,7 +368,6 @@ impl ScratchServer {
             .arg("--tc-heuristic-recover=ROLLBACK")
             .args(["--innodb-buffer-pool-size=128M", "--performance-schema=OFF", "--max-connections=10"])
             .args(run_as_root_args())
-            .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
@@ -412,8 +412,7 @@ impl ScratchServer {
 /// Checks that the installed MariaDB is from the same release series as the backup, because data files are
 /// not compatible between series.
 async fn check_server_version(backup_version: &str) -> Result<(), Error> {
-    let output =
-        tokio::process::Command::new(find_program("mariadbd")?).arg("--version").kill_on_drop(true).output();
+    let output = program_command("mariadbd")?.arg("--version").kill_on_drop(true).output();
     let output = with_timeout("mariadbd did not report its version", output).await?;
     let output = output.map_err(|e| Error::File("cannot start mariadbd".to_owned(), e))?;
     let output = String::from_utf8_lossy(&output.stdout).into_owned();
