@@ -28,8 +28,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const ERROR_EVENT_DELAY: Duration = Duration::from_secs(10);
 /// Interval at which all accounts are recreated, to restore any that were dropped manually.
 const FULL_PASS_INTERVAL: Duration = Duration::from_secs(300);
-/// Timeout for one provisioning request.
-const PROVISION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for testing the admin login.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeouts for a request that changes only accounts, and for one that migrates the schema. They are generous, because
+/// a request that is cancelled starts again, and so would never finish on a slow machine or a large database.
+const ACCOUNTS_TIMEOUT: Duration = Duration::from_mins(10);
+const MIGRATION_TIMEOUT: Duration = Duration::from_hours(6);
+/// Interval at which a running request is reported in the status, or cancelled if it is obsolete.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
 /// Error message for a node without a cluster key.
 const NO_KEY_ERROR: &str = "this node has no cluster key (cluster.key in its data directory): the cluster was created by a \
     version without database accounts, or the file was lost; recreate the cluster, or remove this node, \
@@ -173,12 +179,54 @@ pub(super) async fn test_login(
         drop: Vec::new(),
         existing: Vec::new(),
     };
-    provision(daemon, request).await
+    let done = timeout(LOGIN_TIMEOUT, daemon.config.account_provisioner.call(request)).await;
+    done.map_err(|_| timeout_error(LOGIN_TIMEOUT))?
 }
 
-async fn provision(daemon: &Daemon, request: ProvisionRequest) -> Result<(), String> {
-    let done = timeout(PROVISION_TIMEOUT, daemon.config.account_provisioner.call(request)).await;
-    done.map_err(|_| format!("the database operation timed out after {} s", PROVISION_TIMEOUT.as_secs()))?
+fn timeout_error(elapsed: Duration) -> String {
+    format!("the database operation timed out after {} s", elapsed.as_secs())
+}
+
+/// Runs a request for as long as this node is the master of `term` and the database of `epoch` is in use.
+async fn provision(
+    daemon: &Daemon,
+    member: &Member,
+    term: u64,
+    epoch: u64,
+    request: ProvisionRequest,
+) -> Result<(), String> {
+    let limit = if request.migrate { MIGRATION_TIMEOUT } else { ACCOUNTS_TIMEOUT };
+    run_while(daemon.config.account_provisioner.call(request), REVIEW_INTERVAL, |elapsed| {
+        let progress = format!(
+            "the update of the schema and accounts is still running after {} min; check the database server's load",
+            elapsed.as_secs() / 60
+        );
+        if elapsed < REVIEW_INTERVAL * 2 {
+            daemon.record_event(None, "accounts", &progress);
+        }
+        *lock(&member.accounts_error) = progress;
+        let view = member.node.raft_view();
+        let is_same_database = member.state().database.as_ref().is_some_and(|database| database.epoch == epoch);
+        elapsed < limit && view.is_leader && view.term == term && is_same_database
+    })
+    .await
+}
+
+/// Waits for `work`, and asks after each `interval` whether to continue.
+async fn run_while(
+    work: impl Future<Output = Result<(), String>>,
+    interval: Duration,
+    mut should_continue: impl FnMut(Duration) -> bool,
+) -> Result<(), String> {
+    let (mut work, started) = (std::pin::pin!(work), Instant::now());
+    loop {
+        if let Ok(result) = timeout(interval, &mut work).await {
+            return result;
+        }
+        if !should_continue(started.elapsed()) {
+            return Err(timeout_error(started.elapsed()));
+        }
+    }
 }
 
 /// Reconciles the accounts whenever this node is master, until the daemon stops.
@@ -304,7 +352,7 @@ async fn reconcile(daemon: &Daemon, member: &Member, term: u64, full_pass: bool)
     };
     let (created, dropped) = (request.create.len(), request.drop.len());
     tokio::select! {
-        done = provision(daemon, request) => done?,
+        done = provision(daemon, member, term, database.epoch, request) => done?,
         () = daemon.stop.cancelled() => return Ok(()),
     }
     if !database.ready {
@@ -381,6 +429,19 @@ fn pending_changes(state: &ClusterState, epoch: u64, full_pass: bool) -> Pending
 mod tests {
     use super::*;
     use crate::state::testing::live_cluster;
+
+    #[tokio::test]
+    async fn slow_work_continues_until_it_finishes_or_is_obsolete() {
+        let (interval, reviews) = (Duration::from_millis(1), tokio::sync::Semaphore::new(0));
+        let slow = async { reviews.acquire_many(3).await.map(drop).map_err(|error| error.to_string()) };
+        let count_review = |_| {
+            reviews.add_permits(1);
+            true
+        };
+        assert_eq!(run_while(slow, interval, count_review).await, Ok(()));
+        let error = run_while(std::future::pending(), interval, |_| false).await.unwrap_err();
+        assert!(error.contains("timed out"), "{error}");
+    }
 
     #[test]
     fn reports_only_persistent_errors() {

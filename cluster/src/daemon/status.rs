@@ -285,7 +285,9 @@ fn build_status(state: &ClusterState, view: &RaftView, info: Option<&MasterInfo>
     let database = state.database.as_ref().map(|config| database::database(state, config, info));
     if let Some(database) = &database {
         let database::AccountCounts { made, wanted, error } = &database.accounts;
-        if !error.is_empty() {
+        if !error.is_empty() && made == wanted {
+            warnings.push(format!("the database's schema or accounts may be out of date: {error}"));
+        } else if !error.is_empty() {
             warnings.push(format!("only {made} of {wanted} database accounts have been created: {error}"));
         }
         if database.tls {
