@@ -4,7 +4,7 @@ use super::files::FileExchange;
 use super::retry::next_delay;
 use crate::RunContext;
 use elpis_monitor::format::{count_of, ellipsize};
-use elpis_panics::inherit;
+use elpis_panics::{Panicked, inherit, isolate};
 use elpis_store::{SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 use elpis_tentacle::client::{ClientConfig, describe_error};
 use elpis_tentacle::server::{Replication, intake_socket_path, store_in_spool};
@@ -26,6 +26,7 @@ const MAX_TEXT_CHARS: usize = 450;
 const FILE_EXCHANGE_POLLS: u32 = 6;
 /// Number of failed exchanges in a row after which they are a problem.
 const MAX_FILE_FAILURES: u32 = 3;
+const PANICKED: &str = "an internal error occurred; see the worker's log, and report it as a bug";
 const PAUSED: &str = "polling is paused since the restore, so that a restore drill cannot take the original cluster's \
     reports; if this cluster replaces the original, run `elpis backup resume`";
 
@@ -139,7 +140,8 @@ async fn exchange_files_forever(remote: &SyncRemote, config: &ClientConfig, sink
         if revision.is_none() || (revision == exchanged_revision && idle_polls < FILE_EXCHANGE_POLLS) {
             continue;
         }
-        let problem = match Box::pin(files.exchange()).await {
+        let exchanged = isolate(files.exchange()).await.unwrap_or_else(|Panicked| Err(PANICKED.into()));
+        let problem = match exchanged {
             Ok(rejection) => {
                 (exchanged_revision, idle_polls, failures) = (revision, 0, 0);
                 rejection
@@ -165,8 +167,9 @@ async fn exchange_files_forever(remote: &SyncRemote, config: &ClientConfig, sink
 async fn poll_forever(remote: &SyncRemote, config: &ClientConfig, sink: &Sink) {
     let mut poller = Poller::new(config.clone());
     loop {
-        match Box::pin(poller.poll(sink)).await {
-            Ok(files) => {
+        let polled = isolate(poller.poll(sink)).await;
+        match polled {
+            Ok(Ok(files)) => {
                 tracing::debug!(remote = remote.name, files, "sync poll finished");
                 let mut observed = sink.observations();
                 if std::mem::take(&mut observed.is_failing) {
@@ -177,7 +180,11 @@ async fn poll_forever(remote: &SyncRemote, config: &ClientConfig, sink: &Sink) {
                     .or_else(|| observed.file_problem.clone())
                     .unwrap_or_default();
             }
-            Err(error) => sink.record_failure(remote, &describe_error(&error), 0),
+            Ok(Err(error)) => sink.record_failure(remote, &describe_error(&error), 0),
+            Err(Panicked) => {
+                poller = Poller::new(config.clone());
+                sink.record_failure(remote, PANICKED, 0);
+            }
         }
         let failures = sink.observations().status.failures;
         tokio::time::sleep(next_delay(remote, failures)).await;
