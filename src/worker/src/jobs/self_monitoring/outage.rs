@@ -1,4 +1,5 @@
-//! Sends notifications directly when this node has lost quorum or results are not being stored.
+//! Sends notifications directly when this node has lost quorum, results are not being stored, or the notification
+//! channels cannot be read.
 //!
 //! The outbox is in the database and is unavailable in these cases. Every worker therefore keeps a copy of
 //! the channels that would be notified of a node failure, which its node daemon stores encrypted. A node
@@ -125,9 +126,9 @@ impl Notifier {
         }
     }
 
-    async fn step(&mut self, verdict: Verdict, findings: Findings) {
+    async fn step(&mut self, verdict: Verdict, mut findings: Findings) {
         let now = self.now();
-        if let Some(routing) = findings.routing.filter(|routing| *routing != self.state.routing) {
+        if let Some(routing) = findings.routing.take().filter(|routing| *routing != self.state.routing) {
             self.state.routing = routing;
             self.transports.clear();
         }
@@ -146,7 +147,7 @@ impl Notifier {
                 tracing::info!("the outage is resolved");
                 incident.end(now);
             }
-            (Verdict::Outage(cause, lasted_s), None) => self.open(cause, lasted_s, &findings.error).await,
+            (Verdict::Outage(cause, lasted_s), None) => self.open(cause, lasted_s, &findings).await,
             _ => {}
         }
         prune(&mut self.state.incidents, now);
@@ -159,7 +160,7 @@ impl Notifier {
         }
     }
 
-    async fn open(&mut self, cause: Cause, lasted_s: i64, read_error: &str) {
+    async fn open(&mut self, cause: Cause, lasted_s: i64, findings: &Findings) {
         let status = ClusterStatus::fetch(&self.link).await;
         if let Ok(status) = &status {
             let is_member = status.nodes.iter().any(|node| node.id == self.link.welcome().node);
@@ -174,7 +175,7 @@ impl Notifier {
                 return;
             }
         }
-        let reason = describe(cause, &status, self.link.welcome().node, read_error);
+        let reason = describe(cause, &status, self.link.welcome().node, findings);
         let (now, recipients) = (self.now(), &self.state.routing.recipients);
         tracing::error!(?cause, reason, channels = recipients.len(), "monitoring may have stopped");
         let after_previous = self.state.incidents.last().map_or(0, |previous| previous.began + 1);
@@ -309,7 +310,12 @@ fn to_attempt(channel: &str, outcome: Outcome) -> Attempt {
 }
 
 /// Describes the cause of the outage, as far as this node knows it.
-fn describe(cause: Cause, status: &Result<ClusterStatus, NodeApiError>, me: u64, read_error: &str) -> String {
+fn describe(
+    cause: Cause,
+    status: &Result<ClusterStatus, NodeApiError>,
+    me: u64,
+    findings: &Findings,
+) -> String {
     let status = match status {
         Ok(status) => status,
         Err(error) => return format!("Its node daemon does not respond: {error}"),
@@ -323,9 +329,12 @@ fn describe(cause: Cause, status: &Result<ClusterStatus, NodeApiError>, me: u64,
             None => status.reason.clone(),
         };
     }
+    if findings.is_routing_error {
+        return format!("No alerts can be sent: {}", findings.error);
+    }
     let services =
         status.nodes.iter().filter(|node| node.id == me).flat_map(|node| node.service_health.values());
-    let errors = services.map(|health| health.error.as_str()).chain([read_error]);
+    let errors = services.map(|health| health.error.as_str()).chain([findings.error.as_str()]);
     let error = errors.into_iter().find(|error| !error.is_empty());
     format!(
         "No results are being stored: {}",

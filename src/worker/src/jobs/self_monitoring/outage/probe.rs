@@ -31,10 +31,13 @@ pub(super) struct Routing {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Findings {
-    /// When results were last known to be stored, in boot-clock seconds.
+    /// When results were last known to be stored, in boot-clock seconds. It advances only while the routing can be
+    /// read, because the outbox needs the same data and so could not report its own failure.
     pub(super) stored: Option<i64>,
     /// Why the last read failed; empty if it succeeded.
     pub(super) error: String,
+    /// Whether `error` occurred while reading the routing.
+    pub(super) is_routing_error: bool,
     /// `None` until the routing has been read from the database.
     pub(super) routing: Option<Routing>,
 }
@@ -53,6 +56,7 @@ pub(super) async fn run(
         else {
             continue;
         };
+        let mut reads_routing = false;
         let read = async {
             let changed =
                 store.alerting(alerting.as_ref().map(|known: &AlertingConfig| known.revision)).await?;
@@ -61,17 +65,24 @@ pub(super) async fn run(
             }
             (alerting, refreshed) = (changed.or(alerting.take()), Some(Instant::now()));
             let stored = last_stored(link, &store).await?;
-            findings.send_modify(|findings| findings.stored = findings.stored.max(stored));
             // During an update, the account may not be allowed to read the rules yet. The stored copy then
             // stays in use.
             if let Some(alerting) = &alerting {
+                reads_routing = true;
                 let routing = routing(link, &store, alerting).await?;
                 findings.send_modify(|findings| findings.routing = Some(routing));
             }
+            findings.send_modify(|findings| {
+                findings.stored = findings.stored.max(stored);
+                (findings.error, findings.is_routing_error) = (String::new(), false);
+            });
             Ok::<(), StoreError>(())
         };
-        let error = Box::pin(read).await.err().map(|error| error.to_string()).unwrap_or_default();
-        findings.send_modify(|findings| findings.error = error);
+        if let Err(error) = Box::pin(read).await {
+            findings.send_modify(|findings| {
+                (findings.error, findings.is_routing_error) = (error.to_string(), reads_routing);
+            });
+        }
     }
 }
 
