@@ -137,13 +137,13 @@ test-iso: setup
 	@packaging/agent/bundle $(AGENT_BUNDLE) amd64
 	@$(MAKE) --no-print-directory iso-test
 	@scripts/resumable same-image scripts/same-image target/iso/elpis-test.iso
-	@ELPIS_VERSION=$(VERSION).1 iso/build target/release/elpis target/iso/elpis-next.iso test
-	@iso/image-at $(PREVIOUS_RELEASE) target/iso/elpis-before.iso
+	@ELPIS_VERSION=$(VERSION).1 scripts/resumable next-image iso/build target/release/elpis target/iso/elpis-next.iso test
+	@scripts/resumable previous-image iso/image-at $(PREVIOUS_RELEASE) target/iso/elpis-before.iso
 	@scripts/slow-tests iso
 test-other: setup
 	@scripts/slow-tests other
-release-check: setup
-	@scripts/release-check $(SUITES)
+release-check: setup build
+	@ELPIS_TEST_BINARIES=$(CURDIR)/target/release scripts/release-check $(SUITES)
 release-status:
 	@scripts/release-check --status
 bench:

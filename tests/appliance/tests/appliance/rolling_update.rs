@@ -1,12 +1,11 @@
 //! Updates a cluster with one upload and one command, while checks run. A container has no system slots, so the test
-//! swaps its root when it reboots.
+//! swaps its root when it reboots. The tests in `updates` switch real slots.
 
 use crate::support::api::{Api, NEW_PASSWORD};
 use crate::support::checks;
 use crate::support::cluster::Cluster;
 use crate::support::command::run;
 use crate::support::container::Container;
-use crate::support::installation::Installation;
 use crate::support::lan::Lan;
 use crate::support::machine::{BOOT_TIMEOUT, Observe, RUNNING_REDUNDANTLY, TIMEOUT, poll_until};
 use crate::support::paths::{NEXT_VERSION, image, script};
@@ -16,27 +15,17 @@ use crate::support::sandbox::in_sandbox;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
-/// The previous release plans the update and runs beside this version. The emulated machine switches real slots.
+/// The previous release plans the update and runs beside this version.
 #[test]
-#[ignore = "20 minutes of emulation: make test-iso"]
+#[ignore = "4 minutes: make test-iso"]
 fn from_the_previous_release() {
-    in_sandbox(|| {
-        let (lan, image) = (Lan::new(), image("elpis-before.iso"));
-        let first = Installation::new(&image, lan.port(1));
-        let cluster = Cluster::form(&lan, &first.guest, &updatable_root(&image));
-        update(&cluster, &cluster.containers.each_ref());
-    });
+    in_sandbox(|| update_from(&image("elpis-before.iso")));
 }
 
 #[test]
-#[ignore = "6 minutes: make test-iso"]
+#[ignore = "4 minutes: make test-iso"]
 fn from_this_version() {
-    in_sandbox(|| {
-        let (lan, root) = (Lan::new(), updatable_root(&image("elpis-test.iso")));
-        let first = Container::appliance(&root, lan.port(1), "");
-        let cluster = Cluster::form(&lan, &first, &root);
-        update(&cluster, &[&first, &cluster.containers[0], &cluster.containers[1]]);
-    });
+    in_sandbox(|| update_from(&image("elpis-test.iso")));
 }
 
 fn updatable_root(image: &Path) -> PathBuf {
@@ -45,7 +34,11 @@ fn updatable_root(image: &Path) -> PathBuf {
     root
 }
 
-fn update(cluster: &Cluster<'_>, containers: &[&Container]) {
+fn update_from(old_image: &Path) {
+    let (lan, root) = (Lan::new(), updatable_root(old_image));
+    let first = Container::appliance(&root, lan.port(1), "");
+    let cluster = Cluster::form(&lan, &first, &root);
+    let containers = [&first, &cluster.containers[0], &cluster.containers[1]];
     let next_image = image("elpis-next.iso");
     let next_root = updatable_root(&next_image);
     let api = Api::first_sign_in(cluster.first, cluster.node(2));
@@ -62,8 +55,10 @@ fn update(cluster: &Cluster<'_>, containers: &[&Container]) {
 
     let done = format!("to {NEXT_VERSION} done, 3 nodes");
     let (mut updated, mut reports) = (0, 1);
-    let has_finished = poll_until(BOOT_TIMEOUT * 6, || {
-        containers.iter().for_each(|container| container.complete_reboot(&next_root));
+    let has_finished = poll_until(BOOT_TIMEOUT * 2, || {
+        for container in containers {
+            container.complete_reboot(&next_root);
+        }
         let screens = cluster.nodes().map(Observe::screen);
         let count = |text: &str| screens.iter().filter(|screen| screen.contains(text)).count();
         assert_eq!(count(" stopped, "), 0, "{}", screens.join("\n"));

@@ -8,6 +8,7 @@ mod managed_database;
 mod status;
 mod virtual_ip;
 
+use crate::support::dev::program;
 use elpis_node_api::{Method, Role};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -31,14 +32,6 @@ pub(crate) struct NetnsCluster {
     pub(crate) virtual_ips: bool,
     /// Nodes whose processes start with a preloaded library that skews their wall clock.
     clocks: BTreeMap<u8, PathBuf>,
-}
-
-/// Returns the path of the `elpis` binary next to this test, which `cargo build --workspace` builds.
-fn program() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let program = test.parent().unwrap().parent().unwrap().join("elpis");
-    assert!(program.is_file(), "{} has not been built; run cargo build --workspace", program.display());
-    program
 }
 
 /// Returns whether every shard is owned by a node with a valid lease.

@@ -10,12 +10,19 @@ use std::time::{Duration, Instant};
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Returns the path of the `elpis` binary next to this test, which `scripts/nextest` builds.
+/// Returns the `elpis` binary of the test build, or from the directory `ELPIS_TEST_BINARIES`.
 pub(crate) fn program() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let program = test.parent().unwrap().parent().unwrap().join("elpis");
+    let test_build = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
+    let in_repository = |path| std::fs::canonicalize("..").unwrap().join(path);
+    let program =
+        std::env::var_os("ELPIS_TEST_BINARIES").map_or_else(test_build, in_repository).join("elpis");
     assert!(program.is_file(), "{} has not been built; run the test with scripts/nextest", program.display());
     program
+}
+
+/// Long waits poll less often, because each command takes processor time from the cluster.
+fn poll_interval(waited: Duration) -> Duration {
+    (waited / 10).clamp(Duration::from_millis(50), Duration::from_millis(400))
 }
 
 /// A development cluster. It is stopped when the test ends, even after a panic.
@@ -114,7 +121,7 @@ impl DevCluster {
                 return started.elapsed();
             }
             last = text;
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(poll_interval(started.elapsed()));
         }
         panic!("timed out after {timeout:?} waiting for: {what}; last output: {last}{}", self.logs());
     }
@@ -128,7 +135,7 @@ impl DevCluster {
                 "timed out after {timeout:?} waiting for: {what}{}",
                 self.logs()
             );
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(poll_interval(started.elapsed()));
         }
     }
 
