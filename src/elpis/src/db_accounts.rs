@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// How long a request waits for the views for SQL reports. Well below the node daemon's timeout for the whole request.
+/// How long a request waits for the views for SQL reports.
 const VIEWS_WAIT: Duration = Duration::from_secs(30);
 
 /// Returns the callback with which the node daemon migrates the schema and creates, updates and drops
