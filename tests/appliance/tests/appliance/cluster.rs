@@ -87,8 +87,8 @@ fn installed_node_survives_a_pause_a_power_cut_and_a_reset() {
     in_sandbox(|| {
         let (lan, image) = (Lan::new(), image("elpis-test.iso"));
         let first = Installation::new(&image, lan.port(1));
-        let cluster = Cluster::form(&lan, &first.guest, &extract_root(&image));
-        checks::add(&Api::first_sign_in(cluster.first, cluster.node(2)));
+        let cluster = Cluster::with_guest(&lan, &first.guest, &extract_root(&image));
+        checks::add(&cluster.first_sign_in());
         pause_first_node(&cluster, &first.guest);
         cycle_power(&cluster, 1);
         reset_and_rejoin(&cluster, 1);

@@ -15,8 +15,7 @@ fn an_installed_machine_and_two_containers_survive_losing_the_master() {
     assert!(image.is_file(), "{} does not exist; run make iso", image.display());
     in_sandbox(|| {
         let (lan, root) = (Lan::new(), extract_root(&image));
-        // The slowest machine comes first, because it selects the cluster's timing profile.
         let first = Installation::new(&image, lan.port(1));
-        assert_survives_losing_the_master(&Cluster::form(&lan, &first.guest, &root));
+        assert_survives_losing_the_master(&Cluster::with_guest(&lan, &first.guest, &root));
     });
 }

@@ -41,7 +41,7 @@ fn update_from(old_image: &Path) {
     let containers = [&first, &cluster.containers[0], &cluster.containers[1]];
     let next_image = image("elpis-next.iso");
     let next_root = updatable_root(&next_image);
-    let api = Api::first_sign_in(cluster.first, cluster.node(2));
+    let api = cluster.first_sign_in();
     checks::add(&api);
     send_report(cluster.node(2), "1");
     let uploaded = api.put("/api/v1/update/image", &next_image);

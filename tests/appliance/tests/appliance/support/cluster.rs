@@ -1,6 +1,8 @@
 //! A cluster of three nodes, numbered like their ports. The first is any machine, and the others are containers.
 
+use super::api::Api;
 use super::container::Container;
+use super::guest::Guest;
 use super::lan::{Lan, Port};
 use super::machine::{BOOT_TIMEOUT, Machine, Observe, RUNNING_ALONE, RUNNING_REDUNDANTLY, TIMEOUT};
 use std::path::Path;
@@ -13,7 +15,7 @@ pub(crate) struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// Joins two containers to `first`: one has a join code when it boots, and the other gets it on its screen.
-    pub(crate) fn form(lan: &'a Lan, first: &'a dyn Machine, root: &Path) -> Cluster<'a> {
+    pub(crate) fn form(lan: &'a Lan, first: &'a Container, root: &Path) -> Cluster<'a> {
         let elapsed = first.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
         println!("{elapsed:.0?}: the first node is running, with the profile {}", first.profile());
         let code = first.request_join_code("");
@@ -25,6 +27,34 @@ impl<'a> Cluster<'a> {
         let cluster = Cluster { lan, first, containers: [second, third] };
         cluster.wait_until_healthy();
         cluster
+    }
+
+    /// Forms a cluster of two containers, which an emulated machine then joins on its screen. On a two-core host, that
+    /// machine is too slow to be the master and the primary while others join.
+    pub(crate) fn with_guest(lan: &'a Lan, guest: &'a Guest, root: &Path) -> Cluster<'a> {
+        let elapsed = guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
+        let profile = guest.profile();
+        println!("{elapsed:.0?}: the emulated machine is running, with the profile {profile}");
+        let second = Container::appliance(root, lan.port(2), "");
+        second.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
+        second.run(&format!("elpis cluster profile {profile}"));
+        let code = second.request_join_code("");
+        let third = Container::appliance(root, lan.port(3), &join_settings(&code));
+        wait_for_node(&second, lan.port(3), "up replica");
+        join_on_screen(guest, &second.request_join_code(&code));
+        let cluster = Cluster { lan, first: guest, containers: [second, third] };
+        cluster.wait_until_healthy();
+        cluster
+    }
+
+    /// Signs in on node 2 and replaces the initial password, which the cluster's oldest node shows.
+    pub(crate) fn first_sign_in(&self) -> Api<'_> {
+        let mut oldest = None;
+        self.node(2).wait_until("a screen shows the initial password", TIMEOUT, || {
+            oldest = self.nodes().into_iter().find(|node| node.screen().contains("admin, password "));
+            oldest.is_some()
+        });
+        Api::first_sign_in(oldest.unwrap(), self.node(2))
     }
 
     pub(crate) fn nodes(&self) -> [&dyn Machine; 3] {

@@ -12,7 +12,7 @@ use serde_json::json;
 /// Sets up an agent, checks and the default alert rules, and cuts the master's power. Monitoring must continue, and
 /// the failure must be notified.
 pub(crate) fn assert_survives_losing_the_master(cluster: &Cluster<'_>) {
-    let api = Api::first_sign_in(cluster.first, cluster.node(2));
+    let api = cluster.first_sign_in();
     let webhook = Webhook::start();
     api.post("/api/v1/alerts/setup", &json!({ "webhook": webhook.url }));
     cluster.containers[0].run("elpis alert rule set Critical --group-wait 0");
