@@ -4,6 +4,8 @@ use crate::SimConfig;
 use crate::node;
 use crate::runtime::virtual_ms;
 use crate::world::{MAX_HOSTS, World};
+use elpis_cluster::lease::LeaseTimings;
+use elpis_cluster::profile::Profile;
 use elpis_cluster::state::{ClusterState, Command};
 use elpis_node_api::NodeId;
 use openraft::EntryPayload;
@@ -105,6 +107,9 @@ impl World {
                 }
                 self.check.moved += count_owner_changes(&before, &after) as u64;
             }
+            if after.profile.election_delay < before.profile.election_delay {
+                self.check_leases_fit(after.profile.election_delay);
+            }
             self.check.profile_changes += u64::from(before.profile != after.profile);
             self.check.deaths += u64::from(deaths(&proposal.0) && result.is_ok());
         }
@@ -112,6 +117,19 @@ impl World {
         self.check.states.push_back((index, after));
         if self.check.states.len() > MAX_REFERENCE_STATES {
             self.check.states.pop_front();
+        }
+    }
+
+    /// Checks that no lease outlasts a reduced election delay, with which any node may restart from now on.
+    fn check_leases_fit(&mut self, election_delay: Profile) {
+        let timings = LeaseTimings::for_profile(election_delay);
+        let remaining_ms = (1..MAX_HOSTS)
+            .filter_map(|host| Some(self.check.leases[host].as_ref()?.until_boot_ms - self.boot_ms(host)))
+            .fold(0, i64::max);
+        if remaining_ms > timings.lease_ms.max(timings.quorum_ms()) && !self.were_clocks_frozen() {
+            self.violation(format!(
+                "the election delay is reduced to {election_delay} while a lease has {remaining_ms} ms left"
+            ));
         }
     }
 
