@@ -38,6 +38,9 @@ impl<'a> Cluster<'a> {
         let second = Container::appliance(root, lan.port(2), "");
         second.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
         second.run(&format!("elpis cluster profile {profile}"));
+        second.wait_until("the node daemon has restarted with that profile", TIMEOUT, || {
+            second.screen().lines().any(|line| line.trim_end().ends_with(&format!(", profile {profile}")))
+        });
         let code = second.request_join_code("");
         let third = Container::appliance(root, lan.port(3), &join_settings(&code));
         wait_for_node(&second, lan.port(3), "up replica");

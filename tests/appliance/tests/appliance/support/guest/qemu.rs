@@ -15,8 +15,8 @@ use std::time::Instant;
 
 /// A processor that is cheap to emulate. Linux trusts the time stamp counter of an Intel processor, and otherwise reads
 /// every timestamp from an emulated timer chip. This model does not speculate, so it needs no mitigations.
-const CPU: &str =
-    "qemu64,vendor=GenuineIntel,family=6,model=28,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+aes,+pclmulqdq";
+const CPU: &str = "qemu64,vendor=GenuineIntel,family=6,model=28,stepping=10,\
+    +ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+aes,+pclmulqdq";
 
 /// Configuration of an emulated machine.
 #[derive(Clone, Copy)]
