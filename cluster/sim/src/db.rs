@@ -117,7 +117,7 @@ async fn query<T: Send + 'static>(work: impl Fn() -> Option<T> + Send + 'static)
         sleep_us(response_delay).await;
         drop(tx.send(response));
     });
-    debug_assert!(current_pid() != 0, "queries must come from a simulated process");
+    assert!(current_pid() != 0, "queries must come from a simulated process");
     rx.await.ok()
 }
 

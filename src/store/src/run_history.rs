@@ -126,11 +126,9 @@ fn compare(
 ) -> RunHistoryReport {
     let mut report = RunHistoryReport { from, to, ..RunHistoryReport::default() };
     runs.sort_unstable();
-    let all = runs.len();
     let duplicates = runs.chunk_by(|a, b| a == b).filter(|same| same.len() > 1).count();
     report.recorded_twice = duplicates as u64;
     runs.dedup();
-    debug_assert!(all >= runs.len());
     report.recorded = runs.len() as u64;
     for module_segments in segments.chunk_by(|a, b| a.0 == b.0) {
         let Some(first) = module_segments.first() else { continue };

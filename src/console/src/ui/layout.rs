@@ -12,7 +12,7 @@ use crate::http::error::ApiError;
 use crate::http::operation::Operation;
 use crate::node_status::Status;
 use axum::extract::{Form, FromRequestParts, MatchedPath};
-use axum::http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE};
+use axum::http::header::{CONTENT_TYPE, SET_COOKIE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -380,7 +380,6 @@ pub(crate) async fn set_theme(Form(form): Form<ThemeForm>) -> Response {
     {
         response.headers_mut().insert(SET_COOKIE, value);
     }
-    debug_assert!(response.headers().contains_key(LOCATION));
     response
 }
 
