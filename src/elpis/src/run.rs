@@ -156,7 +156,8 @@ fn quarter_of_memory_mib() -> u32 {
 
 pub(crate) fn db_proxy(options: DbGateOptions) -> ExitCode {
     serve(async move |stop| {
-        let link = NodeClient::connect(&options.paths.socket, Role::DbGate).await?;
+        let connecting = NodeClient::connect(&options.paths.socket, Role::DbGate);
+        let Some(link) = stop.run_until_cancelled(connecting).await.transpose()? else { return Ok(()) };
         let keys = options.keys.unwrap_or_else(|| options.paths.data.clone());
         let config = ProxyConfig { data: options.paths.data, keys, listen: options.listen };
         until_superseded(&link, proxy::run(config, link.clone(), stop)).await
@@ -323,7 +324,8 @@ fn exit_result(reason: ExitReason) -> Result<()> {
 
 pub(crate) fn tentacle_server(options: TentacleServerOptions) -> ExitCode {
     serve(async move |stop| {
-        let link = NodeClient::connect(&options.paths.socket, Role::TentacleServer).await?;
+        let connecting = NodeClient::connect(&options.paths.socket, Role::TentacleServer);
+        let Some(link) = stop.run_until_cancelled(connecting).await.transpose()? else { return Ok(()) };
         let data = &options.paths.data;
         let keys = options.keys.as_ref().unwrap_or(data);
         let mut config = ServerConfig::new(options.listen, data.join("spool"), keys.join("node.key"));

@@ -3,7 +3,7 @@
 
 use bytes::{Buf, BytesMut};
 use http_body_util::BodyExt;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -59,20 +59,33 @@ struct Shared {
 
 impl NodeClient {
     /// Registers this process and returns once the first map has arrived. Waits up to 30 s for the node
-    /// daemon to start.
+    /// daemon to start, and without limit while the daemon is not ready for services, as before it joins a cluster.
     pub async fn connect(socket: &Path, role: Role) -> Result<NodeClient, NodeApiError> {
-        let begin = Instant::now();
+        Self::connect_within(socket, role, CONNECT_TIMEOUT).await
+    }
+
+    async fn connect_within(socket: &Path, role: Role, limit: Duration) -> Result<NodeClient, NodeApiError> {
+        let (mut deadline, mut last_reason) = (Instant::now() + limit, String::new());
         status::set(status::WAITING_FOR_DAEMON.to_owned());
         loop {
-            let error = match Self::try_connect(socket, role).await {
+            match Self::try_connect(socket, role).await {
                 Ok(link) => return Ok(link),
                 Err(e @ (NodeApiError::Superseded(_) | NodeApiError::Malformed(_))) => return Err(e),
-                Err(e) => e,
-            };
-            if begin.elapsed() > CONNECT_TIMEOUT {
-                return Err(error);
+                Err(NodeApiError::Refused { status, error: reason })
+                    if status == StatusCode::SERVICE_UNAVAILABLE =>
+                {
+                    deadline = Instant::now() + limit;
+                    if reason != last_reason {
+                        tracing::info!(role = role.as_str(), %reason, "waiting for the node daemon");
+                        status::set(format!("waiting: {reason}"));
+                        last_reason = reason;
+                    }
+                }
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Err(error) => {
+                    tracing::debug!(role = role.as_str(), %error, "the node daemon is not ready yet");
+                }
             }
-            tracing::debug!(role = role.as_str(), %error, "the node daemon is not ready yet");
             sleep(RETRY_DELAY).await;
         }
     }

@@ -22,6 +22,8 @@ struct FakeDaemon {
     frame: watch::Sender<Frame>,
     supersede: AtomicBool,
     refuse_released: AtomicBool,
+    /// The number of registrations that are refused because the node has no cluster.
+    hellos_before_joining: usize,
 }
 
 struct Lines(mpsc::Receiver<Bytes>);
@@ -72,6 +74,9 @@ async fn handle(fake: Arc<FakeDaemon>, request: Request<Incoming>) -> Result<Res
             let hello: Hello = serde_json::from_slice(&body).unwrap();
             let incarnation = hello.incarnation.unwrap_or(41);
             fake.hellos.lock().unwrap().push(hello);
+            if fake.hellos.lock().unwrap().len() <= fake.hellos_before_joining {
+                return Ok(json(503, &ErrorResponse { version: VERSION, error: "no cluster yet".into() }));
+            }
             if fake.supersede.load(Ordering::SeqCst) {
                 let error = "another process has this role".to_string();
                 return Ok(json(409, &ErrorResponse { version: VERSION, error }));
@@ -150,6 +155,7 @@ async fn follows_the_watch_stream_across_a_daemon_restart() {
         frame: watch::Sender::new(frame(10, 3, 60_000)),
         supersede: AtomicBool::new(false),
         refuse_released: AtomicBool::new(true),
+        hellos_before_joining: 0,
     });
     let first = CancellationToken::new();
     tokio::spawn(serve(fake.clone(), socket.clone(), first.clone()));
@@ -213,6 +219,7 @@ async fn error_response_keeps_its_message() {
         frame: watch::Sender::new(frame(1, 1, 1)),
         supersede: AtomicBool::new(false),
         refuse_released: AtomicBool::new(false),
+        hellos_before_joining: 0,
     });
     tokio::spawn(serve(fake, socket.clone(), CancellationToken::new()));
     while !socket.exists() {
@@ -220,4 +227,27 @@ async fn error_response_keeps_its_message() {
     }
     let error = crate::request::<Value>(&socket, Method::GET, "/v1/x", None::<&()>).await.unwrap_err();
     assert!(matches!(&error, NodeApiError::Refused { status: 404, error } if error == "no /v1/x"), "{error}");
+}
+
+#[tokio::test]
+async fn waits_beyond_its_timeout_only_for_a_daemon_that_has_no_cluster_yet() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("node.sock");
+    let absent = NodeClient::connect_within(&socket, Role::NetworkServer, RETRY_DELAY).await;
+    assert!(matches!(absent, Err(NodeApiError::Connect { .. })), "{absent:?}");
+
+    let fake = Arc::new(FakeDaemon {
+        hellos: Mutex::new(vec![]),
+        beats: mpsc::channel(1).0,
+        released: mpsc::channel(1).0,
+        frame: watch::Sender::new(frame(10, 3, 60_000)),
+        supersede: AtomicBool::new(false),
+        refuse_released: AtomicBool::new(false),
+        hellos_before_joining: 5,
+    });
+    tokio::spawn(serve(fake.clone(), socket.clone(), CancellationToken::new()));
+    // This runtime has one thread, so the daemon listens once it has been polled.
+    tokio::task::yield_now().await;
+    NodeClient::connect_within(&socket, Role::NetworkServer, RETRY_DELAY).await.unwrap();
+    assert_eq!(fake.hellos.lock().unwrap().len(), 6);
 }
