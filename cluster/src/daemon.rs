@@ -31,6 +31,7 @@ pub mod database;
 pub mod discovery;
 mod drill;
 mod formation;
+mod frame;
 mod history;
 mod incarnation;
 mod lease_renewal;

@@ -1,5 +1,6 @@
 //! Daemon state that exists only while the node is part of a cluster.
 
+use super::frame::EncodedMap;
 use super::{DaemonConfig, accounts, lock};
 use crate::database::LastPosition;
 use crate::identity::Identity;
@@ -9,9 +10,7 @@ use crate::profile::{ReportedProfile, SavedProfile};
 use crate::raft_node::{RaftNode, RaftView};
 use crate::state::ClusterState;
 use crate::types::{boot_ms, unix_ms};
-use bytes::Bytes;
-use elpis_node_api::log::LogOverride;
-use elpis_node_api::{DatabaseKind, Lease, NodeId, PerDatabase, Role, Traffic, VERSION};
+use elpis_node_api::{DatabaseKind, Lease, NodeId, PerDatabase};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -42,7 +41,7 @@ pub(super) struct Member {
     pub(super) renew_now: Notify,
     /// Signals that the lease may have changed.
     pub(super) republish: Notify,
-    maps: Mutex<BTreeMap<Role, (u64, Bytes)>>,
+    encoded_map: Mutex<Option<Arc<EncodedMap>>>,
     pub(super) key: Option<ClusterKey>,
     /// URL at which this node's services reach the managed database.
     pub(super) proxy_url: String,
@@ -78,7 +77,7 @@ impl Member {
             level: AtomicU16::default(),
             renew_now: Notify::new(),
             republish: Notify::new(),
-            maps: Mutex::default(),
+            encoded_map: Mutex::default(),
             key: identity.cluster_key.clone(),
             proxy_url: accounts::socket_url(&config.raft.data_dir.join(DatabaseKind::Main.socket())),
             accounts_error: Mutex::default(),
@@ -232,53 +231,13 @@ impl Member {
         lease
     }
 
-    /// Returns the map's revision and its JSON for services of this role, cached per revision. Each role sees
-    /// only its own database account; the Tentacle server sees none.
-    pub(super) fn map(&self, role: Role) -> (u64, Bytes) {
-        let state = self.state();
-        let mut maps = lock(&self.maps);
-        if let Some((revision, json)) = maps.get(&role)
-            && *revision == state.revision
-        {
-            return (*revision, json.clone());
+    /// Returns the current cluster map, which is encoded once per revision.
+    pub(super) fn encoded_map(&self, state: &ClusterState) -> Arc<EncodedMap> {
+        let mut cached = lock(&self.encoded_map);
+        match cached.as_ref().filter(|map| map.revision == state.revision) {
+            Some(map) => Arc::clone(map),
+            None => Arc::clone(cached.insert(Arc::new(EncodedMap::new(state.map())))),
         }
-        let mut map = state.map();
-        if let Some(database) = &mut map.database {
-            accounts::set_service_account(database, &state, self, role);
-        }
-        if matches!(role, Role::DataServer | Role::Worker | Role::Console) {
-            map.wrapping_key = self.key.as_ref().map(|key| elpis_node_api::KeyBytes(key.wrapping_key()));
-        }
-        if let (Some(history), Some(key), Role::Console) = (&mut map.history, &self.key, role) {
-            // The console stores these credentials in the main database, where the workers read them.
-            super::database::HISTORY_USER.clone_into(&mut history.user);
-            history.password = key.history_password();
-        }
-        let json = Bytes::from(serde_json::to_vec(&map).unwrap_or_default());
-        maps.insert(role, (state.revision, json.clone()));
-        (state.revision, json)
-    }
-
-    /// Encodes one line of the stream of lease updates.
-    pub(super) fn encode_frame(
-        lease: Lease,
-        map: Option<&[u8]>,
-        log: Option<LogOverride>,
-        traffic: PerDatabase<Option<Traffic>>,
-    ) -> Bytes {
-        let PerDatabase { main: traffic, history: history_traffic } = traffic;
-        let frame =
-            elpis_node_api::Frame { version: VERSION, lease, map: None, log, traffic, history_traffic };
-        let mut line = serde_json::to_vec(&frame).unwrap_or_default();
-        if let Some(map) = map {
-            line.pop();
-            line.reserve(map.len() + 16);
-            line.extend_from_slice(b",\"map\":");
-            line.extend_from_slice(map);
-            line.push(b'}');
-        }
-        line.push(b'\n');
-        line.into()
     }
 }
 
@@ -321,26 +280,5 @@ mod tests {
             should_publish(&published, &Lease { session: 2, ..published })
                 && should_publish(&published, &Lease { master: None, ..published })
         );
-    }
-
-    #[test]
-    fn largest_frame_parses_and_fits_the_size_limit() {
-        let mut state = ClusterState::default();
-        for (shard, number) in state.shards.iter_mut().zip(0u64..) {
-            (shard.owner, shard.epoch, shard.max_epoch) = (9_999_999, 9_999_999, 9_999_999 + number);
-            shard.to = Some(9_999_998);
-        }
-        let prober = elpis_node_api::Owner { node: 9_999_997, epoch: 9_999_999 };
-        state.roles.probers = (0..4096).map(|shard| (shard, prober)).collect();
-        let map = state.map();
-        let line = Member::encode_frame(
-            Lease::default(),
-            Some(&serde_json::to_vec(&map).unwrap()),
-            None,
-            PerDatabase::default(),
-        );
-        assert!(line.len() < 1 << 20, "{} bytes", line.len());
-        let frame: elpis_node_api::Frame = serde_json::from_slice(&line).unwrap();
-        assert_eq!(frame.map, Some(map));
     }
 }

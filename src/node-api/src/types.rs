@@ -138,6 +138,7 @@ pub struct ClusterMap {
     /// Disabled roles, by node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub off: BTreeMap<NodeId, BTreeSet<Role>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<Database>,
     /// The managed history database, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]

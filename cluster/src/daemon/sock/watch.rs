@@ -3,9 +3,9 @@
 
 use super::response::{Body, HttpError};
 use crate::daemon::member::Member;
-use crate::daemon::{Daemon, lock};
+use crate::daemon::{Daemon, frame, lock};
 use bytes::Bytes;
-use elpis_node_api::{PerDatabase, Role};
+use elpis_node_api::{Role, VERSION};
 use http_body_util::BodyExt;
 use hyper::Response;
 use hyper::body::Frame;
@@ -76,21 +76,26 @@ async fn stream_frames(
         states.borrow_and_update();
         // Read the map before the lease. A lease that is newer than the map is safe, as it only has more
         // recent timing.
-        let (revision, map) = member.map(role);
-        let map = (sent_revision != Some(revision)).then_some(map);
+        let (revision, map) = {
+            let state = member.state();
+            let is_new = sent_revision != Some(state.revision);
+            (state.revision, is_new.then(|| member.encoded_map(&state).json_for(role, &state, &member)))
+        };
         member.publish();
         let lease = *leases.borrow_and_update();
-        let proxy_traffic = PerDatabase {
-            main: traffic.borrow_and_update().clone().filter(|_| is_proxy),
-            history: history.borrow_and_update().clone().filter(|_| is_proxy),
-        };
         let log = lock(&daemon.log_overrides).get(Some(role));
-        match timeout(
-            SEND_TIMEOUT,
-            lines.send(Member::encode_frame(lease, map.as_deref(), log, proxy_traffic)),
-        )
-        .await
-        {
+        let line = frame::encode(
+            &elpis_node_api::Frame {
+                version: VERSION,
+                lease,
+                map: None,
+                log,
+                traffic: traffic.borrow_and_update().clone().filter(|_| is_proxy),
+                history_traffic: history.borrow_and_update().clone().filter(|_| is_proxy),
+            },
+            map.as_deref(),
+        );
+        match timeout(SEND_TIMEOUT, lines.send(line)).await {
             Ok(Ok(())) => sent_revision = Some(revision),
             Ok(Err(_)) => return,
             Err(_) => {

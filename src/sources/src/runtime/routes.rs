@@ -23,11 +23,11 @@ pub(crate) fn routes_of(map: &ClusterMap, node: NodeId) -> Routes {
     let owned = (0u16..).zip(&map.shards).filter(|(_, owner)| offers_pinned && owner.node != 0);
     let offered = owned.map(|(shard, owner)| (shard, owner.node, false));
     let probed = map.probed(node).into_iter().map(|(shard, owner)| (shard, owner.node, true));
-    let mut routes = Routes::new();
-    for (shard, owner, is_prober) in offered.chain(probed) {
-        routes.insert(shard, ShardRoute { owner, is_prober, offers_pinned });
-    }
-    routes
+    // Of two routes for one shard, the last one is kept.
+    offered
+        .chain(probed)
+        .map(|(shard, owner, is_prober)| (shard, ShardRoute { owner, is_prober, offers_pinned }))
+        .collect()
 }
 
 #[cfg(test)]
