@@ -255,6 +255,7 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
         None => None,
     };
     tracing::info!(socket = %path.display(), listen = %config.listen, certificate = cert_resolver.info().0.sha256, "console is ready");
+    let local_router = router::local(app.clone());
     let work = Box::pin(async {
         tokio::join!(
             app.db.clone().follow(link.clone(), shutdown.clone()),
@@ -263,13 +264,13 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             serve::local(
                 Some(local),
                 Access::in_all_groups(&Permission::GRANTABLE),
-                router::local(app.clone()),
+                local_router.clone(),
                 shutdown.clone()
             ),
             serve::local(
                 viewer_socket,
                 Access::of_preset(Preset::Viewer),
-                router::local(app.clone()),
+                local_router.clone(),
                 shutdown.clone()
             ),
             http::redirect::serve(&app, config.redirect_listen, config.listen.port()),
