@@ -49,14 +49,15 @@ fn send_report(dev: &DevCluster, agent: &str, modules: &str) {
 fn wait_for_rules_loaded(dev: &DevCluster, downtimes: usize) {
     dev.run(&["downtime", "add", "--agent", "nobody", "--for", "1h"]);
     let expected = format!("downtimes={downtimes}");
-    let has_loaded = |node: &str| {
-        let log = std::fs::read_to_string(dev.dir().join(node).join("log/data-server.log")).unwrap();
+    let status = dev.json(&["cluster", "status"]);
+    let has_loaded = |node: &Value| {
+        let log = dev.read(&format!("{}/log/data-server.log", node["name"].as_str().unwrap()));
         log.lines()
             .rfind(|line| line.contains("alert rules loaded"))
             .is_some_and(|line| line.ends_with(&expected))
     };
     dev.wait_until("the data servers have loaded the rules", TIMEOUT, || {
-        ["n1", "n2", "n3"].into_iter().all(has_loaded)
+        status["nodes"].as_array().unwrap().iter().all(has_loaded)
     });
 }
 
@@ -200,7 +201,7 @@ fn messages(dev: &DevCluster, agent: &str) -> Vec<Value> {
 
 #[test]
 fn smtp_failures_lose_nothing_and_are_reported() {
-    let dev = DevCluster::up(&[]);
+    let dev = DevCluster::up(&["--nodes", "1"]);
     let smtp = Recorder::smtp(Behavior::DisconnectAfterData);
     let web = Recorder::webhook();
     // The first SMTP server is unreachable. The second accepts an email and disconnects without confirming
@@ -263,7 +264,7 @@ fn install_recording_command(dev: &DevCluster, name: &str) -> std::path::PathBuf
 
 #[test]
 fn runs_command_for_problem_and_recovery() {
-    let dev = DevCluster::up(&[]);
+    let dev = DevCluster::up(&["--nodes", "1"]);
     dev.run(&[
         "alert",
         "way",

@@ -24,6 +24,7 @@ mod field_cases;
 mod history;
 mod image;
 mod mysql;
+mod node_failure;
 mod on_mysql;
 mod operating;
 mod pinning;

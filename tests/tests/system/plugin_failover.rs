@@ -1,4 +1,4 @@
-//! An uploaded plugin in a cluster whose node is killed.
+//! Uploaded plugins when their node, their run or the plugin server fails.
 
 use crate::support::dev::{DevCluster, all_shards_owned};
 use serde_json::Value;
@@ -16,34 +16,57 @@ fn has_length(modules: &Value, length: f64) -> bool {
     module(modules, "queue: length")["value"].as_str().and_then(|value| value.parse().ok()) == Some(length)
 }
 
-#[test]
-fn an_uploaded_plugin_runs_fails_over_and_records_nothing_twice() {
-    let dev = DevCluster::up(&[]);
-    dev.wait_for_json("all shards have owners", TIMEOUT, &["cluster", "status"], all_shards_owned);
-    let file = dev.dir().join("check_queue.sh").display().to_string();
-    std::fs::write(&file, "#!/bin/sh\r\necho \"WARNING - $1 is long | length=7\"\r\nexit 1\r\n").unwrap();
-    dev.run(&["plugin", "add", "queue", "--file", &file, "--nagios"]);
-    // The interval is so long that the first run must already find the plugin.
-    dev.run(&["check", "add", "plugin queue mail", "--agent", "mx", "--name", "queue", "--interval", "3600"]);
-    dev.wait_for_json("the result and its performance data", TIMEOUT, &LIST, |all| {
-        module(all, "queue")["status"] == "warning" && has_length(all, 7.0)
-    });
-    dev.run(&["module", "set", "queue", "--agent", "mx", "--interval", "2"]);
-    assert!(dev.run(&["plugin", "show", "queue"]).contains("queue on mx"));
+/// A check that runs an uploaded plugin.
+pub(crate) struct PluginCheck<'a> {
+    dev: &'a DevCluster,
+    file: String,
+    agent: String,
+}
 
-    let owner = module(&dev.json(&LIST), "queue")["running_by"].as_str().unwrap().to_owned();
-    dev.run(&["dev", "kill", &owner]);
-    dev.wait_for_json("another node runs the check", TIMEOUT, &LIST, |all| {
-        let check = module(all, "queue");
-        check["status"] == "warning" && check["running_by"].as_str().is_some_and(|node| node != owner)
-    });
-    std::fs::write(&file, "#!/bin/sh\necho 'OK | length=2'\n").unwrap();
-    dev.run(&["plugin", "set", "queue", "--file", &file]);
-    dev.wait_for_json("the replacement runs", TIMEOUT, &LIST, |all| {
-        module(all, "queue")["status"] == "normal" && has_length(all, 2.0)
-    });
-    let history = dev.json(&["run-history", "check", "--to", "0s"]);
-    assert_eq!(history["recorded_twice"], 0, "{history}");
+impl PluginCheck<'_> {
+    /// Uploads a plugin, and adds its check to new agents until `node` runs one of them.
+    pub(crate) fn add<'a>(dev: &'a DevCluster, node: &str) -> PluginCheck<'a> {
+        let file = dev.dir().join("check_queue.sh").display().to_string();
+        std::fs::write(&file, "#!/bin/sh\r\necho \"WARNING - $1 is long | length=7\"\r\nexit 1\r\n").unwrap();
+        dev.run(&["plugin", "add", "queue", "--file", &file, "--nagios"]);
+        let agent = (1..=30).map(|number| format!("mx-{number}")).find(|agent| {
+            // The interval is so long that the first run must already find the plugin.
+            dev.run(&[
+                "check",
+                "add",
+                "plugin queue mail",
+                "--agent",
+                agent,
+                "--name",
+                "queue",
+                "--interval",
+                "3600",
+            ]);
+            let list = ["module", "list", "--agent", agent];
+            dev.wait_for_json("the result and its performance data", TIMEOUT, &list, |all| {
+                module(all, "queue")["status"] == "warning" && has_length(all, 7.0)
+            });
+            module(&dev.json(&list), "queue")["running_by"] == node
+        });
+        let agent = agent.unwrap_or_else(|| panic!("{node} runs none of the checks"));
+        dev.run(&["module", "set", "queue", "--agent", &agent, "--interval", "2"]);
+        assert!(dev.run(&["plugin", "show", "queue"]).contains(&format!("queue on {agent}")));
+        PluginCheck { dev, file, agent }
+    }
+
+    /// Asserts that another node runs the check, and then a new version of the plugin.
+    pub(crate) fn assert_fails_over_from(&self, node: &str) {
+        let list = ["module", "list", "--agent", &self.agent];
+        self.dev.wait_for_json("another node runs the check", TIMEOUT, &list, |all| {
+            let check = module(all, "queue");
+            check["status"] == "warning" && check["running_by"].as_str().is_some_and(|runner| runner != node)
+        });
+        std::fs::write(&self.file, "#!/bin/sh\necho 'OK | length=2'\n").unwrap();
+        self.dev.run(&["plugin", "set", "queue", "--file", &self.file]);
+        self.dev.wait_for_json("the replacement runs", TIMEOUT, &list, |all| {
+            module(all, "queue")["status"] == "normal" && has_length(all, 2.0)
+        });
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Web, certificate and DNS checks in a cluster whose node is killed.
+//! Web, certificate and DNS checks on a cluster.
 
 use crate::support::dev::{DevCluster, all_shards_owned};
 use serde_json::Value;
@@ -44,10 +44,8 @@ fn start_name_server() -> SocketAddr {
     address
 }
 
-#[test]
-fn new_check_types_fail_over_and_record_nothing_twice() {
-    let dev = DevCluster::up(&[]);
-    dev.wait_for_json("all shards have owners", TIMEOUT, &["cluster", "status"], all_shards_owned);
+/// Adds checks of each type to many agents. The certificate checks connect to `console`.
+pub(crate) fn add_checks(dev: &DevCluster, console: &str) {
     let secret = dev.dir().join("secret");
     std::fs::write(&secret, "hush").unwrap();
     let secret = secret.display().to_string();
@@ -55,7 +53,7 @@ fn new_check_types_fail_over_and_record_nothing_twice() {
     let checks = dev.dir().join("checks.txt");
     let definitions = [
         format!("http http://{}/ expect welcome user kim password ${{credential:shop}}", start_web_server()),
-        format!("certificate {} verify_tls no", dev.env("ELPIS_CONSOLE_3")),
+        format!("certificate {console} verify_tls no"),
         format!("dns a.test server {} expect 192.0.2.7", start_name_server()),
     ];
     std::fs::write(&checks, definitions.join("\n")).unwrap();
@@ -63,7 +61,10 @@ fn new_check_types_fail_over_and_record_nothing_twice() {
         let (file, agent) = (checks.display().to_string(), format!("site-{number}"));
         dev.run(&["check", "add", "--from", &file, "--agent", &agent, "--interval", "2"]);
     }
-    let list = ["module", "list"];
+}
+
+/// Waits until all checks of [`add_checks`] are normal, and exactly these nodes ran them last.
+pub(crate) fn wait_for_runners(dev: &DevCluster, nodes: &[&str]) {
     let nodes_with_normal_checks = |modules: &Value| {
         let is_site = |one: &&Value| one["agent"].as_str().is_some_and(|agent| agent.starts_with("site-"));
         let modules: Vec<&Value> = modules.as_array().unwrap().iter().filter(is_site).collect();
@@ -72,15 +73,9 @@ fn new_check_types_fail_over_and_record_nothing_twice() {
         let nodes = modules.iter().filter_map(|one| Some(one["running_by"].as_str()?.to_owned()));
         nodes.filter(|_| are_normal).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()
     };
-    dev.wait_for_json("all nodes run checks", TIMEOUT, &list, |all| {
-        nodes_with_normal_checks(all) == ["n1", "n2", "n3"]
+    dev.wait_for_json(&format!("the checks run on {nodes:?}"), TIMEOUT, &["module", "list"], |all| {
+        nodes_with_normal_checks(all) == nodes
     });
-    dev.run(&["dev", "kill", "n2"]);
-    dev.wait_for_json("the others take over", TIMEOUT, &list, |all| {
-        nodes_with_normal_checks(all) == ["n1", "n3"]
-    });
-    let history = dev.json(&["run-history", "check", "--to", "0s"]);
-    assert_eq!(history["recorded_twice"], 0, "{history}");
 }
 
 #[test]

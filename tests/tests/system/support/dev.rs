@@ -152,6 +152,11 @@ impl DevCluster {
         line.unwrap_or_else(|| panic!("no {name} in {text}")).trim_matches('\'').to_owned()
     }
 
+    /// Returns the address of a node's `CONSOLE`, `TENTACLE` or `TRAP` port.
+    pub(crate) fn address(&self, port: &str, node: &str) -> String {
+        self.env(&format!("ELPIS_{port}_{}", node.trim_start_matches('n')))
+    }
+
     /// Returns the last lines of all logs.
     fn logs(&self) -> String {
         let script = "tail -n 5 n*/log/*.log supervisor.log mariadb/log 2>/dev/null";

@@ -1,0 +1,26 @@
+//! The features whose failover needs no scenario of its own share one cluster and one node failure.
+
+use crate::plugin_failover::PluginCheck;
+use crate::support::dev::DevCluster;
+use crate::{traps, web_checks};
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+#[test]
+fn web_checks_plugins_and_traps_fail_over_and_record_nothing_twice() {
+    let dev = DevCluster::up(&[]);
+    // The trap rules are evaluated on this node, so they fail over too.
+    let victim = dev.json(&["cluster", "status"])["jobs"]["events"].as_str().unwrap().to_owned();
+    let survivors: Vec<&str> = NODES.into_iter().filter(|node| *node != victim).collect();
+    let plugin = PluginCheck::add(&dev, &victim);
+    let device = traps::Device::raise_problem(&dev, &victim);
+    web_checks::add_checks(&dev, &dev.address("CONSOLE", survivors[1]));
+    web_checks::wait_for_runners(&dev, &NODES);
+
+    dev.run(&["dev", "kill", &victim]);
+    device.assert_continues_on([survivors[0], survivors[1]]);
+    web_checks::wait_for_runners(&dev, &survivors);
+    plugin.assert_fails_over_from(&victim);
+    let history = dev.json(&["run-history", "check", "--to", "0s"]);
+    assert_eq!(history["recorded_twice"], 0, "{history}");
+}
