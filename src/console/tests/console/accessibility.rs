@@ -9,6 +9,9 @@ use serde_json::json;
 /// Path of the axe-core script, which `scripts/web` installs.
 const AXE_PATH: &str = "../../target/web/node_modules/axe-core/axe.min.js";
 
+/// Only serious violations count, so the other rules need not run. axe-core has no public list of their impacts.
+const SERIOUS_RULES: &str = "rules: Object.fromEntries(axe._audit.rules.filter(rule => \
+    ['minor', 'moderate'].includes(rule.impact)).map(rule => [rule.id, { enabled: false }]))";
 /// The themes differ only in their colours, so the second one needs only these rules.
 const COLOR_RULES: &str = "runOnly: ['color-contrast', 'link-in-text-block']";
 
@@ -196,7 +199,8 @@ pub(crate) fn load_axe() -> String {
         .unwrap_or_else(|error| panic!("{AXE_PATH}: {error}; run scripts/web to install it"))
 }
 
-/// Returns the accessibility violations and the overflow of the current page, each prefixed with `label`.
+/// Returns the accessibility violations and the overflow of the current page, each prefixed with `label`. `axe` may be
+/// empty if the page has already loaded it.
 pub(crate) async fn check_page(driver: &Driver, axe: &str, width: u32, label: &str) -> Vec<String> {
     let mut findings = Vec::new();
     // On a phone, `innerWidth` grows with the content.
@@ -207,7 +211,7 @@ pub(crate) async fn check_page(driver: &Driver, axe: &str, width: u32, label: &s
         findings
             .push(format!("{label}: {overflow_px} px wider than the window: {}", driver.run(widest).await));
     }
-    findings.extend(run_axe(driver, axe, "", label).await);
+    findings.extend(run_axe(driver, axe, SERIOUS_RULES, label).await);
     findings
 }
 
@@ -220,6 +224,18 @@ async fn run_axe(driver: &Driver, axe: &str, options: &str, label: &str) -> Vec<
     );
     let violations = driver.run_async(&check).await;
     violations.as_array().unwrap().iter().map(|one| format!("{label}: {}", one.as_str().unwrap())).collect()
+}
+
+/// Damages the current page, which has loaded axe-core and has the size of a phone, and expects a finding for each fault.
+async fn assert_faults_are_found(driver: &Driver) {
+    let damage = "const wide = document.createElement('p'); wide.textContent = 'pale'; \
+        Object.assign(wide.style, { width: '900px', maxWidth: 'none', color: '#777', background: '#888' }); \
+        document.body.prepend(wide, document.createElement('button')); scrollTo(0, 0)";
+    assert_eq!(driver.run(damage).await, json!(null));
+    let findings = check_page(driver, "", 390, "damaged").await.join("\n");
+    for expected in ["wider than the window", "color-contrast", "button-name"] {
+        assert!(findings.contains(expected), "{expected} is not among the findings: {findings}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -269,22 +285,23 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     }
     pages.extend(["/manual", "/manual/how-to/notifications"].map(str::to_owned));
     let mut findings = Vec::new();
-    for (width, height) in [(1440, 900), (390, 844)] {
-        driver.set_viewport(width, height).await;
-        for path in &pages {
-            driver.goto(&format!("{base}{path}")).await;
-            let loaded_text = match path.split('/').nth(1) {
-                Some("p") => "Already acknowledged",
-                Some("share") => "Updated",
-                Some("manual") => "Manual",
-                _ => "Times are in",
-            };
-            driver.wait_text(loaded_text).await;
+    for path in &pages {
+        driver.goto(&format!("{base}{path}")).await;
+        let loaded_text = match path.split('/').nth(1) {
+            Some("p") => "Already acknowledged",
+            Some("share") => "Updated",
+            Some("manual") => "Manual",
+            _ => "Times are in",
+        };
+        driver.wait_text(loaded_text).await;
+        let mut axe_to_load = axe.as_str();
+        for (width, height) in [(1440, 900), (390, 844)] {
+            driver.set_viewport(width, height).await;
             for theme in ["light", "dark"] {
                 driver.set_color_scheme(theme).await;
                 let label = format!("{path} {theme} {width}");
                 findings.extend(match theme {
-                    "light" => check_page(&driver, &axe, width, &label).await,
+                    "light" => check_page(&driver, std::mem::take(&mut axe_to_load), width, &label).await,
                     _ => run_axe(&driver, "", COLOR_RULES, &label).await,
                 });
                 if std::env::var_os("ELPIS_PICTURES").is_some() {
@@ -299,4 +316,5 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     let errors: Vec<String> =
         driver.console_errors().await.into_iter().filter(|line| !line.contains("favicon")).collect();
     assert_eq!(json!(errors), json!([]), "the browser logged errors (check the content security policy)");
+    assert_faults_are_found(&driver).await;
 }

@@ -28,7 +28,8 @@ pub(crate) fn assert_matches_schema(
     headers: &HeaderMap,
     text: &str,
 ) {
-    let Some((_, operation)) = find_operation(method, target).filter(|_| target.starts_with("/api/")) else {
+    let Some((_, operation)) = target.starts_with("/api/").then(|| find_operation(method, target)).flatten()
+    else {
         return;
     };
     let description = match status {
