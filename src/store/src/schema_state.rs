@@ -1,8 +1,8 @@
 //! Distinguishes a pending migration from a damaged database.
 //!
 //! During a rolling update, a new version runs before the master has migrated the schema and granted the new
-//! privileges, so statements tolerate what is missing. The master records when it has done both. From then on, a unit
-//! of work that tolerated such an error fails as a whole. The record is read only in that case.
+//! privileges, so statements tolerate what is missing. The master records when it has done both. A unit of work that
+//! begins after that and tolerates such an error fails as a whole. The record is read only in that case.
 
 use crate::db_accounts::grants_of;
 use crate::error::{DENIED, NO_COLUMN, NO_TABLE, number};
@@ -11,9 +11,13 @@ use sqlx::ConnectOptions;
 use sqlx::mysql::MySqlConnection;
 use std::cell::Cell;
 use std::sync::LazyLock;
+use std::time::Duration;
 
-const READ_RECORD: &str = "SELECT value FROM tconfig WHERE token='schema_complete'";
-const WRITE_RECORD: &str = "INSERT INTO tconfig (token, value) VALUES ('schema_complete', ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+/// The record holds a fingerprint and, after `@`, the server's time of writing.
+const WRITE_RECORD: &str = "INSERT INTO tconfig (token, value) VALUES ('schema_complete', CONCAT(?, '@', UTC_TIMESTAMP(6))) \
+    ON DUPLICATE KEY UPDATE value=VALUES(value)";
+const READ_AGE: &str = "SELECT TIMESTAMPDIFF(MICROSECOND, SUBSTRING_INDEX(value, '@', -1), UTC_TIMESTAMP(6)) FROM tconfig \
+    WHERE token='schema_complete' AND value LIKE CONCAT(?, '@%')";
 
 /// Identifies the schema and the privileges that this version needs.
 static FINGERPRINT: LazyLock<String> = LazyLock::new(|| {
@@ -39,18 +43,19 @@ pub async fn record_schema_complete(admin: &Endpoint) -> Result<(), StoreError> 
     let version: Option<i64> =
         sqlx::query_scalar(crate::diagnostics::SCHEMA_VERSION).fetch_one(&mut conn).await?;
     let latest = elpis_migrations::MAIN.last().map(|(version, ..)| *version);
-    if version == latest && !is_complete(&mut conn).await? {
+    if version == latest && time_since_completion(&mut conn).await?.is_none() {
         sqlx::query(WRITE_RECORD).bind(&*FINGERPRINT).execute(&mut conn).await?;
     }
     crate::endpoint::disconnect(conn).await;
     Ok(())
 }
 
-/// Returns whether [`record_schema_complete`] has been called for this version.
-pub(crate) async fn is_complete(c: &mut MySqlConnection) -> Result<bool, sqlx::Error> {
-    match sqlx::query_scalar::<_, String>(READ_RECORD).fetch_optional(c).await {
-        Err(error) if number(&error) == Some(NO_TABLE) => Ok(false),
-        record => Ok(record?.as_ref() == Some(&*FINGERPRINT)),
+/// Returns how long ago [`record_schema_complete`] wrote the record of this version, if it has. A record from the
+/// future counts as old, so that a clock that was set back hides no damage.
+pub(crate) async fn time_since_completion(c: &mut MySqlConnection) -> Result<Option<Duration>, sqlx::Error> {
+    match sqlx::query_scalar::<_, i64>(READ_AGE).bind(&*FINGERPRINT).fetch_optional(c).await {
+        Err(error) if number(&error) == Some(NO_TABLE) => Ok(None),
+        age => Ok(age?.map(|micros| u64::try_from(micros).map_or(Duration::MAX, Duration::from_micros))),
     }
 }
 

@@ -153,10 +153,6 @@ fn assert_checksums(dev: &DevCluster, tables: &[(&str, &str, &str, &str)]) {
 
 /// Requests each path in a list of released fields. To record a further path, add a line with only that path.
 fn assert_fields_remain(dev: &DevCluster, list: &str) {
-    // Until then, reads of the new tables return nothing.
-    dev.wait_until("the schema and the privileges are migrated", TIMEOUT, || {
-        run_sql(dev, "gate", "SELECT COUNT(*) FROM elpis.tconfig WHERE token='schema_complete'") == "1"
-    });
     let released = std::fs::read_to_string(list).unwrap();
     let paths: BTreeSet<&str> = released.lines().filter_map(|line| line.split(' ').next()).collect();
     let missing = || {

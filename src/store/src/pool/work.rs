@@ -8,6 +8,7 @@ use sqlx::mysql::MySqlConnection;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Aborts work when it times out or the epoch changes.
 pub(crate) struct Limits<'a> {
@@ -18,8 +19,13 @@ pub(crate) struct Limits<'a> {
 /// How a unit of work ended.
 pub(crate) struct Outcome<T> {
     result: Result<T, StoreError>,
-    /// An error that the work attributed to a pending migration.
-    tolerated: Option<String>,
+    tolerated: Option<Tolerated>,
+}
+
+/// An error that a unit of work attributed to a pending migration.
+struct Tolerated {
+    message: String,
+    work_started: Instant,
 }
 
 impl Limits<'_> {
@@ -41,9 +47,12 @@ impl Limits<'_> {
     async fn drive(
         self,
         work: Pin<&mut (dyn Future<Output = ()> + Send + '_)>,
-    ) -> Result<Option<String>, StoreError> {
+    ) -> Result<Option<Tolerated>, StoreError> {
+        let work_started = Instant::now();
         tokio::select! {
-            tolerated = KEY_CACHE.scope(self.key_cache, schema_state::track_tolerated(work)) => Ok(tolerated),
+            message = KEY_CACHE.scope(self.key_cache, schema_state::track_tolerated(work)) => {
+                Ok(message.map(|message| Tolerated { message, work_started }))
+            }
             _ = self.epoch.changed() => Err(StoreError::Moved),
             () = tokio::time::sleep(QUERY_TIMEOUT) => Ok(None),
         }
@@ -78,14 +87,18 @@ impl Conn {
         }
     }
 
-    /// Unless a migration is pending, fails and closes the connection, which rolls back the work's transaction.
+    /// Unless a migration was pending when the work started, fails and closes the connection, which rolls back the
+    /// work's transaction.
     #[boxed]
-    async fn require_pending_migration(&mut self, tolerated: String) -> Result<(), StoreError> {
-        let is_complete =
-            super::run!(self, "reading the schema's state", |c| Ok(schema_state::is_complete(c).await?));
-        let error = match is_complete {
-            Ok(false) => return Ok(()),
-            Ok(true) => StoreError::SchemaDamaged(tolerated),
+    async fn require_pending_migration(&mut self, tolerated: Tolerated) -> Result<(), StoreError> {
+        let since_completion = super::run!(self, "reading the schema's state", |c| {
+            Ok(schema_state::time_since_completion(c).await?)
+        });
+        let error = match since_completion {
+            Ok(Some(age)) if age > tolerated.work_started.elapsed() => {
+                StoreError::SchemaDamaged(tolerated.message)
+            }
+            Ok(_) => return Ok(()),
             Err(error) => error,
         };
         self.discard();

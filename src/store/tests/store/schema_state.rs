@@ -3,6 +3,7 @@
 use elpis_store::testdb::TestDb;
 use elpis_store::{CommitError, DbRole, DeleteGroup, Store, StoreError, Writer, record_schema_complete};
 use std::sync::Arc;
+use std::time::Duration;
 
 #[tokio::test]
 async fn a_read_is_empty_before_the_migration_and_fails_after_it() {
@@ -16,10 +17,45 @@ async fn a_read_is_empty_before_the_migration_and_fails_after_it() {
         db.undo_migration(damage).await.unwrap();
         assert_eq!(store.news().await.unwrap(), [], "{damage}");
         record_schema_complete(&db.endpoint()).await.unwrap();
-        let error = store.news().await.unwrap_err();
+        // The server's and the client's clocks are read a round trip apart, so the first read may count as earlier.
+        let first_error = async {
+            loop {
+                if let Err(error) = store.news().await {
+                    break error;
+                }
+            }
+        };
+        let error = tokio::time::timeout(Duration::from_secs(10), first_error).await.unwrap();
         assert!(matches!(&error, StoreError::SchemaDamaged(text) if text.contains(named)), "{error}");
         store.ping().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_read_that_began_before_the_migration_ended_reports_no_damage() {
+    let db = TestDb::fresh().await.unwrap();
+    let store = db.store().await.unwrap();
+    db.undo_migration("ALTER TABLE tnews DROP COLUMN expires").await.unwrap();
+    let lock = db.lock_table("tnews").await.unwrap();
+    let read = tokio::spawn(async move { store.news().await });
+    let waiting = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
+    while db.rows(waiting).await.unwrap() == ["0"] {
+        assert!(!read.is_finished(), "the read did not wait");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    record_schema_complete(&db.endpoint()).await.unwrap();
+    drop(lock);
+    assert_eq!(read.await.unwrap().unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_clock_that_was_set_back_hides_no_damage() {
+    let db = TestDb::fresh().await.unwrap();
+    let future = "UPDATE tconfig SET value=CONCAT(SUBSTRING_INDEX(value, '@', 1), '@', NOW(6) + INTERVAL 1 YEAR) \
+        WHERE token='schema_complete'; DROP TABLE tnews";
+    db.execute(future).await.unwrap();
+    let error = db.store().await.unwrap().news().await.unwrap_err();
+    assert!(matches!(error, StoreError::SchemaDamaged(_)), "{error}");
 }
 
 #[tokio::test]
