@@ -14,7 +14,7 @@ PROGRAM := cargo build --release -p elpis --bin elpis --features systemd
 TOOL := cargo build --release -p elpis -p elpis-data-server -p elpis-system-tests --features elpis/systemd --example
 # Packages the agent in a directory of binaries, where a development cluster's console looks for it.
 HOST_ARCH := $(shell uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
-package_agent = packaging/agent/build $(1)/elpis-agent $(HOST_ARCH) $(1)/agent-packages/elpis-agent-$(HOST_ARCH).tar.gz
+package_agent = iso/packages/agent/build $(1)/elpis-agent $(HOST_ARCH) $(1)/agent-packages/elpis-agent-$(HOST_ARCH).tar.gz
 # The commit of version 0.3.0, from which the update tests start.
 PREVIOUS_RELEASE := f7624652
 help:
@@ -83,23 +83,23 @@ ifeq ($(PINNED),1)
 	@iso/cached-base pinned >/dev/null
 endif
 	$(PROGRAM)
-	@packaging/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
+	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/build target/release/elpis target/iso/elpis-$(VERSION).iso release
 iso-test: setup-image
 	$(PROGRAM)
 	@iso/test-image
 deb: setup-build
 	$(PROGRAM) -p elpis-tentacle-cli --bin elpis-tentacle
-	@packaging/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
-	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) deb/build target/release/elpis target/deb/elpis_$(VERSION)_amd64.deb
-	@deb/tentacle/build target/release/elpis-tentacle target/deb/elpis-tentacle_$(VERSION)_amd64.deb
+	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
+	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/packages/elpis/build target/release/elpis target/deb/elpis_$(VERSION)_amd64.deb
+	@iso/packages/tentacle/build target/release/elpis-tentacle target/deb/elpis-tentacle_$(VERSION)_amd64.deb
 	cp $(AGENT_BUNDLE)/elpis-agent-amd64.deb target/deb/elpis-agent_$(VERSION)_amd64.deb
 agent: setup-build
-	@packaging/agent/compile $(ARCH)
+	@iso/packages/agent/compile $(ARCH)
 ifeq ($(ARCH),windows)
-	@packaging/agent/build $(AGENT_DIST)/elpis-agent.exe windows $(AGENT_DIST)/elpis-agent-$(VERSION)-windows-amd64.zip
+	@iso/packages/agent/build $(AGENT_DIST)/elpis-agent.exe windows $(AGENT_DIST)/elpis-agent-$(VERSION)-windows-amd64.zip
 else
-	@packaging/agent/build $(AGENT_DIST)/elpis-agent-$(ARCH) $(ARCH) $(AGENT_DIST)/elpis-agent_$(VERSION)_$(ARCH).deb \
+	@iso/packages/agent/build $(AGENT_DIST)/elpis-agent-$(ARCH) $(ARCH) $(AGENT_DIST)/elpis-agent_$(VERSION)_$(ARCH).deb \
 	  $(AGENT_DIST)/elpis-agent-$(VERSION)-1.$(if $(filter arm64,$(ARCH)),aarch64,x86_64).rpm \
 	  $(AGENT_DIST)/elpis-agent-$(VERSION)-linux-$(ARCH).tar.gz
 endif
@@ -107,10 +107,10 @@ test-agent: dev-build
 	@$(MAKE) --no-print-directory agent ARCH=amd64
 	@$(MAKE) --no-print-directory agent ARCH=arm64
 	@$(MAKE) --no-print-directory agent ARCH=windows
-	packaging/agent/compile windows clippy -p elpis-agent -p elpis-agent-collector -p elpis-agent-system -- -D warnings
+	iso/packages/agent/compile windows clippy -p elpis-agent -p elpis-agent-collector -p elpis-agent-system -- -D warnings
 	@for arch in amd64 arm64 windows; do scripts/resumable $$arch scripts/test-agent $$arch || exit; done
 bench-agent: dev-build
-	@packaging/agent/compile amd64
+	@iso/packages/agent/compile amd64
 	@scripts/install-packages openssl:openssl
 	@scripts/bench-agent
 # The default is the bill of materials of the image that was built last.
@@ -134,7 +134,7 @@ test-mysql:
 	@scripts/test-mysql $(or $(MYSQL),8.4 9)
 test-iso: export ELPIS_AGENT_PACKAGES = $(CURDIR)/$(AGENT_BUNDLE)
 test-iso: setup
-	@packaging/agent/bundle $(AGENT_BUNDLE) amd64
+	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64
 	@$(MAKE) --no-print-directory iso-test
 	@scripts/resumable same-image scripts/same-image target/iso/elpis-test.iso
 	@ELPIS_VERSION=$(VERSION).1 scripts/resumable next-image iso/build target/release/elpis target/iso/elpis-next.iso test

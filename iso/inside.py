@@ -157,7 +157,7 @@ class BrowserLibrary(NamedTuple):
 
 def browser_notices(program):
     """Returns the licence texts of the browser libraries in the binary. Exits if it was built without them."""
-    process = subprocess.run(["src/browser-libraries/notices", program], stdout=subprocess.PIPE, check=False)
+    process = subprocess.run(["src/console/browser-libraries/notices", program], stdout=subprocess.PIPE, check=False)
     if process.returncode:
         raise SystemExit(process.returncode)
     return process.stdout
@@ -165,7 +165,7 @@ def browser_notices(program):
 
 def browser_libraries(program):
     """Returns the pinned browser libraries. Exits unless the binary contains these versions."""
-    lines = Path("src/browser-libraries/libraries.txt").read_text(encoding="utf-8").splitlines()
+    lines = Path("src/console/browser-libraries/libraries.txt").read_text(encoding="utf-8").splitlines()
     rows = [[field.strip() for field in line.split("|")] for line in lines if line and not line.startswith("#")]
     libraries = [BrowserLibrary(name, version, licence, digest) for name, version, licence, _, _, digest in rows]
     notices = browser_notices(program)

@@ -25,7 +25,7 @@ mod stalls;
 mod storm;
 mod sync;
 #[allow(clippy::unwrap_used)] // shared with the console tests
-#[path = "../../../src/console/tests/console/support/trust.rs"]
+#[path = "../../../src/console/server/tests/console/support/trust.rs"]
 mod trust;
 mod update;
 #[allow(clippy::unwrap_used, clippy::panic)] // shared with the system tests

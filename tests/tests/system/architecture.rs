@@ -250,10 +250,11 @@ fn a_check_type_needs_only_its_settings_its_probe_and_their_registration() {
         let name = path.strip_prefix(&source).unwrap().to_str().unwrap().to_owned();
         let text = std::fs::read_to_string(&path).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap();
-        let is_own = name.starts_with("monitor/src/check/dns") || name.starts_with("probe/src/dns");
+        let is_own = name.starts_with("domain/monitor/src/check/dns")
+            || name.starts_with("integrations/probe/src/dns");
         // Discovery looks up host names with a DNS check, which is a use of the type and not part of its integration.
         if !is_own
-            && !name.starts_with("discovery/")
+            && !name.starts_with("integrations/discovery/")
             && !name.contains("/tests")
             && ["dns::", "remote_dns"].iter().any(|word| code.contains(word))
         {
@@ -261,7 +262,10 @@ fn a_check_type_needs_only_its_settings_its_probe_and_their_registration() {
         }
     }
     users.sort();
-    assert_eq!(users, [("monitor/src/check.rs".to_owned(), 1), ("probe/src/lib.rs".to_owned(), 1)]);
+    assert_eq!(
+        users,
+        [("domain/monitor/src/check.rs".to_owned(), 1), ("integrations/probe/src/lib.rs".to_owned(), 1)]
+    );
 }
 
 /// An unboxed `async fn` is compiled again in every crate that awaits it.

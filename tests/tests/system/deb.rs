@@ -53,7 +53,7 @@ fn package_installs_sets_up_a_node_and_purges() {
     let (package, rebuilt) = (folder.path().join("elpis.deb"), folder.path().join("again.deb"));
     for file in [&package, &rebuilt] {
         run_checked(
-            Command::new(root().join("deb/build"))
+            Command::new(root().join("iso/packages/elpis/build"))
                 .arg(dev::program())
                 .arg(file)
                 // xz takes a minute for the test build.

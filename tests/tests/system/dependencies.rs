@@ -123,7 +123,7 @@ fn all_licences_are_allowed() {
 fn browser_libraries_have_allowed_licences_and_matching_types() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
     let tools: serde_json::Value = serde_json::from_str(&read("src/console/web/package.json")).unwrap();
-    let pins = read("src/browser-libraries/libraries.txt");
+    let pins = read("src/console/browser-libraries/libraries.txt");
     let lines = pins.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let libraries: Vec<Vec<&str>> = lines.map(|line| line.split('|').map(str::trim).collect()).collect();
     assert!(!libraries.is_empty());

@@ -26,7 +26,7 @@ fn write_file(dev: &DevCluster, name: &str, content: &str) -> String {
 }
 
 fn start_switch() -> SnmpAgent {
-    let path = root().join("src/discovery/tests/recordings/switch-cisco-c3750.snmprec");
+    let path = root().join("src/integrations/discovery/tests/recordings/switch-cisco-c3750.snmprec");
     let recording = std::fs::read_to_string(path).unwrap() + "\n1.3.6.1.2.1.1.5.0|4|core-1";
     SnmpAgent::serve(UdpSocket::bind((SWITCH, 0)).unwrap(), "office-ro", Recording::parse(&recording))
 }

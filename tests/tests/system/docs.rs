@@ -8,8 +8,8 @@ const INDEX: &str = "docs/README.md";
 /// The index may link to this directory instead of each page in it.
 const DECISIONS: &str = "docs/internals/decisions";
 /// The directories that are searched. Inline code that starts with one of them is a repository path.
-const DIRECTORIES: [&str; 10] =
-    ["appliance", "cluster", "deb", "docs", "fuzz", "iso", "scripts", "src", "systemd", "tests"];
+const DIRECTORIES: [&str; 9] =
+    ["appliance", "cluster", "docs", "iso", "migrations", "scripts", "src", "systemd", "tests"];
 /// Directories of build output and downloads.
 const GENERATED: [&str; 3] = ["corpus", "node_modules", "target"];
 
@@ -185,7 +185,7 @@ fn parser_follows_github_rules() {
     );
     assert_eq!(Vec::from_iter(page.anchors), ["a_b-c", "oauth-20", "oauth-20-1"]);
     assert_eq!(page.links, [(2, "d.md".to_owned()), (7, "z.png".to_owned())]);
-    assert_eq!(repository_path("deb/build PROGRAM"), Some("deb/build"));
+    assert_eq!(repository_path("iso/packages/elpis/build PROGRAM"), Some("iso/packages/elpis/build"));
     assert_eq!(repository_path("systemd/elpis-*.service"), Some("systemd/"));
     assert_eq!(repository_path("cluster status"), None);
 }

@@ -82,7 +82,7 @@ fn manifest_lists_every_package() {
     }
     let sorted: BTreeSet<&str> = names.iter().copied().collect();
     assert!(sorted.iter().eq(&names), "the manifest must be sorted and list each package once");
-    let requested = read("iso/packages");
+    let requested = read("iso/debian-packages");
     for name in requested.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace) {
         assert!(sorted.contains(name), "iso/manifest lacks {name}; run make iso-manifest");
     }
@@ -178,7 +178,7 @@ fn every_list_includes_every_service() {
     let starts = read("iso/customise");
     let starts = starts.split("\nenable ").nth(1).unwrap().replace("\\\n", " ");
     let starts: Vec<&str> = starts.lines().next().unwrap().split_whitespace().collect();
-    let package = read("deb/build");
+    let package = read("iso/packages/elpis/build");
     let package = package.split("\nunits=\"").nth(1).unwrap().split('"').next().unwrap();
     let users = read("iso/root/usr/lib/sysusers.d/elpis.conf");
     for role in Role::ALL.map(Role::as_str).into_iter().chain(["trap-server"]) {
@@ -191,7 +191,7 @@ fn every_list_includes_every_service() {
             starts.contains(&format!("elpis-{role}").as_str()),
             "iso/customise does not enable elpis-{role}"
         );
-        assert!(package.split(' ').any(|unit| unit == role), "deb/build omits elpis-{role}");
+        assert!(package.split(' ').any(|unit| unit == role), "iso/packages/elpis/build omits elpis-{role}");
         assert!(users.contains(&format!("\nu elpis-{role} ")), "user elpis-{role} does not exist");
     }
 }
@@ -368,7 +368,7 @@ fn worker_has_network_and_command_socket() {
     assert!(socket.contains("\nSocketGroup=elpis-worker\nSocketMode=0660\n"), "{socket}");
     assert!(
         read("iso/customise").contains(" elpis-command.socket ")
-            && read("deb/build").contains("elpis-command.socket")
+            && read("iso/packages/elpis/build").contains("elpis-command.socket")
     );
 }
 
@@ -382,7 +382,11 @@ fn only_the_network_server_and_the_console_reach_the_plugin_server() {
     for service in ["network-server", "console"] {
         assert!(read(&format!("systemd/elpis-{service}.service")).contains(&option), "{service}");
     }
-    assert!(["iso/customise", "deb/build"].iter().all(|file| read(file).contains(" elpis-plugin.socket ")));
+    assert!(
+        ["iso/customise", "iso/packages/elpis/build"]
+            .iter()
+            .all(|file| read(file).contains(" elpis-plugin.socket "))
+    );
 }
 
 #[test]
@@ -392,7 +396,7 @@ fn only_the_console_reaches_the_remote_gateway() {
     let option = format!(" --gateway-socket {} ", setting_values(&socket, "ListenStream=")[0]);
     assert!(read("systemd/elpis-console.service").contains(&option));
     assert!(
-        ["iso/customise", "deb/build"]
+        ["iso/customise", "iso/packages/elpis/build"]
             .iter()
             .all(|file| read(file).contains(" elpis-remote-gateway.socket "))
     );

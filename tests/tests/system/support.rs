@@ -4,18 +4,18 @@ use std::path::PathBuf;
 
 pub(crate) mod debian;
 pub(crate) mod dev;
-#[path = "../../../src/console/tests/console/support/driver.rs"]
+#[path = "../../../src/console/server/tests/console/support/driver.rs"]
 pub(crate) mod driver;
-#[path = "../../../src/database/src/backup/minio.rs"]
+#[path = "../../../src/services/db-supervisor/src/backup/minio.rs"]
 pub(crate) mod minio;
 pub(crate) mod mysql;
 pub(crate) mod network;
 pub(crate) mod recorder;
 pub(crate) mod snmptrap;
-#[path = "../../../src/database/src/backup/sshd.rs"]
+#[path = "../../../src/services/db-supervisor/src/backup/sshd.rs"]
 pub(crate) mod sshd;
 pub(crate) mod terminal;
-#[path = "../../../src/console/tests/console/support/trust.rs"]
+#[path = "../../../src/console/server/tests/console/support/trust.rs"]
 pub(crate) mod trust;
 pub(crate) mod web;
 pub(crate) mod writers;

@@ -121,7 +121,7 @@ fn debian_package_boots_joins_and_upgrades() {
 fn build_packages() -> PathBuf {
     let (folder, program) = (new_folder(), extract_root(&image("elpis-test.iso")).join("usr/bin/elpis"));
     for (name, version) in [("elpis.deb", env!("CARGO_PKG_VERSION")), ("newer.deb", NEWER_VERSION)] {
-        run(Command::new(repository("deb/build"))
+        run(Command::new(repository("iso/packages/elpis/build"))
             .arg(&program)
             .arg(folder.join(name))
             .env("ELPIS_VERSION", version));

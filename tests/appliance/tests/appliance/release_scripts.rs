@@ -94,7 +94,7 @@ fn release_check_resumes_test_by_test_and_records_commits() {
 fn only_a_pinned_build_rejects_newer_debian_packages() {
     let download = "echo download >>target/ran; touch $1; cp mirror $1.manifest";
     let checkout = Checkout::new(
-        &["iso/cached-base", "iso/differing", "iso/packages", "iso/installed"],
+        &["iso/cached-base", "iso/differing", "iso/debian-packages", "iso/installed"],
         &[("iso/base", download)],
     );
     checkout.succeeds("echo 'zstd 1 amd64 aa' | tee mirror >iso/manifest");
@@ -113,12 +113,12 @@ fn only_a_pinned_build_needs_every_cross_compiler() {
     let compile =
         "case $1 in arm64) echo no compiler; exit 3 ;; windows) echo syntax error; exit 101 ;; esac";
     let checkout = Checkout::new(
-        &["packaging/agent/bundle"],
-        &[("packaging/agent/compile", compile), ("packaging/agent/build", "echo $2 >>target/ran")],
+        &["iso/packages/agent/bundle"],
+        &[("iso/packages/agent/compile", compile), ("iso/packages/agent/build", "echo $2 >>target/ran")],
     );
-    let output = checkout.succeeds("packaging/agent/bundle out arm64 amd64");
+    let output = checkout.succeeds("iso/packages/agent/bundle out arm64 amd64");
     assert!(output.contains("the agent for arm64 is left out"), "{output}");
     assert_eq!(checkout.ran(), "amd64");
-    checkout.fails("PINNED=1 packaging/agent/bundle out arm64 amd64", "no compiler");
-    checkout.fails("packaging/agent/bundle out windows", "syntax error");
+    checkout.fails("PINNED=1 iso/packages/agent/bundle out arm64 amd64", "no compiler");
+    checkout.fails("iso/packages/agent/bundle out windows", "syntax error");
 }
