@@ -3,7 +3,6 @@
 
 use crate::key::ClusterKey;
 use crate::profile::SavedProfile;
-use crate::types::hex;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -202,6 +201,6 @@ pub fn new_uuid() -> Result<String, rcgen::Error> {
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| rcgen::Error::RingUnspecified)?;
     bytes[6] = (bytes[6] & 0x0f) | 0x40;
     bytes[8] = (bytes[8] & 0x3f) | 0x80;
-    let h = hex(&bytes);
+    let h = hex::encode(bytes);
     Ok(format!("{}-{}-{}-{}-{}", &h[..8], &h[8..12], &h[12..16], &h[16..20], &h[20..]))
 }

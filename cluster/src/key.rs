@@ -4,7 +4,6 @@
 //! the log. The passwords of the nodes' database accounts are derived from it, so they are not stored
 //! anywhere.
 
-use crate::types::{hex, unhex};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
 use elpis_node_api::{NodeId, Role};
@@ -34,12 +33,12 @@ impl ClusterKey {
 
     /// Returns the key in hex, as it is stored on disk and sent to a joining node.
     pub(crate) fn text(&self) -> String {
-        hex(&self.0)
+        hex::encode(self.0)
     }
 
     /// Parses a key from hex. Returns `None` if the text is not a valid key.
     pub(crate) fn from_hex(text: &str) -> Option<ClusterKey> {
-        unhex(text.trim())?.try_into().ok().map(ClusterKey)
+        hex::FromHex::from_hex(text.trim()).ok().map(ClusterKey)
     }
 
     /// Derives a subkey for one purpose.
@@ -63,7 +62,7 @@ impl ClusterKey {
                 &mut encrypted,
             )
             .ok()?;
-        Some(format!("{ENCRYPTED_PREFIX}{}{}", hex(&nonce), hex(&encrypted)))
+        Some(format!("{ENCRYPTED_PREFIX}{}{}", hex::encode(nonce), hex::encode(&encrypted)))
     }
 
     /// Decrypts a value that was encrypted for `context`. Returns `None` if it was encrypted with another key
@@ -71,7 +70,7 @@ impl ClusterKey {
     #[must_use]
     pub fn decrypt(&self, context: &str, encrypted: &str) -> Option<String> {
         let Some(body) = encrypted.strip_prefix(ENCRYPTED_PREFIX) else { return Some(encrypted.to_owned()) };
-        let mut body = unhex(body)?;
+        let mut body = hex::decode(body).ok()?;
         let mut text = body.split_off(NONCE_LEN.min(body.len()));
         let nonce = Nonce::try_assume_unique_for_key(&body).ok()?;
         let text = self.aead()?.open_in_place(nonce, Aad::from(context.as_bytes()), &mut text).ok()?;
@@ -98,21 +97,21 @@ impl ClusterKey {
     #[must_use]
     pub fn account_password(&self, node: NodeId, role: Role, generation: u64) -> String {
         let account = format!("{node}/{}/{generation}", role.as_str());
-        hex(&mac(&self.subkey("database account"), account.as_bytes()))
+        hex::encode(mac(&self.subkey("database account"), account.as_bytes()))
     }
 
     /// Derives the account password of the history database that the nodes run. It is also stored in the main
     /// database, and does not change when the cluster is recovered on one node.
     #[must_use]
     pub fn history_password(&self) -> String {
-        hex(&mac(&self.subkey("database account"), b"history"))
+        hex::encode(mac(&self.subkey("database account"), b"history"))
     }
 
     /// Derives the password of the replication account of a node's database server.
     #[must_use]
     pub fn replication_password(&self, node: NodeId, generation: u64) -> String {
         let account = format!("{node}/replication/{generation}");
-        hex(&mac(&self.subkey("database account"), account.as_bytes()))
+        hex::encode(mac(&self.subkey("database account"), account.as_bytes()))
     }
 }
 
@@ -120,7 +119,7 @@ impl ClusterKey {
 pub(crate) fn random_password() -> Option<String> {
     let mut bytes = [0; 24];
     aws_lc_rs::rand::fill(&mut bytes).ok()?;
-    Some(hex(&bytes))
+    Some(hex::encode(bytes))
 }
 
 fn mac(key: &[u8], message: &[u8]) -> [u8; 32] {
@@ -171,13 +170,13 @@ mod tests {
     #[test]
     fn backup_key_is_stable() {
         let key = ClusterKey([7; 32]).backup_key();
-        assert_eq!(hex(&key), "3a024c5efec34dd0e030a793a5f3cd25e843709ca6aeb77fa5095612a384a6a3");
+        assert_eq!(hex::encode(key), "3a024c5efec34dd0e030a793a5f3cd25e843709ca6aeb77fa5095612a384a6a3");
     }
 
     #[test]
     fn wrapping_key_is_stable() {
         let key = ClusterKey([7; 32]).wrapping_key();
-        assert_eq!(hex(&key), "6446e80a90dd213a0876521946ca5cf391ec06f442a8adfdfd6205333c6b7fa0");
+        assert_eq!(hex::encode(key), "6446e80a90dd213a0876521946ca5cf391ec06f442a8adfdfd6205333c6b7fa0");
     }
 
     #[test]

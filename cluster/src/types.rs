@@ -98,18 +98,3 @@ fn clock_ms(clock: nix::time::ClockId) -> i64 {
     // which is safe.
     clock.now().map_or(0, |at| at.tv_sec() * 1000 + at.tv_nsec() / 1_000_000)
 }
-
-/// Encodes bytes as lower-case hex.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Decodes hex digits. Returns `None` if the text is not valid hex.
-#[must_use]
-pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
-}

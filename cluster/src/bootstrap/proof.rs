@@ -2,7 +2,6 @@
 
 use super::JoinError;
 use crate::join_code;
-use crate::types::{hex, unhex};
 use aws_lc_rs::hmac;
 use std::fmt;
 
@@ -68,21 +67,21 @@ pub(super) async fn derive_key(bits: u64, cluster: &str) -> Result<JoinKey, Join
 impl JoinKey {
     /// Returns the key in the form that is stored in the replicated state.
     pub(super) fn verifier(&self) -> String {
-        hex(&self.0)
+        hex::encode(self.0)
     }
 
     /// Parses a verifier from the replicated state. Returns `None` if it is malformed.
     pub(super) fn from_verifier(verifier: &str) -> Option<JoinKey> {
-        unhex(verifier).and_then(|bytes| bytes.try_into().ok()).map(JoinKey)
+        hex::FromHex::from_hex(verifier).ok().map(JoinKey)
     }
 
     pub(super) fn prove(&self, binding: &ChannelBinding<'_>) -> String {
-        hex(hmac::sign(&self.hmac(), &binding.message()).as_ref())
+        hex::encode(hmac::sign(&self.hmac(), &binding.message()))
     }
 
     /// Verifies a proof in constant time.
     pub(super) fn verify(&self, binding: &ChannelBinding<'_>, proof: &str) -> bool {
-        unhex(proof).is_some_and(|proof| hmac::verify(&self.hmac(), &binding.message(), &proof).is_ok())
+        hex::decode(proof).is_ok_and(|proof| hmac::verify(&self.hmac(), &binding.message(), &proof).is_ok())
     }
 
     fn hmac(&self) -> hmac::Key {

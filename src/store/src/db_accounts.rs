@@ -100,8 +100,7 @@ pub async fn upgrade_accounts(admin: &Endpoint, accounts: &[DbAccount]) -> Resul
         grants::for_role(account.role)
             .for_each(|(table, privileges)| hasher.update(format!(" {table} {privileges}").as_bytes()));
     }
-    let fingerprint: String =
-        hasher.finish().as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    let fingerprint = hex::encode(&hasher.finish().as_ref()[..16]);
     let failed = |error: sqlx::Error| DbAccountError::Failed(error.to_string());
     let stored: Option<String> = with_timeout(async {
         sqlx::query_scalar(READ_FINGERPRINT).fetch_optional(&mut provisioner.conn).await.map_err(failed)
@@ -255,8 +254,7 @@ fn identified_clause(password: &Secret, has_native_plugin: bool) -> Result<Strin
 fn native_password_hash(password: &Secret) -> String {
     let once = digest(&SHA1_FOR_LEGACY_USE_ONLY, password.expose().as_bytes());
     let twice = digest(&SHA1_FOR_LEGACY_USE_ONLY, once.as_ref());
-    let hex: String = twice.as_ref().iter().map(|b| format!("{b:02X}")).collect();
-    format!("*{hex}")
+    format!("*{}", hex::encode_upper(twice))
 }
 
 #[cfg(test)]

@@ -118,8 +118,8 @@ pub async fn test_account_management(admin: &Endpoint) -> Result<(), DbAccountEr
     aws_lc_rs::rand::fill(&mut random).map_err(|_| {
         DbAccountError::Endpoint("the system's random number generator is unavailable".to_owned())
     })?;
-    let hex: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-    let (suffix, password) = hex.split_at(8);
+    let digits = hex::encode(random);
+    let (suffix, password) = digits.split_at(8);
     let user = format!("elpis-test-{suffix}");
     let account = DbAccount { user: user.clone(), role: DbRole::Network, password: Secret::new(password) };
     let created = crate::provision_accounts(admin, &[account], &[]).await;

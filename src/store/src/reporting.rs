@@ -43,11 +43,7 @@ pub fn schema_name(endpoint: &Endpoint) -> Result<String, StoreError> {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Returns a short hash by which a changed definition is recognised.
 fn fingerprint(text: &str) -> String {
-    hex(&digest(&SHA256, text.as_bytes()).as_ref()[..8])
+    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..8])
 }

@@ -91,11 +91,6 @@ pub(crate) async fn all_clear_texts(store: &crate::Store) -> Result<Vec<String>,
     Ok(texts)
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
-}
-
 impl From<elpis_secrets::SecretError> for crate::StoreError {
     fn from(error: elpis_secrets::SecretError) -> crate::StoreError {
         crate::StoreError::Conflict(format!("cannot encrypt: {error}; try again"))

@@ -186,7 +186,7 @@ impl TestDb {
     pub async fn columns_containing(&self, text: &str) -> Result<Vec<String>, String> {
         let columns = "SELECT c.table_name, c.column_name FROM information_schema.columns c WHERE c.table_schema=DATABASE() \
             AND c.data_type REGEXP 'char|text|binary|blob'";
-        let needle = hex(text.as_bytes());
+        let needle = hex::encode(text.as_bytes());
         let search = |column: &String| {
             let (table, column) = column.split_once('|')?;
             Some(format!(
@@ -240,15 +240,11 @@ fn text(row: &sqlx::mysql::MySqlRow) -> String {
         Ok(value) if value.is_null() => "-".to_owned(),
         Ok(_) => row.try_get_unchecked::<Vec<u8>, _>(i).map_or_else(
             |error| error.to_string(),
-            |bytes| String::from_utf8(bytes).unwrap_or_else(|e| hex(e.as_bytes())),
+            |bytes| String::from_utf8(bytes).unwrap_or_else(|e| hex::encode(e.as_bytes())),
         ),
         Err(error) => error.to_string(),
     };
     row.columns().iter().map(|c| cell(c.ordinal())).collect::<Vec<_>>().join("|")
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 /// Helpers for tests and tools that execute commands without a real user.

@@ -6,7 +6,6 @@ use crate::daemon::member::Member;
 use crate::daemon::messages::{IMAGE, ImageChunkRequest};
 use crate::daemon::sock::HttpError;
 use crate::daemon::{Daemon, lock};
-use crate::types::hex;
 use crate::update::{Image, RolloutError, UpdateAction, UpdateCommand, UpdateReport};
 use aws_lc_rs::digest::{Context, SHA256};
 use http_body_util::BodyExt;
@@ -221,7 +220,7 @@ async fn commit(
         let failed = |error: io::Error| format!("cannot store the image: {error}");
         partial.file.sync_all().map_err(failed)?;
         let version = machine.verify_image(&partial.path)?;
-        let sha256 = hex(partial.digest.clone().finish().as_ref());
+        let sha256 = hex::encode(partial.digest.clone().finish());
         let image = Image { version, sha256, bytes: partial.bytes };
         let metadata = serde_json::to_vec(&ImageMetadata { format: METADATA_VERSION, image: image.clone() });
         let metadata = metadata.map_err(|error| error.to_string())?;

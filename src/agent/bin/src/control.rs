@@ -2,9 +2,9 @@
 //! their own thread, so that an unreachable server never delays the modules.
 
 use crate::config_file::ConfigFile;
+use crate::delivery::Route;
 use crate::delivery::endpoint::{Endpoint, Session};
 use crate::delivery::https::Client;
-use crate::delivery::{Route, hex};
 use crate::enrollment::Enrolled;
 use crate::log;
 use crate::remote::RemoteStore;
@@ -229,7 +229,7 @@ impl Control {
             None if servers.is_empty() => return Ok(None),
             _ => {}
         }
-        let name = format!("{}.{EXTENSION}", hex(&Md5::digest(self.enrolled.name())));
+        let name = format!("{}.{EXTENSION}", hex::encode(Md5::digest(self.enrolled.name())));
         let (index, offer) = try_each(&servers, |session| {
             let Session::Tentacle(connection) = session else { bail!("this is not a Tentacle server") };
             let mut content = Vec::new();

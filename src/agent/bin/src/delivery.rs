@@ -30,11 +30,6 @@ const STOPPING: &str = "the agent is stopping or reloading";
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(2);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// Formats bytes as lowercase hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The result of the latest attempt to empty a buffer.
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
@@ -127,7 +122,7 @@ impl Sender {
         state_dir: &Path,
     ) -> Result<Sender> {
         let settings = &file.config.delivery.buffer;
-        let prefix = hex(&Md5::digest(agent_name));
+        let prefix = hex::encode(Md5::digest(agent_name));
         let limits = Limits {
             bytes: settings.max_bytes,
             files: settings.max_files,

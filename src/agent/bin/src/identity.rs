@@ -1,6 +1,5 @@
 //! Determines the agent's name and alias.
 
-use crate::delivery::hex;
 use crate::log;
 use anyhow::{Context, Result, anyhow, ensure};
 use elpis_agent_config::Identity;
@@ -66,7 +65,7 @@ fn random_name(file: &Path, may_write: bool) -> Result<String> {
     }
     let mut bytes = [0; 32];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| anyhow!("the random number generator failed"))?;
-    let name = hex(&bytes);
+    let name = hex::encode(bytes);
     if may_write {
         std::fs::File::create(file)
             .and_then(|mut file| writeln!(file, "{name}").and_then(|()| file.sync_all()))

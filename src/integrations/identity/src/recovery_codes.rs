@@ -5,15 +5,11 @@ use aws_lc_rs::{digest, rand};
 const CODE_COUNT: usize = 10;
 const CODE_BYTES: usize = 10;
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Generates a set of codes. Returns `None` if the system's random number generator fails.
 pub fn generate() -> Option<Vec<String>> {
     let mut bytes = [0; CODE_COUNT * CODE_BYTES];
     rand::fill(&mut bytes).ok()?;
-    let format = |code: &[u8]| code.chunks(2).map(hex).collect::<Vec<_>>().join("-");
+    let format = |code: &[u8]| code.chunks(2).map(hex::encode).collect::<Vec<_>>().join("-");
     Some(bytes.chunks(CODE_BYTES).map(format).collect())
 }
 
@@ -22,7 +18,7 @@ pub fn generate() -> Option<Vec<String>> {
 pub fn hash(user: &str, input: &str) -> Option<String> {
     let code = input.replace(['-', ' '], "").to_ascii_lowercase();
     let is_code = code.len() == 2 * CODE_BYTES && code.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_code.then(|| hex(digest::digest(&digest::SHA256, format!("{code} {user}").as_bytes()).as_ref()))
+    is_code.then(|| hex::encode(digest::digest(&digest::SHA256, format!("{code} {user}").as_bytes())))
 }
 
 #[cfg(test)]

@@ -31,8 +31,7 @@ impl std::fmt::Display for Server {
 pub(crate) fn config(server: &Server, ca_file: &Path) -> Result<Arc<ClientConfig>, Error> {
     let config = match server.sha256.clone() {
         Some(sha256) => client::with_verifier(Verifier::new(move |certificate| {
-            let fingerprint: String =
-                digest(&SHA256, certificate).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+            let fingerprint = hex::encode(digest(&SHA256, certificate));
             match fingerprint == sha256 {
                 true => Ok(()),
                 false => Err(rustls::Error::General(format!(

@@ -50,8 +50,7 @@ fn engine_id(cluster_id: &str) -> Vec<u8> {
 /// Formats the engine ID as net-snmp's `createUser -e` expects it.
 impl fmt::Display for SnmpEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("0x")?;
-        self.0.engine_id().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "0x{}", hex::encode(self.0.engine_id()))
     }
 }
 

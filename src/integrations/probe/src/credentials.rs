@@ -22,9 +22,8 @@ fn pieces(text: &str) -> impl Iterator<Item = (Cow<'_, str>, bool)> {
     })
 }
 
-fn decode_hex(hex: &str) -> Option<String> {
-    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    String::from_utf8((0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
+fn decode_hex(digits: &str) -> Option<String> {
+    String::from_utf8(hex::decode(digits).ok()?).ok()
 }
 
 /// Returns the text to send.

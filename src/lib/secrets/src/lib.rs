@@ -107,7 +107,7 @@ impl DataKey {
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> DataKey {
         let digest = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &bytes), b"elpis data key id");
-        let id = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(&digest.as_ref()[..8]);
         DataKey { id, bytes }
     }
 

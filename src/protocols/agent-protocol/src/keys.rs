@@ -15,7 +15,7 @@ pub(crate) fn decode_array<const N: usize>(text: &str, what: &'static str) -> Re
 
 /// Returns the SHA-256 digest of `bytes` in lowercase hex.
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    digest::digest(&digest::SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest::digest(&digest::SHA256, bytes))
 }
 
 macro_rules! public_key {

@@ -55,7 +55,7 @@ pub fn classify(name: &str) -> Option<(FileKind, &str)> {
 
 /// Returns the MD5 of `content`, in lowercase hex.
 pub fn md5_hex(content: &[u8]) -> String {
-    Md5::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Md5::digest(content))
 }
 
 /// Decides whether to receive an agent's configuration or its checksum.

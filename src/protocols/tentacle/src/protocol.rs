@@ -391,7 +391,7 @@ fn excerpt(bytes: &[u8]) -> String {
 /// secure over TLS.
 pub fn digest(password: &str) -> String {
     let twice = Md5::digest(Md5::digest(password.as_bytes()));
-    twice.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(twice)
 }
 
 #[cfg(test)]

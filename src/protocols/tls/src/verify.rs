@@ -110,7 +110,7 @@ impl ClientCertVerifier for Verifier {
 pub fn spki_pin(certificate: &[u8]) -> Option<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let digest = digest(&SHA256, parsed.public_key().raw);
-    Some(digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+    Some(hex::encode(digest))
 }
 
 /// Creates a certificate that only wraps a node's key. Nodes ignore its names and validity period.

@@ -84,8 +84,7 @@ impl Program {
         let content = read_file(&directory.join(content_file_name(sha256))).map_err(|error| {
             format!("cannot read the file of the plugin {name} on this node: {error}; check that its console is running")
         })?;
-        let actual: String =
-            digest(&SHA256, &content).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let actual = hex::encode(digest(&SHA256, &content));
         if actual != *sha256 {
             return Err(format!(
                 "the plugin {name} was not run: its file on this node does not have the uploaded hash; upload it again"

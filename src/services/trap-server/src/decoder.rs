@@ -174,5 +174,5 @@ fn convert(
 /// Returns a key that is the same for all retransmissions of an inform, on every node.
 fn inform_key(source: IpAddr, request_id: i32, trap: &Trap) -> String {
     let content = format!("{source} {request_id} {} {}", trap.uptime, trap.line());
-    digest(&SHA256, content.as_bytes()).as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest(&SHA256, content.as_bytes()).as_ref()[..16])
 }

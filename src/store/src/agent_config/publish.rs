@@ -49,7 +49,7 @@ statements! {
 type SourceRow = (String, u32, u8, i64, Option<String>, Option<Vec<u8>>, Option<u8>);
 
 pub(crate) fn md5_hex(bytes: &[u8]) -> String {
-    Md5::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Md5::digest(bytes))
 }
 
 /// Returns the name of the published file with an enrolled agent's configuration.

@@ -86,7 +86,7 @@ fn recipients(check: &Check, target: &str) -> Vec<String> {
 }
 
 fn embed(kind: char, text: &str) -> String {
-    format!("\0{kind}{}\0", text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>())
+    format!("\0{kind}{}\0", hex::encode(text))
 }
 
 /// The credentials that some checks refer to. Cheap to clone.

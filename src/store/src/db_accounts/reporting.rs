@@ -22,8 +22,7 @@ pub(super) fn companion_of(user: &str) -> Option<String> {
 /// stored or distributed.
 pub(crate) fn reporting_login(console_user: &str, console_password: &Secret) -> (String, Secret) {
     let key = hmac::Key::new(hmac::HMAC_SHA256, console_password.expose().as_bytes());
-    let password: String =
-        hmac::sign(&key, b"reporting").as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let password = hex::encode(hmac::sign(&key, b"reporting"));
     (user_name(console_user), Secret::new(password))
 }
 

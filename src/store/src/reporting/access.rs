@@ -1,6 +1,5 @@
 //! The settings of SQL access and the account's password, which are stored in `tconfig`.
 
-use super::hex;
 use super::install::{STATUS_TOKEN, Status};
 use crate::batch::TxAbort;
 use crate::pool::run;
@@ -132,7 +131,8 @@ fn hash(algorithm: &'static Algorithm, parts: &[&[u8]]) -> Vec<u8> {
 
 impl PasswordVerifier {
     fn new(password: &Secret, created: i64) -> PasswordVerifier {
-        let twice = |algorithm| hex(&hash(algorithm, &[&hash(algorithm, &[password.expose().as_bytes()])]));
+        let twice =
+            |algorithm| hex::encode(hash(algorithm, &[&hash(algorithm, &[password.expose().as_bytes()])]));
         PasswordVerifier { sha1: twice(&SHA1_FOR_LEGACY_USE_ONLY), sha256: twice(&SHA256), created }
     }
 
@@ -142,8 +142,7 @@ impl PasswordVerifier {
             AuthMethod::Native => (&SHA1_FOR_LEGACY_USE_ONLY, &self.sha1),
             AuthMethod::CachingSha2 => (&SHA256, &self.sha256),
         };
-        let byte = |at: usize| u8::from_str_radix(stored.get(at..at + 2)?, 16).ok();
-        let stored: Vec<u8> = (0..stored.len()).step_by(2).filter_map(byte).collect();
+        let Ok(stored) = hex::decode(stored) else { return false };
         let mask = match method {
             AuthMethod::Native => hash(algorithm, &[challenge, &stored]),
             AuthMethod::CachingSha2 => hash(algorithm, &[&stored, challenge]),

@@ -83,7 +83,7 @@ fn convert_page(
                 value.key.clone(),
                 value.row.clone(),
                 sha256_hex(&value.bytes),
-                super::hex(&converted),
+                hex::encode(&converted),
             ]);
         }
     }

@@ -87,7 +87,7 @@ impl KeyCache {
             }
         };
         let message = serde_json::json!([column.table, column.column, row, stored]).to_string();
-        Ok(super::hex(&hmac::sign(key, message.as_bytes()).as_ref()[..16]))
+        Ok(hex::encode(&hmac::sign(key, message.as_bytes()).as_ref()[..16]))
     }
 }
 

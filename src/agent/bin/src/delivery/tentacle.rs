@@ -2,7 +2,6 @@
 
 use super::connection::{Connection, TcpServer};
 use super::endpoint::SendOutcome;
-use super::hex;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use md5::{Digest, Md5};
 use std::io::{self, ErrorKind, Write};
@@ -11,7 +10,7 @@ impl TcpServer {
     /// Sends the password, if one is configured.
     pub(crate) fn authenticate(&self, connection: &mut Connection) -> Result<()> {
         let Some(password) = &self.password else { return Ok(()) };
-        let request = format!("PASS {}\n", hex(&Md5::digest(Md5::digest(password))));
+        let request = format!("PASS {}\n", hex::encode(Md5::digest(Md5::digest(password))));
         match connection.request(request.as_bytes()) {
             Ok(response) if response == "PASS OK" => Ok(()),
             Err(error) if error.kind() == ErrorKind::TimedOut => Err(connection.explain(&error)),

@@ -1,6 +1,5 @@
 //! Installs the files of collections. Each configuration has its own directory, which is not used until it is complete.
 
-use crate::delivery::hex;
 use crate::{log, state_file};
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::digest;
@@ -47,7 +46,7 @@ fn has_content(path: &Path, file: &CollectionFile) -> bool {
         let (mut context, mut buffer) = (digest::Context::new(&digest::SHA256), [0; 8192]);
         loop {
             match source.read(&mut buffer)? {
-                0 => return Ok(hex(context.finish().as_ref())),
+                0 => return Ok(hex::encode(context.finish())),
                 length => context.update(&buffer[..length]),
             }
         }

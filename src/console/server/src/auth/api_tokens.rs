@@ -5,7 +5,6 @@
 
 use super::Principal;
 use super::security_log::{self, SecurityEvent};
-use super::sessions::hex;
 use super::sign_in::{SESSION_COOKIE, cookie};
 use crate::app::App;
 use crate::http::error::ApiError;
@@ -121,7 +120,7 @@ pub(super) fn generate_with_prefix(prefix: &str) -> Result<(String, TokenHash), 
     rand::fill(&mut secret).map_err(|_| {
         ApiError::internal("the system's random number generator failed; restart this machine")
     })?;
-    let token = format!("{prefix}{}", hex(&secret));
+    let token = format!("{prefix}{}", hex::encode(secret));
     let hash = hash(&token);
     Ok((token, hash))
 }

@@ -1,7 +1,6 @@
 //! Secret files that are created once and are readable only by their owner: the initial password, the
 //! `/metrics` token and the TLS key.
 
-use super::sessions::hex;
 use aws_lc_rs::rand;
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -61,7 +60,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
 pub(crate) fn random_hex() -> Result<String> {
     let mut bytes = [0; 16];
     rand::fill(&mut bytes).map_err(|_| Error::other("the system's random number generator failed"))?;
-    Ok(hex(&bytes))
+    Ok(hex::encode(bytes))
 }
 
 #[cfg(test)]

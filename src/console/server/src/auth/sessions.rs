@@ -93,18 +93,11 @@ impl SessionToken {
     }
 
     pub(crate) fn to_hex(&self) -> String {
-        hex(&self.0)
+        hex::encode(self.0)
     }
 
     pub(crate) fn from_hex(text: &str) -> Option<SessionToken> {
-        let mut bytes = [0; 32];
-        if text.len() != 64 || !text.is_ascii() {
-            return None;
-        }
-        for (i, byte) in bytes.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(text.get(2 * i..2 * i + 2)?, 16).ok()?;
-        }
-        Some(SessionToken(bytes))
+        hex::FromHex::from_hex(text).ok().map(SessionToken)
     }
 
     /// Returns the token's SHA-256 hash, as stored in the database.
@@ -116,13 +109,13 @@ impl SessionToken {
 
     /// Returns the ID under which lists show the session.
     pub(crate) fn session_id(&self) -> String {
-        hex(&self.hash()[..8])
+        hex::encode(&self.hash()[..8])
     }
 
     /// Returns the CSRF token that forms must submit. Only pages served to this session contain it.
     pub(crate) fn csrf_token(&self) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
-        hex(hmac::sign(&key, b"elpis form").as_ref())
+        hex::encode(hmac::sign(&key, b"elpis form"))
     }
 
     /// Returns a MAC of `value`, as proof that this session performed the action that `value` identifies.
@@ -140,10 +133,6 @@ impl SessionToken {
 /// Compares two byte strings in constant time.
 pub(crate) fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     constant_time::verify_slices_are_equal(a, b).is_ok()
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 struct CachedSession {

@@ -1,6 +1,5 @@
 //! References to secrets. The server only names environment variables; clients resolve them.
 
-use crate::auth::sessions::hex;
 use aws_lc_rs::digest;
 use elpis_api::config::SecretReference;
 use elpis_monitor::setting::{FieldType, Setting};
@@ -34,7 +33,7 @@ pub(super) fn reference(path: &[&str], hint: Option<String>) -> Value {
     let words = path.iter().flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()));
     let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_");
     let hash = digest::digest(&digest::SHA256, path.join("\n").as_bytes());
-    let env = format!("ELPIS_{name}{HASH_SEPARATOR}{}", hex(&hash.as_ref()[..4])).to_uppercase();
+    let env = format!("ELPIS_{name}{HASH_SEPARATOR}{}", hex::encode(&hash.as_ref()[..4])).to_uppercase();
     json!(SecretReference { env: Some(env), hint, ..SecretReference::default() })
 }
 

@@ -1,7 +1,6 @@
 //! The embedded stylesheet, script and icon. Their file names contain a content hash, so browsers can cache
 //! them until they change.
 
-use crate::auth::sessions::hex;
 use aws_lc_rs::digest;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -43,7 +42,7 @@ struct Asset {
 fn asset(stem: &str, extension: &str, content_type: &'static str, files: &[&str]) -> Asset {
     let text = concatenate(files).leak();
     let hash = digest::digest(&digest::SHA256, text.as_bytes());
-    Asset { name: format!("{stem}.{}.{extension}", hex(&hash.as_ref()[..8])), content_type, text }
+    Asset { name: format!("{stem}.{}.{extension}", hex::encode(&hash.as_ref()[..8])), content_type, text }
 }
 
 /// The stylesheets, which are served as one file.

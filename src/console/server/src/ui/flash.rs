@@ -56,9 +56,7 @@ impl Flash {
         if let Some((Ok(signature), text)) =
             value.split_once('-').map(|(signature, text)| (signature.parse(), text))
         {
-            let bytes =
-                (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok());
-            let text = String::from_utf8(bytes.collect::<Option<_>>()?).ok()?;
+            let text = String::from_utf8(hex::decode(text).ok()?).ok()?;
             return Some(Flash::Text { text, signature });
         }
         if let [id, objects, signature] = value.split('.').collect::<Vec<_>>()[..] {
@@ -110,8 +108,7 @@ pub(crate) fn redirect_with(page: &str, value: &str) -> Response {
 /// Redirects to a page, which shows `text` as a confirmation.
 pub(crate) fn redirect_with_text(view: &View, page: &str, text: &str) -> Response {
     let text = ellipsize(text, MAX_TEXT_LEN);
-    let hex: Vec<String> = text.bytes().map(|byte| format!("{byte:02x}")).collect();
-    redirect_with(page, &format!("{}-{}", sign_text(view, &text), hex.concat()))
+    redirect_with(page, &format!("{}-{}", sign_text(view, &text), hex::encode(&text)))
 }
 
 /// Redirects to a page, which confirms that settings were saved and states the `summary` of their schedule, if any.

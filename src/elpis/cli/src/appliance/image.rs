@@ -170,7 +170,7 @@ impl Image {
             copied += read as u64;
             on_progress(copied * 100 / expected.bytes.max(1))?;
         }
-        let hash: String = digest.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(digest.finish());
         ensure!(
             copied == expected.bytes && hash == expected.hash,
             "{name} does not match the signed manifest: the image is corrupt"

@@ -313,7 +313,7 @@ pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
 fn random_hex() -> Result<String> {
     let mut bytes = [0; 16];
     fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(bytes))
 }
 
 /// Allocator that returns each free port at most once.

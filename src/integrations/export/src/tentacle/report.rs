@@ -70,7 +70,7 @@ impl ReportFormat {
             ));
         }
         xml.push_str("</agent_data>\n");
-        let hash: String = Md5::digest(name.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(Md5::digest(name.as_bytes()));
         // Collection points pass reports on in the order of this number.
         let number = format!("{}{:010}{:05}", part.queued_at, part.row % 10_000_000_000, part.offset);
         Some((format!("{hash}.{number}.data"), xml))

@@ -70,15 +70,11 @@ pub(super) fn name_filter(config: &Config, candidates: &[(&str, String)]) -> Str
 }
 
 pub(super) fn subject_filter(config: &Config, subject: &str) -> String {
-    let value = match subject.strip_prefix(BINARY_PREFIX).and_then(decode_hex) {
+    let value = match subject.strip_prefix(BINARY_PREFIX).and_then(|digits| hex::decode(digits).ok()) {
         Some(bytes) => escape_bytes(&bytes),
         None => ldap_escape(subject).into_owned(),
     };
     user_filter(config, &format!("({}={value})", config.id_attribute))
-}
-
-fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
 /// Escapes a binary value for a filter.

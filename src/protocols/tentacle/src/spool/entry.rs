@@ -151,13 +151,7 @@ pub(crate) fn report_key(name: &str, content: &[u8]) -> String {
     context.update(name.as_bytes());
     context.update(&[0]);
     context.update(content);
-    let mut hex = String::with_capacity(64);
-    for byte in context.finish().as_ref() {
-        for nibble in [byte >> 4, byte & 15] {
-            hex.push(char::from(b"0123456789abcdef"[usize::from(nibble)]));
-        }
-    }
-    hex
+    hex::encode(context.finish())
 }
 
 /// Start of the header line's last field, which is followed by eight hex digits and `"}`. The value is the

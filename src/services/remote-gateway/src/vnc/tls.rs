@@ -39,8 +39,7 @@ pub(super) async fn start(mut connection: Connection) -> Result<(Connection, Hos
 
 /// Returns the fingerprint of a certificate's public key, which survives the renewal of the certificate.
 fn host_key(certificate: &[u8]) -> Option<HostKey> {
-    let hex = elpis_tls::spki_pin(certificate)?;
-    let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
-    let fingerprint = format!("SHA256:{}", STANDARD_NO_PAD.encode(bytes.collect::<Option<Vec<u8>>>()?));
+    let digest = hex::decode(elpis_tls::spki_pin(certificate)?).ok()?;
+    let fingerprint = format!("SHA256:{}", STANDARD_NO_PAD.encode(digest));
     Some(HostKey { algorithm: "tls".to_owned(), fingerprint })
 }

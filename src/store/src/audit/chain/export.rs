@@ -3,7 +3,6 @@
 use super::link::{Link, RecordDigest, digest_columns, link_columns};
 use crate::columns::Reader;
 use crate::pool::run;
-use crate::secrets::hex;
 use crate::statements::statements;
 use crate::{Store, StoreError, boxed};
 use serde_json::{Value, json};
@@ -72,7 +71,7 @@ fn read(row: &MySqlRow) -> Result<ExportedLink, sqlx::Error> {
             json["record"] = json!({
                 "id": id, "timestamp": timestamp, "user": user, "means": source, "address": address, "node": node,
                 "operation": operation, "refused": refused, "objects": objects, "summary": summary,
-                "order_key": hex(order_key), "detail_hash": String::from_utf8_lossy(detail_hash),
+                "order_key": hex::encode(order_key), "detail_hash": String::from_utf8_lossy(detail_hash),
             });
             json["record"]["detail"] = parse_or_quote(&detail);
         }

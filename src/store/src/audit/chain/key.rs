@@ -2,7 +2,6 @@
 
 use super::link::{Position, digest};
 use crate::StoreError;
-use crate::secrets::hex;
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use std::sync::Arc;
@@ -36,11 +35,11 @@ impl ChainKey {
 
     /// Returns the public key, in hex.
     pub fn public_key(&self) -> String {
-        hex(self.0.public_key().as_ref())
+        hex::encode(self.0.public_key())
     }
 
     pub(super) fn sign(&self, hash: &str) -> String {
-        hex(self.0.sign(hash.as_bytes()).as_ref())
+        hex::encode(self.0.sign(hash.as_bytes()))
     }
 
     /// Signs a head.
@@ -53,9 +52,7 @@ impl ChainKey {
 }
 
 pub(super) fn is_valid_signature(public_key: &str, hash: &str, signature: &str) -> bool {
-    let decode = |text: &str| -> Option<Vec<u8>> {
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
-    };
+    let decode = |text: &str| hex::decode(text).ok();
     decode(public_key).zip(decode(signature)).is_some_and(|(key, signature)| {
         UnparsedPublicKey::new(&ED25519, key).verify(hash.as_bytes(), &signature).is_ok()
     })

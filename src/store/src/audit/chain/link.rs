@@ -1,7 +1,6 @@
 //! The links of the chain, and the encoding that their hashes cover. Stored hashes depend on it, so it must never change.
 
 use crate::columns::Reader;
-use crate::secrets::hex;
 use aws_lc_rs::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +30,7 @@ pub(super) fn digest(fields: &[&[u8]]) -> String {
         context.update(&(field.len() as u64).to_be_bytes());
         context.update(field);
     }
-    hex(context.finish().as_ref())
+    hex::encode(context.finish())
 }
 
 /// A link's place in the chain. The default is the start of the chain.

@@ -4,7 +4,6 @@
 use super::audit::{self, UNKNOWN_USER};
 use super::client::{Client, browser_source};
 use crate::app::App;
-use crate::auth::sessions::hex;
 use crate::http::error::ApiError;
 use aws_lc_rs::hmac;
 use axum::http::StatusCode;
@@ -35,7 +34,7 @@ pub(super) fn pseudonym(app: &App, name: &str) -> String {
     let secret = cluster_key.as_ref().map_or(app.metrics_token.as_bytes(), |key| key.0.as_slice());
     let tag =
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), format!("elpis sign-in {name}").as_bytes());
-    format!("{UNKNOWN_USER_PREFIX}{}", hex(&tag.as_ref()[..8]))
+    format!("{UNKNOWN_USER_PREFIX}{}", hex::encode(&tag.as_ref()[..8]))
 }
 
 /// Returns the name to log for a user or a pseudonym.

@@ -2,7 +2,6 @@
 
 use super::service;
 use crate::app::App;
-use crate::auth::sessions::hex;
 use crate::auth::{Caller, CsrfForm};
 use crate::config::{Plan, yaml};
 use crate::http::error::ApiError;
@@ -51,7 +50,7 @@ fn text(form: &FormState) -> &str {
 }
 
 fn fingerprint(form: &FormState) -> String {
-    hex(digest::digest(&digest::SHA256, text(form).as_bytes()).as_ref())
+    hex::encode(digest::digest(&digest::SHA256, text(form).as_bytes()))
 }
 
 async fn apply(

@@ -1,6 +1,5 @@
 //! Detects that a template or a policy has changed since it was read or previewed.
 
-use crate::auth::sessions::hex;
 use crate::http::error::ApiError;
 use aws_lc_rs::digest;
 use elpis_store::policies::outdated;
@@ -8,7 +7,9 @@ use serde::Serialize;
 
 /// Returns a hash of the value that is the same on every node.
 pub(crate) fn fingerprint(value: &impl Serialize) -> String {
-    hex(&digest::digest(&digest::SHA256, serde_json::json!(value).to_string().as_bytes()).as_ref()[..12])
+    hex::encode(
+        &digest::digest(&digest::SHA256, serde_json::json!(value).to_string().as_bytes()).as_ref()[..12],
+    )
 }
 
 /// Fails if the client expects another version than the current one.

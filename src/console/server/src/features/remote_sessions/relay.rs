@@ -6,7 +6,7 @@
 use super::{gateway, tunnel};
 use crate::app::App;
 use crate::auth::remote_sessions::{RELAY_PATH, audit_refusal};
-use crate::auth::sessions::{constant_time_eq, hex};
+use crate::auth::sessions::constant_time_eq;
 use crate::http::error::ApiError;
 use crate::http::serve::{ChannelBinding, Peer};
 use aws_lc_rs::hmac;
@@ -32,7 +32,7 @@ fn proof(app: &App, side: &str, binding: &ChannelBinding) -> Option<String> {
     let sign = |key: &[u8], data: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data);
     let cluster_key = app.link.map().borrow().wrapping_key?;
     let key = sign(&cluster_key.0, format!("elpis remote relay {side}").as_bytes());
-    Some(hex(sign(key.as_ref(), &binding.0).as_ref()))
+    Some(hex::encode(sign(key.as_ref(), &binding.0)))
 }
 
 fn has_valid_proof(app: &App, side: &str, binding: &ChannelBinding, headers: &HeaderMap) -> bool {

@@ -1,7 +1,6 @@
 //! The viewer's scripts, styles and third-party libraries. The scripts import each other by relative paths, so all
 //! files are in one directory, whose name is a hash of their content.
 
-use crate::auth::sessions::hex;
 use crate::ui::assets::files_in;
 use aws_lc_rs::digest;
 use axum::extract::Path;
@@ -32,7 +31,7 @@ static BUNDLE: LazyLock<Bundle> = LazyLock::new(|| {
         hash.update(format!("{path} {}\n", text.len()).as_bytes());
         hash.update(text.as_bytes());
     }
-    Bundle { version: hex(&hash.finish().as_ref()[..8]), files }
+    Bundle { version: hex::encode(&hash.finish().as_ref()[..8]), files }
 });
 
 /// Returns the URL of a file.

@@ -2,7 +2,6 @@
 
 use crate::app::App;
 use crate::auth::Caller;
-use crate::auth::sessions::hex;
 use crate::http::error::ApiError;
 use crate::node_status::Node;
 use crate::ui::format::format_elapsed;
@@ -23,7 +22,7 @@ pub(super) async fn list(caller: &Caller, app: &App) -> Result<Vec<TrapServer>, 
 
 /// Returns the cluster's SNMPv3 engine ID in Net-SNMP's notation.
 pub(super) fn format_engine_id(app: &App) -> String {
-    format!("0x{}", hex(&engine_id(&app.link.welcome().cluster)))
+    format!("0x{}", hex::encode(engine_id(&app.link.welcome().cluster)))
 }
 
 /// Returns the number of accepted communities; `None` = any community is accepted.

@@ -29,7 +29,7 @@ pub(crate) fn payload(notification: &Notification) -> Value {
 /// The value of the `X-Elpis-Signature` header.
 pub(super) fn signature(secret: &str, body: &str) -> String {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), body.as_bytes());
-    format!("sha256={}", tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+    format!("sha256={}", hex::encode(tag))
 }
 
 #[cfg(test)]
