@@ -1,181 +1,48 @@
 //! Enforces the structure that `docs/ARCHITECTURE.md` describes: dependencies between crates, and check types.
 
-use crate::support::root;
+use crate::support::{cargo_packages, root};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Each crate, and the workspace crates that it may depend on.
-const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("elpis-node-api", &[]),
-    ("elpis-panics", &[]),
-    ("elpis-regex", &[]),
-    ("elpis-access", &[]),
-    ("elpis-identity", &["elpis-tls"]),
-    ("elpis-age", &[]),
-    ("elpis-mib", &[]),
-    ("elpis-migrations", &[]),
-    ("elpis-pdf", &[]),
-    ("elpis-secrets", &["elpis-age"]),
-    ("elpis-monitor", &["elpis-regex"]),
-    ("elpis-api", &["elpis-monitor"]),
-    ("elpis-availability", &["elpis-monitor"]),
-    ("elpis-derived", &["elpis-monitor"]),
-    ("elpis-templates", &["elpis-monitor", "elpis-regex"]),
-    ("elpis-discovery", &["elpis-monitor", "elpis-probe", "elpis-templates"]),
-    ("elpis-export", &["elpis-panics", "elpis-monitor", "elpis-tentacle", "elpis-tls"]),
-    ("elpis-tls", &["elpis-node-api"]),
-    ("elpis-tentacle", &["elpis-node-api", "elpis-tls"]),
-    ("elpis-tentacle-cli", &["elpis-panics", "elpis-tentacle"]),
-    ("elpis-cluster-core", &["elpis-node-api"]),
-    ("elpis-cluster", &["elpis-cluster-core", "elpis-node-api", "elpis-tls"]),
-    ("elpis-appliance", &["elpis-node-api", "elpis-cluster"]),
-    ("elpis-sim", &["elpis-cluster", "elpis-node-api"]),
-    ("elpis-database", &["elpis-age", "elpis-cluster", "elpis-node-api", "elpis-secrets", "elpis-tls"]),
-    ("elpis-vip", &["elpis-node-api"]),
-    ("elpis-log-forwarder", &["elpis-node-api", "elpis-tls"]),
-    ("elpis-agentxml", &["elpis-monitor"]),
-    (
-        "elpis-store",
-        &[
-            "elpis-access",
-            "elpis-age",
-            "elpis-agent-protocol",
-            "elpis-monitor",
-            "elpis-regex",
-            "elpis-remote-protocol",
-            "elpis-migrations",
-            "elpis-secrets",
-            "elpis-derived",
-            "elpis-templates",
-        ],
-    ),
-    ("elpis-probe", &["elpis-panics", "elpis-monitor", "elpis-regex", "elpis-tls"]),
-    ("elpis-source-api", &["elpis-monitor"]),
-    ("elpis-sources", &["elpis-node-api", "elpis-monitor", "elpis-source-api", "elpis-probe"]),
-    ("elpis-command-runner", &[]),
-    ("elpis-trap-server", &["elpis-monitor"]),
-    ("elpis-plugin-server", &["elpis-monitor"]),
-    ("elpis-remote-protocol", &[]),
-    ("elpis-remote-gateway", &["elpis-remote-protocol", "elpis-tls"]),
-    ("elpis-browser-libraries", &[]),
-    ("elpis-test-devices", &[]),
-    ("elpis-notify", &["elpis-panics", "elpis-monitor", "elpis-tls", "elpis-command-runner"]),
-    (
-        "elpis-worker",
-        &[
-            "elpis-panics",
-            "elpis-templates",
-            "elpis-derived",
-            "elpis-discovery",
-            "elpis-export",
-            "elpis-probe",
-            "elpis-mib",
-            "elpis-trap-server",
-            "elpis-log-forwarder",
-            "elpis-node-api",
-            "elpis-monitor",
-            "elpis-store",
-            "elpis-notify",
-            "elpis-command-runner",
-            "elpis-source-api",
-            "elpis-agentxml",
-            "elpis-tentacle",
-        ],
-    ),
-    (
-        "elpis-data-server",
-        &[
-            "elpis-availability",
-            "elpis-agent-protocol",
-            "elpis-node-api",
-            "elpis-monitor",
-            "elpis-regex",
-            "elpis-source-api",
-            "elpis-agentxml",
-            "elpis-tentacle",
-            "elpis-store",
-        ],
-    ),
-    (
-        "elpis-console",
-        &[
-            "elpis-templates",
-            "elpis-derived",
-            "elpis-discovery",
-            "elpis-export",
-            "elpis-availability",
-            "elpis-mib",
-            "elpis-log-forwarder",
-            "elpis-access",
-            "elpis-identity",
-            "elpis-age",
-            "elpis-agent-config",
-            "elpis-agentxml",
-            "elpis-agent-protocol",
-            "elpis-api",
-            "elpis-tentacle",
-            "elpis-command-runner",
-            "elpis-node-api",
-            "elpis-monitor",
-            "elpis-probe",
-            "elpis-regex",
-            "elpis-remote-protocol",
-            "elpis-browser-libraries",
-            "elpis-console-assets",
-            "elpis-pdf",
-            "elpis-store",
-            "elpis-tls",
-        ],
-    ),
-    ("elpis-console-assets", &[]),
-    ("elpis", &["elpis-cli", "elpis-console-assets"]),
-    (
-        "elpis-cli",
-        &[
-            "elpis-panics",
-            "elpis-mib",
-            "elpis-api",
-            "elpis-node-api",
-            "elpis-monitor",
-            "elpis-tls",
-            "elpis-vip",
-            "elpis-log-forwarder",
-            "elpis-command-runner",
-            "elpis-agentxml",
-            "elpis-tentacle",
-            "elpis-tentacle-cli",
-            "elpis-trap-server",
-            "elpis-plugin-server",
-            "elpis-remote-gateway",
-            "elpis-store",
-            "elpis-probe",
-            "elpis-source-api",
-            "elpis-data-server",
-            "elpis-sources",
-            "elpis-worker",
-            "elpis-console",
-            "elpis-cluster",
-            "elpis-database",
-            "elpis-appliance",
-        ],
-    ),
-    ("elpis-agent-config", &[]),
-    ("elpis-agent-protocol", &[]),
-    ("elpis-agent-system", &[]),
-    ("elpis-agent-collector", &["elpis-agent-config", "elpis-agent-system"]),
-    (
-        "elpis-agent",
-        &[
-            "elpis-panics",
-            "elpis-agent-config",
-            "elpis-agent-protocol",
-            "elpis-agent-system",
-            "elpis-agent-collector",
-        ],
-    ),
-    ("elpis-system-tests", &["elpis-store"]),
-    ("elpis-appliance-tests", &[]),
+/// The directories of the crates. A crate may depend on those of its own group and of the groups before it.
+const GROUPS: &[&str] = &[
+    "src/lib",
+    "src/domain",
+    "src/protocols",
+    "src/integrations",
+    "src/agent",
+    "migrations",
+    "src/store",
+    "cluster",
+    "appliance",
+    "src/services",
+    "src/console",
+    "src/elpis",
+    "tests",
 ];
+
+/// Crates, and the only ones of the product that may depend on them.
+const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
+    // The other services have no database account.
+    ("elpis-store", &["elpis-data-server", "elpis-worker", "elpis-console", "elpis-cli"]),
+    // Services learn the cluster's decisions from node.sock.
+    ("elpis-cluster", &["elpis-appliance", "elpis-database", "elpis-sim", "elpis-cli"]),
+    ("elpis-cluster-core", &["elpis-cluster"]),
+    ("elpis-sim", &[]),
+    // Services are separate processes. The worker uses the trap server's side of their protocol.
+    ("elpis-data-server", &["elpis-cli"]),
+    ("elpis-database", &["elpis-cli"]),
+    ("elpis-plugin-server", &["elpis-cli"]),
+    ("elpis-remote-gateway", &["elpis-cli"]),
+    ("elpis-sources", &["elpis-cli"]),
+    ("elpis-trap-server", &["elpis-worker", "elpis-cli"]),
+    ("elpis-vip", &["elpis-cli"]),
+    ("elpis-worker", &["elpis-cli"]),
+];
+
+/// The software agent is small because its crates use only each other and these.
+const AGENT_DEPENDENCIES: &[&str] = &["elpis-agent-protocol", "elpis-panics"];
 
 /// External libraries, and the only crates that may depend on them.
 const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
@@ -194,40 +61,51 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("systemd", &["elpis-cli"]),
 ];
 
+struct Crate {
+    /// The index in [`GROUPS`].
+    group: usize,
+    /// The names of its dependencies, without those for tests.
+    dependencies: Vec<String>,
+}
+
+fn workspace_crates() -> BTreeMap<String, Crate> {
+    let root = root();
+    let read = |package: &Value| {
+        let manifest = Path::new(package["manifest_path"].as_str().unwrap()).strip_prefix(&root).unwrap();
+        let group = GROUPS.iter().position(|group| manifest.starts_with(group));
+        let dependencies =
+            package["dependencies"].as_array().unwrap().iter().filter(|found| found["kind"] != "dev");
+        let name = |package: &Value| package["name"].as_str().unwrap().to_owned();
+        let group = group.unwrap_or_else(|| panic!("{} is in no group", manifest.display()));
+        (name(package), Crate { group, dependencies: dependencies.map(name).collect() })
+    };
+    cargo_packages(&["--no-deps"]).iter().map(read).collect()
+}
+
 #[test]
 fn crates_use_only_allowed_dependencies() {
-    let root = root();
-    let mut manifests = Vec::from(
-        [
-            "appliance",
-            "cluster",
-            "cluster/core",
-            "cluster/sim",
-            "migrations",
-            "src/elpis/bin",
-            "tests",
-            "tests/appliance",
-        ]
-        .map(|part| root.join(part).join("Cargo.toml")),
-    );
-    manifests
-        .extend(std::fs::read_dir(root.join("src")).unwrap().map(|e| e.unwrap().path().join("Cargo.toml")));
-    let allowed: BTreeMap<&str, &[&str]> = ALLOWED_DEPENDENCIES.iter().copied().collect();
-    for path in manifests {
-        let manifest: toml::Table = std::fs::read_to_string(&path).unwrap().parse().unwrap();
-        let name = manifest["package"]["name"].as_str().unwrap().to_owned();
-        let permitted = allowed
-            .get(name.as_str())
-            .unwrap_or_else(|| panic!("{name} has no entry in ALLOWED_DEPENDENCIES"));
-        let dependencies =
-            manifest.get("dependencies").and_then(|d| d.as_table()).cloned().unwrap_or_default();
-        for dependency in dependencies.keys() {
-            if dependency.starts_with("elpis") {
-                assert!(permitted.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
+    let crates = workspace_crates();
+    assert!(RESTRICTED_CRATES.iter().all(|(name, _)| crates.contains_key(*name)));
+    for (name, user) in crates.iter().filter(|(_, user)| GROUPS[user.group] != "tests") {
+        for dependency in &user.dependencies {
+            if let Some(used) = crates.get(dependency) {
+                assert!(
+                    used.group <= user.group,
+                    "{name} depends on {dependency}, which is in a later group"
+                );
+                let suits_agent =
+                    used.group == user.group || AGENT_DEPENDENCIES.contains(&dependency.as_str());
+                assert!(
+                    GROUPS[user.group] != "src/agent" || suits_agent,
+                    "the agent must not use {dependency}"
+                );
             }
-            if let Some((_, owners)) = RESTRICTED_LIBRARIES.iter().find(|(library, _)| library == dependency)
-            {
-                assert!(owners.contains(&name.as_str()), "only {owners:?} may depend on {dependency}");
+            let mut restrictions = RESTRICTED_CRATES.iter().chain(RESTRICTED_LIBRARIES);
+            if let Some((_, owners)) = restrictions.find(|(restricted, _)| restricted == dependency) {
+                assert!(
+                    owners.contains(&name.as_str()),
+                    "only {owners:?} may depend on {dependency}, not {name}"
+                );
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Checks third-party dependencies: licences must be compatible, and large libraries must have only one
 //! version.
 
-use crate::support::root;
+use crate::support::{cargo_packages, root};
 use std::collections::BTreeMap;
 
 /// Licences whose code may be part of a binary under GPL-3.0 terms.
@@ -43,17 +43,6 @@ const SINGLE_VERSION_CRATES: &[&str] = &[
     "tracing",
     "tracing-subscriber",
 ];
-
-fn packages() -> Vec<serde_json::Value> {
-    let output = std::process::Command::new(env!("CARGO"))
-        .args(["metadata", "--format-version", "1", "--locked", "--features", "elpis/systemd"])
-        .current_dir(root())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    metadata["packages"].as_array().unwrap().clone()
-}
 
 /// Evaluates an SPDX expression: `AND` requires all operands to be allowed, and `OR` (or the legacy `/`)
 /// requires one.
@@ -111,7 +100,7 @@ fn evaluates_spdx_expressions() {
 
 #[test]
 fn all_licences_are_allowed() {
-    let bad: Vec<String> = packages()
+    let bad: Vec<String> = cargo_packages(&["--features", "elpis/systemd"])
         .iter()
         .filter(|package| !is_allowed(package["license"].as_str().unwrap_or_default()))
         .map(|package| format!("{} {}: {}", package["name"], package["version"], package["license"]))
@@ -140,7 +129,7 @@ fn browser_libraries_have_allowed_licences_and_matching_types() {
 #[test]
 fn large_libraries_have_one_version() {
     let mut versions: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for package in packages() {
+    for package in cargo_packages(&["--features", "elpis/systemd"]) {
         let name = package["name"].as_str().unwrap().to_owned();
         versions.entry(name).or_default().push(package["version"].to_string());
     }

@@ -26,6 +26,19 @@ pub(crate) fn root() -> PathBuf {
     std::fs::canonicalize("..").unwrap()
 }
 
+/// Returns the packages that `cargo metadata` lists with these options.
+pub(crate) fn cargo_packages(options: &[&str]) -> Vec<serde_json::Value> {
+    let output = std::process::Command::new(env!("CARGO"))
+        .args(["metadata", "--format-version", "1", "--locked"])
+        .args(options)
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    metadata["packages"].as_array().unwrap().clone()
+}
+
 /// Decodes Base64, ignoring padding and whitespace.
 pub(crate) fn decode_base64(text: &str) -> Vec<u8> {
     const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
