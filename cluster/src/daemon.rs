@@ -75,11 +75,12 @@ use crate::types::boot_ms;
 use elpis_node_api::{DatabaseKind, Role};
 use incarnation::Incarnations;
 use member::Member;
+use parking_lot::{Mutex, RwLock};
 use registry::Registry;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddrV4;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -244,13 +245,13 @@ pub async fn run(config: DaemonConfig, stop: CancellationToken) -> Result<(), Da
     daemon.stop.cancelled().await;
     daemon.tasks.close();
     daemon.tasks.wait().await;
-    let member = daemon.member.write().unwrap_or_else(PoisonError::into_inner).take();
+    let member = daemon.member.write().take();
     if let Some(member) = member {
         member.node.shutdown().await;
     }
     // Leave the socket file in place: by now it could belong to a new daemon. A stale file is replaced at
     // startup.
-    match lock(&daemon.fatal_error).take() {
+    match daemon.fatal_error.lock().take() {
         Some(error) => Err(error),
         None => Ok(()),
     }
@@ -259,7 +260,7 @@ pub async fn run(config: DaemonConfig, stop: CancellationToken) -> Result<(), Da
 impl Daemon {
     /// Returns the membership state, or `None` if this node is not in a cluster.
     fn member(&self) -> Option<Arc<Member>> {
-        self.member.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.member.read().clone()
     }
 
     /// Returns the error that explains why this node is not a member.
@@ -274,7 +275,7 @@ impl Daemon {
     fn start_member_tasks(self: &Arc<Self>, node: RaftNode, identity: &Identity) {
         let member = Arc::new(Member::new(node, &self.config, identity));
         master::register_rpc_handler(self, &member);
-        *self.member.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&member));
+        *self.member.write() = Some(Arc::clone(&member));
         self.tasks.spawn(lease_renewal::run(Arc::clone(self), Arc::clone(&member)));
         self.tasks.spawn(lease_renewal::publish(Arc::clone(self), Arc::clone(&member)));
         self.tasks.spawn(accounts::run(Arc::clone(self), Arc::clone(&member)));
@@ -299,7 +300,7 @@ impl Daemon {
         };
         let role = role.map_or("node", Role::as_str);
         tracing::info!(role, kind, text, "event");
-        let mut events = lock(&self.events);
+        let mut events = self.events.lock();
         while events.len() >= MAX_EVENTS {
             events.pop_front();
         }
@@ -309,7 +310,7 @@ impl Daemon {
     /// Stops the daemon with a fatal error.
     fn fail(&self, error: DaemonError) {
         tracing::error!(%error, "the node daemon is stopping");
-        lock(&self.fatal_error).get_or_insert(error);
+        self.fatal_error.lock().get_or_insert(error);
         self.stop.cancel();
     }
 }
@@ -319,10 +320,4 @@ fn interval(period: Duration) -> tokio::time::Interval {
     let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     ticks
-}
-
-/// Locks a mutex, ignoring poisoning. This is safe because no critical section in the daemon leaves a partial
-/// update behind.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

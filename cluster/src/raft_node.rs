@@ -24,12 +24,13 @@ use crate::types::{FIRST_NODE, RaftTimings, TypeConfig, boot_ms, monotonic_ms};
 use crate::vote_delay::VoteDelay;
 use futures_util::future::BoxFuture;
 use openraft::{BasicNode, Raft, SnapshotPolicy};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -372,7 +373,7 @@ impl RaftNode {
         Fut: Future<Output = Result<Vec<u8>, String>> + Send + 'static,
     {
         let handler: CallHandler = Arc::new(move |peer, kind, body| Box::pin(handler(peer, kind, body)));
-        *self.inner.handler.write().unwrap_or_else(PoisonError::into_inner) = Some(handler);
+        *self.inner.handler.write() = Some(handler);
     }
 
     /// Changes the Raft membership through the leader.

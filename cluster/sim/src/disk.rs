@@ -3,10 +3,11 @@
 use crate::node;
 use crate::runtime::spawn_at;
 use crate::world::Rng;
+use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 const PAGE_SIZE: usize = 4096;
 const SECTOR_SIZE: usize = 512;
@@ -35,33 +36,29 @@ pub(crate) struct Backend {
 }
 
 impl SharedDisk {
-    fn lock(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn open(&self, host: usize, owner: u64) -> Backend {
-        self.lock().owner = owner;
+        self.0.lock().owner = owner;
         Backend { host, owner, disk: self.clone() }
     }
 
     /// Closes the disk after its process was killed.
     pub(crate) fn close(&self) {
-        self.lock().owner = 0;
+        self.0.lock().owner = 0;
     }
 
     /// Cancels any scheduled failure.
     pub(crate) fn heal(&self) {
-        self.lock().writes_until_failure = None;
+        self.0.lock().writes_until_failure = None;
     }
 
     /// Schedules a machine crash during the write that follows the next `writes` writes.
     pub(crate) fn fail_after(&self, writes: u64) {
-        self.lock().writes_until_failure = Some(writes);
+        self.0.lock().writes_until_failure = Some(writes);
     }
 
     /// Simulates a machine crash: part of the unsynced data survives, torn at sector boundaries.
     pub(crate) fn crash(&self, rng: &mut Rng) {
-        let mut disk = self.lock();
+        let mut disk = self.0.lock();
         let disk = &mut *disk;
         (disk.owner, disk.writes_until_failure) = (0, None);
         if disk.durable.len() != disk.current.len() && (disk.durable.is_empty() || rng.chance(50)) {
@@ -88,7 +85,7 @@ impl SharedDisk {
 
 impl Backend {
     fn disk(&self) -> io::Result<MutexGuard<'_, Disk>> {
-        let disk = self.disk.lock();
+        let disk = self.disk.0.lock();
         if disk.owner == self.owner { Ok(disk) } else { Err(io::Error::other("the machine is powered off")) }
     }
 

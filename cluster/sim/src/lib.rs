@@ -172,10 +172,10 @@ pub fn run(seed: u64, verbose: bool) -> Report {
 /// If a seed panics.
 pub fn seeds<T: Send>(seeds: std::ops::RangeInclusive<u64>, run: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let threads = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
-    let next = std::sync::Mutex::new(seeds);
+    let next = parking_lot::Mutex::new(seeds);
     std::thread::scope(|scope| {
         let work = || {
-            let take = || next.lock().unwrap().next();
+            let take = || next.lock().next();
             std::iter::from_fn(take).map(&run).collect::<Vec<T>>()
         };
         let running: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();

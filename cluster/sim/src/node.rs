@@ -23,8 +23,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ClientWriteResponse;
 use openraft::storage::RaftLogStorage;
 use openraft::{AsyncRuntime, Raft, RaftLogReader, ServerState, SnapshotPolicy};
+use parking_lot::Mutex;
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -208,10 +209,6 @@ impl Node {
         Ok(())
     }
 
-    fn inner(&self) -> MutexGuard<'_, NodeState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.state.borrow())
     }
@@ -226,7 +223,7 @@ impl Node {
     pub(crate) fn view(&self) -> RaftView {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let boot = self.boot_ms();
         let time_of = |age: Duration| Some(boot - i64::try_from(age.as_millis()).ok()? - 1);
         raft_view_of(&metrics, inner.elected, inner.transferring, boot, time_of)
@@ -254,12 +251,12 @@ impl Node {
                 let current = metrics.borrow_watched();
                 (current.state, current.vote.leader_id.term)
             };
-            let known = self.inner().elected.is_some_and(|elected| elected.term == term);
+            let known = self.inner.lock().elected.is_some_and(|elected| elected.term == term);
             if state == ServerState::Leader && !known {
                 let at_boot_ms = boot_ms();
                 world(|w| w.record_leader(self.id, term));
                 if let Ok(predecessor) = self.store.previous_leader(term, self.id).await {
-                    self.inner().elected = Some(Elected { term, at_boot_ms, predecessor });
+                    self.inner.lock().elected = Some(Elected { term, at_boot_ms, predecessor });
                 }
             }
             if metrics.changed().await.is_err() {
@@ -310,7 +307,7 @@ impl Node {
             return;
         }
         self.restart_for_profile(restart);
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         if grant.cluster_now_ms > 0 {
             let offset = grant.cluster_now_ms - (sent + (boot_ms() - sent) / 2);
             if inner.offset_ms.is_none_or(|held| (held - offset).abs() > 25) {
@@ -383,7 +380,7 @@ impl Node {
         let state = self.state();
         let (boot_ms, unix_ms) = (self.boot_ms(), world(|w| w.unix_ms(self.host)));
         let now = LeaderContext { boot_ms, unix_ms, view: &view, state: &state };
-        let leader = &mut self.inner().leader;
+        let leader = &mut self.inner.lock().leader;
         let grant = leader.handle_renewal(from, renewal, &now);
         let restart = grant.refused.is_empty() && leader.next_restart(&now) == Some(from);
         (grant, view.applied_index, restart)
@@ -401,7 +398,7 @@ impl Node {
                     profile::SavedProfile::updated(host.saved_profile, &state.profile).or(host.saved_profile);
             });
             let lease = {
-                let mut inner = self.inner();
+                let mut inner = self.inner.lock();
                 inner.holder.set_validity(LeaseTimings::for_profile(
                     state.profile.lease_validity_for(self.election_delay),
                 ));
@@ -429,7 +426,7 @@ impl Node {
     async fn run_leader_loop(self: Arc<Self>) {
         loop {
             sleep_ms(50).await;
-            if !self.raft_status().1 || self.inner().proposing {
+            if !self.raft_status().1 || self.inner.lock().proposing {
                 continue;
             }
             let view = self.view();
@@ -438,7 +435,7 @@ impl Node {
             let now = LeaderContext { boot_ms, unix_ms, view: &view, state: &state };
             self.check_lease_validity(&view, &state);
             let (command, should_transfer) = {
-                let leader = &mut self.inner().leader;
+                let leader = &mut self.inner.lock().leader;
                 (leader.tick(&now), leader.should_transfer_for_restart(&now))
             };
             if let Some(to) =
@@ -447,11 +444,11 @@ impl Node {
                 self.transfer(*to).await;
             }
             let Some(command) = command else { continue };
-            self.inner().proposing = true;
+            self.inner.lock().proposing = true;
             let node = Arc::clone(&self);
             spawn_at(self.pid, async move {
                 let _ = node.write(command).await;
-                node.inner().proposing = false;
+                node.inner.lock().proposing = false;
             });
         }
     }
@@ -474,7 +471,7 @@ impl Node {
         if !view.is_leader || !settled || !view.voters.contains(&to) || matched < metrics.last_log_index {
             return false;
         }
-        self.inner().transferring = view.term;
+        self.inner.lock().transferring = view.term;
         world(|w| w.log(|| format!("node {} transfers leadership of term {} to {to}", self.id, view.term)));
         self.raft.trigger().transfer_leader(to).await.is_ok()
     }

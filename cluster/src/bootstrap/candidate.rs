@@ -14,8 +14,9 @@ use crate::raft_node::{Inner, RaftNode};
 use crate::types::monotonic_ms;
 use elpis_tls::spki_pin;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -106,12 +107,6 @@ impl CodeState {
     }
 }
 
-impl CandidateState {
-    fn code(&self) -> MutexGuard<'_, CodeState> {
-        self.code.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Makes this node wait for an invitation from another cluster: generates a join code if none is active and
 /// the lockout is over. Call it periodically while the node waits. The code exists only in this process, so a
 /// restart changes it.
@@ -121,7 +116,7 @@ impl CandidateState {
 pub async fn wait_for_invitation(node: &RaftNode, candidate: Arc<dyn Candidate>) -> Result<(), JoinError> {
     let inner = node.inner();
     {
-        let words = inner.candidate.code();
+        let words = inner.candidate.code.lock();
         let now_ms = monotonic_ms();
         if words.active_at(now_ms).is_some() || now_ms < words.locked_until_ms {
             return Ok(());
@@ -130,21 +125,21 @@ pub async fn wait_for_invitation(node: &RaftNode, candidate: Arc<dyn Candidate>)
     let bits = random_code_bits()?;
     let key = derive_key(bits, &inner.snapshot().uuid).await?;
     let expires_ms = monotonic_ms() + CODE_LIFETIME_MS;
-    inner.candidate.code().active =
+    inner.candidate.code.lock().active =
         Some(ActiveCode { bits, key, attempts_left: MAX_ATTEMPTS, expires_ms, candidate });
     Ok(())
 }
 
 /// Stops waiting for an invitation and discards the join code.
 pub fn stop_waiting(node: &RaftNode) {
-    node.inner().candidate.code().active = None;
+    node.inner().candidate.code.lock().active = None;
 }
 
 /// Returns the join code to display, as words separated by spaces, or `None` if the node is not waiting. The
 /// code is a secret.
 #[must_use]
 pub fn displayed_code(node: &RaftNode) -> Option<String> {
-    node.inner().candidate.code().active_at(monotonic_ms()).map(|open| join_code::encode(open.bits))
+    node.inner().candidate.code.lock().active_at(monotonic_ms()).map(|open| join_code::encode(open.bits))
 }
 
 /// Serves a connection from a member that wants to invite this machine.
@@ -184,13 +179,13 @@ async fn handle_invitation(
     let exporter = exporter(connection)?;
     let spki = connection.peer_certificates().and_then(|chain| chain.first()).and_then(|c| spki_pin(c));
     let spki = spki.ok_or_else(|| JoinError::Protocol("the peer presented no key".to_owned()))?;
-    if inner.candidate.code().active_at(monotonic_ms()).is_none() {
+    if inner.candidate.code.lock().active_at(monotonic_ms()).is_none() {
         return Err(not_waiting_error());
     }
     send(stream, &Welcome { cluster: inner.snapshot().uuid.clone() }).await?;
     let proof: Proof = receive(stream, STEP_TIMEOUT).await?;
     let binding = ChannelBinding { role: ProofRole::Inviter, exporter: &exporter, spki: &spki };
-    let result = inner.candidate.code().verify(monotonic_ms(), |key| key.verify(&binding, &proof.mac));
+    let result = inner.candidate.code.lock().verify(monotonic_ms(), |key| key.verify(&binding, &proof.mac));
     match result {
         ProofResult::Valid => {}
         ProofResult::NoCode => return Err(not_waiting_error()),
@@ -214,7 +209,7 @@ async fn handle_invitation(
         }
     }
     let (mac, candidate) = {
-        let words = inner.candidate.code();
+        let words = inner.candidate.code.lock();
         let open = words.active_at(monotonic_ms()).ok_or_else(not_waiting_error)?;
         let own_binding =
             ChannelBinding { role: ProofRole::Candidate, exporter: &exporter, spki: inner.spki() };
@@ -232,9 +227,9 @@ async fn handle_invitation(
     join_code::decode(&offer.words.0)?;
     let offer = JoinInvitation { address: address.clone(), words: offer.words.0, expires_ms: i64::MAX };
     // Take the code out, so that it is used only once and by one member at a time.
-    let taken = inner.candidate.code().active.take().ok_or_else(not_waiting_error)?;
+    let taken = inner.candidate.code.lock().active.take().ok_or_else(not_waiting_error)?;
     if let Err(why) = candidate.start_join(offer).await {
-        inner.candidate.code().active = Some(taken);
+        inner.candidate.code.lock().active = Some(taken);
         return Err(JoinError::Refused(vec![why]));
     }
     send(stream, &OfferAccepted {}).await?;

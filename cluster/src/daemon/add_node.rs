@@ -1,16 +1,17 @@
 //! Adds a waiting machine to the cluster, using the join code shown on that machine's screen. Handshakes run
 //! one at a time, and the status reports their progress.
 
+use super::Daemon;
 use super::formation::{JoinProgress, JoinStatus};
 use super::member::Member;
 use super::sock::HttpError;
-use super::{Daemon, lock};
 use crate::bootstrap::{self, Progress, Step};
 use crate::state::{ClusterState, Secret};
 use crate::types::monotonic_ms;
 use hyper::StatusCode;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -58,16 +59,16 @@ pub struct AdmissionStatus {
 impl Admissions {
     /// Returns whether this join code was accepted and its machine has not finished joining yet.
     fn is_joining(&self, join_code: &Secret) -> bool {
-        let Some(last) = lock(&self.last).clone() else { return false };
-        let admission = lock(&last);
+        let Some(last) = self.last.lock().clone() else { return false };
+        let admission = last.lock();
         admission.join_code == *join_code && !admission.name.is_empty() && !admission.steps.status().done
     }
 
     /// Returns the progress of the most recent admission, unless it ended more than [`OUTCOME_RETENTION`]
     /// ago.
     pub(super) fn status(&self) -> Option<AdmissionStatus> {
-        let last = lock(&self.last).clone()?;
-        let admission = lock(&last);
+        let last = self.last.lock().clone()?;
+        let admission = last.lock();
         (admission.steps.time_since_finish() < OUTCOME_RETENTION).then(|| AdmissionStatus {
             address: admission.address.clone(),
             name: admission.name.clone(),
@@ -117,7 +118,7 @@ pub(super) fn accept(
         steps: JoinProgress::start(),
     };
     let admission = Arc::new(Mutex::new(admission));
-    *lock(&daemon.admissions.last) = Some(Arc::clone(&admission));
+    *daemon.admissions.last.lock() = Some(Arc::clone(&admission));
     let (daemon, member) = (Arc::clone(daemon), Arc::clone(member));
     daemon.tasks.clone().spawn(async move {
         let work = admit(&daemon, &member, &admission, permit);
@@ -125,7 +126,7 @@ pub(super) fn accept(
         if let Err(why) = &done {
             daemon.record_event(None, "cluster", &format!("failed to add {address}: {why}"));
         }
-        lock(&admission).steps.finish(done.err());
+        admission.lock().steps.finish(done.err());
     });
     Ok(())
 }
@@ -136,15 +137,15 @@ async fn admit(
     admission: &Mutex<Admission>,
     permit: OwnedSemaphorePermit,
 ) -> Result<(), String> {
-    let on_progress = |progress: Progress| lock(admission).steps.record(progress);
+    let on_progress = |progress: Progress| admission.lock().steps.record(progress);
     let (address, join_code) = {
-        let admission = lock(admission);
+        let admission = admission.lock();
         (admission.address.clone(), admission.join_code.clone())
     };
     let name = bootstrap::accept(&member.node, &address, &join_code.0, on_progress).await;
     let name = name.map_err(|error| error.reasons().join("; "))?;
     daemon.record_event(None, "cluster", &format!("accepted {name} at {address}"));
-    lock(admission).name.clone_from(&name);
+    admission.lock().name.clone_from(&name);
     drop(permit);
     on_progress(Progress { step: Step::Join, ms: None });
     let started_ms = monotonic_ms();

@@ -1,12 +1,13 @@
 //! Runs backups for the worker, which has neither the database's system user nor the cluster key. This module
 //! contains no file or process handling; a [`BackupRunner`] supplies it.
 
+use super::Daemon;
 use super::callback::AsyncCallback;
 use super::sock::HttpError;
-use super::{Daemon, lock};
 use elpis_node_api::{BackupRequest, BackupState, Database};
 use hyper::StatusCode;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -51,7 +52,7 @@ pub(super) async fn test_destination(
 /// Starts a backup run, or returns its progress if the run number is already known.
 pub(super) fn start_or_poll(daemon: &Arc<Daemon>, request: BackupRequest) -> Result<BackupState, HttpError> {
     let runner = backup_runner(daemon)?;
-    let mut last = lock(&daemon.last_backup);
+    let mut last = daemon.last_backup.lock();
     if let Some((number, state)) = &*last {
         let state = state.borrow().clone();
         if *number == request.number {

@@ -7,14 +7,15 @@
 use super::callback::AsyncCallback;
 use super::member::Member;
 use super::messages::{GroupCommand, GroupReport};
-use super::{Daemon, accounts, lock};
+use super::{Daemon, accounts};
 use crate::database::{AppliedPositions, Disks, MemberReport, SupervisorCommand};
 use crate::state::{ClusterState, NodeState, Secret};
 use elpis_node_api::{DatabaseKind, NodeId, Role, Traffic, TrafficAck, VIP_JOB_PREFIX};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::discriminant;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -237,7 +238,7 @@ impl SupervisorHandle {
 pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>, kind: DatabaseKind) {
     let supervisor = member.supervisors.get(kind);
     let Some((launcher, reports)) =
-        daemon.config.supervisor_launcher.clone().zip(lock(&supervisor.report_tx).take())
+        daemon.config.supervisor_launcher.clone().zip(supervisor.report_tx.lock().take())
     else {
         return;
     };

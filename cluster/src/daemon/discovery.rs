@@ -3,7 +3,7 @@
 
 use super::accounts::{self, AdminCredentials};
 use super::member::Member;
-use super::{Daemon, interval, lock};
+use super::{Daemon, interval};
 use crate::beacon::{Beacon, INTERVAL_MS, MAX_DATAGRAM_BYTES, WaitingMachine};
 use crate::bootstrap::{self, Candidate, JoinInvitation};
 use crate::state::ClusterState;
@@ -44,7 +44,7 @@ pub trait CandidateHost: Send + Sync + Debug {
 
 /// Returns the machines that announce that they are waiting to join, excluding members.
 pub(super) fn candidates(daemon: &Daemon, state: &ClusterState) -> Vec<WaitingMachine> {
-    let mut waiting = lock(&daemon.candidates).waiting(monotonic_ms());
+    let mut waiting = daemon.candidates.lock().waiting(monotonic_ms());
     waiting.retain(|line| !state.members().any(|(_, node)| node.address == line.address));
     waiting
 }
@@ -110,7 +110,7 @@ async fn receive_announcements(
                 break;
             };
             if let (length, SocketAddr::V4(from)) = received? {
-                lock(&daemon.candidates).record(*from.ip(), &bytes[..length], monotonic_ms());
+                daemon.candidates.lock().record(*from.ip(), &bytes[..length], monotonic_ms());
             }
         }
         tokio::time::sleep(BURST_PAUSE).await;

@@ -22,16 +22,16 @@ pub(super) use peers::{CALL, handle_call};
 
 use super::member::Member;
 use super::sock::HttpError;
-use super::{Daemon, Status, admin, lock, status};
+use super::{Daemon, Status, admin, status};
 use crate::bootstrap;
 use hyper::StatusCode;
 use log::DrillLog;
+use parking_lot::Mutex;
 use peers::Request;
 use preconditions::Precondition;
 use record::{Drill, Kind, RunCounts, Step};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
 const FILE: &str = "drills.json";
@@ -95,12 +95,12 @@ pub(super) struct RunQuery {
 
 /// Handles `GET /v1/drills`. Returns the drills, newest first.
 pub(super) fn list(daemon: &Daemon) -> Vec<Drill> {
-    lock(&daemon.drills.log).newest_first().cloned().collect()
+    daemon.drills.log.lock().newest_first().cloned().collect()
 }
 
 /// Handles `GET /v1/drills/runs`. Returns a query if this node coordinates a drill that waits for its run counts.
 pub(super) fn run_query(daemon: &Daemon, member: &Member) -> Option<RunQuery> {
-    let log = lock(&daemon.drills.log);
+    let log = daemon.drills.log.lock();
     let drill = log.coordinated_by(member.id()).filter(|drill| drill.step == Step::Measuring)?;
     let (from, to) = steps::run_window(drill)?;
     Some(RunQuery { id: drill.id, from, to })
@@ -108,12 +108,12 @@ pub(super) fn run_query(daemon: &Daemon, member: &Member) -> Option<RunQuery> {
 
 /// Handles `POST /v1/drills/runs`.
 pub(super) fn record_run_counts(daemon: &Daemon, counts: RunCounts) {
-    *lock(&daemon.drills.run_counts) = Some(counts);
+    *daemon.drills.run_counts.lock() = Some(counts);
 }
 
 /// Fails while a drill is running.
 pub(super) fn ensure_idle(daemon: &Daemon) -> Result<(), HttpError> {
-    match lock(&daemon.drills.log).running() {
+    match daemon.drills.log.lock().running() {
         Some(drill) => Err(unprocessable(format!(
             "a failover drill of {} is in progress; wait until it has finished",
             drill.node
@@ -152,7 +152,7 @@ pub(super) async fn start(
         })?
     };
     let drill = admitted.map_err(unprocessable)?;
-    lock(&daemon.drills.log).merge(drill.clone(), crate::types::boot_ms());
+    daemon.drills.log.lock().merge(drill.clone(), crate::types::boot_ms());
     Ok(drill)
 }
 
@@ -170,7 +170,7 @@ async fn admit(daemon: &Daemon, member: &Member, request: StartRequest) -> Resul
     let user = request.user.chars().take(MAX_USER_CHARS).collect();
     let now_ms = member.cluster_now_ms();
     let drill = {
-        let mut log = lock(&daemon.drills.log);
+        let mut log = daemon.drills.log.lock();
         let drill = Drill::new(log.next_id(), request.node, request.kind, user, coordinator, now_ms);
         log.merge(drill.clone(), crate::types::boot_ms());
         drill
@@ -182,7 +182,7 @@ async fn admit(daemon: &Daemon, member: &Member, request: StartRequest) -> Resul
 async fn evaluate(daemon: &Daemon, member: &Member, node: &str) -> (Status, Vec<Precondition>) {
     let peers = peers::exchange(daemon, member).await;
     let status = status::status(daemon).await;
-    let running = lock(&daemon.drills.log).running().map(|drill| drill.node.clone());
+    let running = daemon.drills.log.lock().running().map(|drill| drill.node.clone());
     let preconditions = preconditions::evaluate(&status, &peers, node, running.as_deref());
     (status, preconditions)
 }

@@ -1,7 +1,7 @@
 //! Handles requests on `node.sock` to create or join a cluster.
 
 use super::sock::HttpError;
-use super::{Daemon, admin, lock, timing};
+use super::{Daemon, admin, timing};
 use crate::bootstrap::{self, Progress};
 use crate::identity::Identity;
 use crate::raft_node::{self, RaftNode};
@@ -103,7 +103,7 @@ pub(super) fn join(daemon: &Arc<Daemon>, join: JoinRequest) -> Result<(), HttpEr
         return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));
     }
     let Ok(identity) = Arc::clone(&daemon.identity).try_lock_owned() else { return Err(busy_error()) };
-    *lock(&daemon.join) = JoinProgress::start();
+    *daemon.join.lock() = JoinProgress::start();
     let daemon = Arc::clone(daemon);
     daemon.tasks.clone().spawn(async move {
         let stop = daemon.stop.clone();
@@ -113,7 +113,7 @@ pub(super) fn join(daemon: &Arc<Daemon>, join: JoinRequest) -> Result<(), HttpEr
 }
 
 async fn run_join(daemon: Arc<Daemon>, mut identity: OwnedMutexGuard<Identity>, join: JoinRequest) {
-    let progress = |update: Progress| lock(&daemon.join).record(update);
+    let progress = |update: Progress| daemon.join.lock().record(update);
     let config = daemon.config.raft.clone();
     let joined = bootstrap::join(config, &mut identity, &join.address, &join.words, progress).await;
     let error = match joined {
@@ -135,7 +135,7 @@ async fn run_join(daemon: Arc<Daemon>, mut identity: OwnedMutexGuard<Identity>, 
             Some(error.reasons().join("; "))
         }
     };
-    lock(&daemon.join).finish(error);
+    daemon.join.lock().finish(error);
 }
 
 /// Progress of a running or finished join.

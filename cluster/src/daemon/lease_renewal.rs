@@ -2,7 +2,7 @@
 
 use super::member::Member;
 use super::messages::{RENEW, RenewRequest, RenewResponse};
-use super::{Daemon, lock, timing};
+use super::{Daemon, timing};
 use crate::lease::{Renewal, VERSION};
 use crate::profile::headroom::LatencyKind;
 use crate::raft_node::RaftView;
@@ -52,7 +52,7 @@ async fn renew_once(daemon: &Daemon, member: &Member) {
     match result.map(|body| serde_json::from_slice::<RenewResponse>(&body)) {
         Ok(Ok(response)) if response.grant.version == VERSION => {
             if response.grant.term == view.term {
-                lock(&daemon.registry).mark_loads_reported(&renew.renewal.loads);
+                daemon.registry.lock().mark_loads_reported(&renew.renewal.loads);
             }
             if !response.grant.refused.is_empty() {
                 tracing::debug!(leader, why = response.grant.refused, "lease denied");
@@ -66,7 +66,7 @@ async fn renew_once(daemon: &Daemon, member: &Member) {
             }
             if leader != member.id() {
                 let now = monotonic_ms();
-                lock(&daemon.gauge).record(now, LatencyKind::RoundTrip, boot_ms() - sent);
+                daemon.gauge.lock().record(now, LatencyKind::RoundTrip, boot_ms() - sent);
             }
             member.handle_grant(sent, &response.grant, response.applied_index);
             if response.restart {
@@ -100,7 +100,7 @@ async fn renew_once(daemon: &Daemon, member: &Member) {
 fn build_request(daemon: &Daemon, member: &Member, view: &RaftView) -> RenewRequest {
     let moves = member.outgoing_moves();
     let session = member.state().nodes.get(&member.id()).map_or(0, |node| node.session);
-    let mut registry = lock(&daemon.registry);
+    let mut registry = daemon.registry.lock();
     if member.is_new_term(view.term) {
         registry.mark_all_loads_unreported();
     }

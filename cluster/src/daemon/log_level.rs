@@ -3,9 +3,9 @@
 //! Overrides are held in memory only, so restarting the daemon resets the log level of the daemon and its
 //! services.
 
+use super::Daemon;
 use super::messages::{LOG, LogLevel, LogLevels, LogRequest};
 use super::sock::HttpError;
-use super::{Daemon, lock};
 use crate::bootstrap;
 use crate::types::boot_ms;
 use elpis_node_api::Role;
@@ -81,8 +81,8 @@ pub(super) fn apply_local(daemon: &Daemon, request: &LogRequest) -> Result<LogLe
     let roles = select_processes(daemon, request.role.as_deref())?;
     if let Some(directives) = &request.directives {
         let log_override = parse_override(directives, request.for_s)?;
-        lock(&daemon.log_overrides).set(&roles, log_override.as_ref());
-        let mine = lock(&daemon.log_overrides).get(None);
+        daemon.log_overrides.lock().set(&roles, log_override.as_ref());
+        let mine = daemon.log_overrides.lock().get(None);
         log::set_override(mine);
         for role in &roles {
             let text = match &log_override {
@@ -95,7 +95,7 @@ pub(super) fn apply_local(daemon: &Daemon, request: &LogRequest) -> Result<LogLe
         }
     }
     let node = daemon.config.raft.name.clone();
-    Ok(LogLevels { node, levels: lock(&daemon.log_overrides).levels(&roles) })
+    Ok(LogLevels { node, levels: daemon.log_overrides.lock().levels(&roles) })
 }
 
 /// Validates the directives and duration and builds an override. Returns `None` for a reset to the startup

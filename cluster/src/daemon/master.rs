@@ -8,7 +8,7 @@ use super::messages::{
     ALIVE, GroupReport, IMAGE, LOG, MAX_RENEWAL_BYTES, MOVED, MasterInfo, NodeInfo, POKE, RENEW,
     RenewRequest, RenewResponse, STATUS, StatusRequest, VERSION,
 };
-use super::{Daemon, addresses, drill, lock, log_level, quorum_loss, update};
+use super::{Daemon, addresses, drill, log_level, quorum_loss, update};
 use crate::database::LastPosition as Position;
 use crate::leader::{Leader, LeaderContext};
 use crate::lease::Grant;
@@ -19,9 +19,10 @@ use crate::state::{Command, Failover};
 use crate::types::{boot_ms, unix_ms};
 use crate::update::{Planner, UpdateCommand, UpdateReport};
 use elpis_node_api::{DatabaseKind, NodeId, PerDatabase, ServiceHealth};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -92,7 +93,7 @@ impl MasterState {
 
     /// Runs `work` on the pure leader, creating the leader on first use.
     fn with_leader<T>(&self, me: NodeId, work: impl FnOnce(&mut Leader) -> T) -> T {
-        work(lock(&self.leader).get_or_insert_with(|| Leader::new(me, self.election_profile)))
+        work(self.leader.lock().get_or_insert_with(|| Leader::new(me, self.election_profile)))
     }
 }
 
@@ -193,7 +194,7 @@ fn handle_renewal(
         margins: renew.margins,
     };
     if state.nodes.contains_key(&peer) {
-        lock(&master.node_reports).insert(peer, node_report);
+        master.node_reports.lock().insert(peer, node_report);
     }
     let is_not_live = |node: &crate::state::Node| !node.is_live();
     if !renew.renewal.released.is_empty() || state.nodes.get(&peer).is_some_and(is_not_live) {
@@ -201,7 +202,7 @@ fn handle_renewal(
     }
     let mut update = None;
     if grant.refused.is_empty() {
-        let mut updates = lock(&master.updates);
+        let mut updates = master.updates.lock();
         match renew.update {
             Some(reported) => drop(updates.reports.insert(peer, reported)),
             // The node has restarted, so its previous report is stale.
@@ -247,7 +248,7 @@ pub(super) fn master_info(daemon: &Daemon, member: &Member) -> Option<MasterInfo
     if !view.is_leader || !member.master.with_leader(member.id(), has_quorum) {
         return None;
     }
-    let reported = lock(&member.master.node_reports).clone();
+    let reported = member.master.node_reports.lock().clone();
     let mut warnings = Vec::new();
     let (cluster_now_ms, nodes) = member.master.with_leader(member.id(), |leader| {
         let holders = leader.lease_holders(&now);
@@ -286,7 +287,7 @@ pub(super) fn master_info(daemon: &Daemon, member: &Member) -> Option<MasterInfo
     if let Some(mine) = nodes.get_mut(&member.id()) {
         // The master's own lease derives from its quorum's acknowledgements.
         mine.lease_ms_left = (member.publish().until_boot_ms - boot_ms()).max(0);
-        mine.services = lock(&daemon.registry).services(boot_ms());
+        mine.services = daemon.registry.lock().services(boot_ms());
     }
     Some(MasterInfo {
         version: VERSION,
@@ -300,8 +301,8 @@ pub(super) fn master_info(daemon: &Daemon, member: &Member) -> Option<MasterInfo
         history: member.master.groups.history.reports(now.boot_ms),
         positions: member.positions(&state),
         wait: member.master.groups.main.waiting_for(&state),
-        accounts_error: lock(&member.accounts_error).clone(),
-        updates: lock(&member.master.updates).reports.clone(),
+        accounts_error: member.accounts_error.lock().clone(),
+        updates: member.master.updates.lock().reports.clone(),
     })
 }
 
@@ -327,11 +328,11 @@ fn tick(daemon: &Arc<Daemon>, member: &Arc<Member>) {
                 leader.sync_from_leader(offset, member.last_grant_boot_ms());
             });
         }
-        lock(&master.node_reports).clear();
-        lock(&master.pending_failovers).clear();
+        master.node_reports.lock().clear();
+        master.pending_failovers.lock().clear();
         master.groups.main.reset();
         master.groups.history.reset();
-        *lock(&master.updates) = RolloutState::default();
+        *master.updates.lock() = RolloutState::default();
         return;
     }
     let state = member.state();
@@ -371,7 +372,7 @@ fn step_rollout(daemon: &Arc<Daemon>, member: &Arc<Member>, now: &LeaderContext<
         return;
     }
     let (mut planner, reports) = {
-        let mut updates = lock(&master.updates);
+        let mut updates = master.updates.lock();
         if now.boot_ms - updates.last_step_boot_ms < ROLLOUT_INTERVAL_MS {
             return;
         }
@@ -381,7 +382,7 @@ fn step_rollout(daemon: &Arc<Daemon>, member: &Arc<Member>, now: &LeaderContext<
     };
     let next = update::plan_next_step(daemon, member, &mut planner, &reports).unwrap_or_default();
     {
-        let mut updates = lock(&master.updates);
+        let mut updates = master.updates.lock();
         (updates.planner, updates.orders) = (planner, next.node_commands);
     }
     if let Some(command) = next.command {
@@ -418,7 +419,7 @@ fn next_failover_update(member: &Member, now: &LeaderContext<'_>) -> Option<Fail
         let stored: Vec<(i64, u64)> = live.map(|(id, _)| leader.last_stored(id)).collect();
         (leader.cluster_now_ms(now), stored)
     });
-    let mut pending_failovers = lock(&master.pending_failovers);
+    let mut pending_failovers = master.pending_failovers.lock();
     pending_failovers.retain(|(_, at_ms), _| cluster_now - at_ms <= FIRST_RESULT_TIMEOUT_MS);
     for failover in &now.state.failovers {
         let since_death = |at_ms: i64| at_ms.saturating_sub(failover.at_ms).max(0) + failover.detected_ms;

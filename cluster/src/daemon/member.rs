@@ -1,7 +1,7 @@
 //! Daemon state that exists only while the node is part of a cluster.
 
 use super::frame::EncodedMap;
-use super::{DaemonConfig, accounts, lock};
+use super::{DaemonConfig, accounts};
 use crate::database::LastPosition;
 use crate::identity::Identity;
 use crate::key::ClusterKey;
@@ -11,9 +11,10 @@ use crate::raft_node::{RaftNode, RaftView};
 use crate::state::ClusterState;
 use crate::types::{boot_ms, unix_ms};
 use elpis_node_api::{DatabaseKind, Lease, NodeId, PerDatabase};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, Semaphore, watch};
 
 /// Changes of the cluster time offset up to this size are attributed to network jitter and ignored.
@@ -96,16 +97,16 @@ impl Member {
     /// Returns whether this node has applied everything that the master had applied when it first granted
     /// this daemon a lease.
     pub(super) fn is_caught_up(&self, view: &RaftView) -> bool {
-        view.is_leader || lock(&self.caught_up_at).is_some_and(|at| view.applied_index >= at)
+        view.is_leader || self.caught_up_at.lock().is_some_and(|at| view.applied_index >= at)
     }
 
     /// Returns the persisted timing profile.
     pub(super) fn saved_profile(&self) -> Option<SavedProfile> {
-        *lock(&self.saved_profile)
+        *self.saved_profile.lock()
     }
 
     pub(super) fn set_saved_profile(&self, next: SavedProfile) {
-        *lock(&self.saved_profile) = Some(next);
+        *self.saved_profile.lock() = Some(next);
         self.renew_now.notify_one();
     }
 
@@ -118,7 +119,7 @@ impl Member {
 
     /// Records a node's replication position, unless a newer one is already known.
     pub(super) fn record_position(&self, node: NodeId, position: LastPosition) {
-        let mut positions = lock(&self.positions);
+        let mut positions = self.positions.lock();
         if positions.get(&node).is_none_or(|before| before.at_ms <= position.at_ms) {
             positions.insert(node, position);
         }
@@ -126,7 +127,7 @@ impl Member {
 
     /// Returns the last known replication position of each node.
     pub(super) fn positions(&self, state: &ClusterState) -> BTreeMap<NodeId, LastPosition> {
-        let mut positions = lock(&self.positions);
+        let mut positions = self.positions.lock();
         positions.retain(|node, _| state.nodes.contains_key(node));
         positions.clone()
     }
@@ -142,7 +143,7 @@ impl Member {
 
     /// Returns cluster time in Unix milliseconds, or the local time until a master has provided cluster time.
     pub(super) fn cluster_now_ms(&self) -> i64 {
-        match *lock(&self.offset_ms) {
+        match *self.offset_ms.lock() {
             Some(offset) => boot_ms().saturating_add(offset),
             None => unix_ms(),
         }
@@ -150,12 +151,12 @@ impl Member {
 
     /// Returns cluster time minus `CLOCK_BOOTTIME`, once a master has provided it.
     pub(super) fn offset_ms(&self) -> Option<i64> {
-        *lock(&self.offset_ms)
+        *self.offset_ms.lock()
     }
 
     /// Returns the time of the last grant from the master (`CLOCK_BOOTTIME`).
     pub(super) fn last_grant_boot_ms(&self) -> Option<i64> {
-        lock(&self.holder).last_contact_boot_ms()
+        self.holder.lock().last_contact_boot_ms()
     }
 
     /// Returns the planned moves away from this node, as (shard, epoch).
@@ -179,7 +180,7 @@ impl Member {
         if grant.cluster_now_ms > 0 {
             // Assume that the response was created halfway between sending and now.
             let offset = grant.cluster_now_ms.saturating_sub(sent + (boot_ms() - sent) / 2);
-            let mut current = lock(&self.offset_ms);
+            let mut current = self.offset_ms.lock();
             if current.is_none_or(|current| (current - offset).abs() > CLOCK_TOLERANCE_MS) {
                 *current = Some(offset);
             }
@@ -187,12 +188,12 @@ impl Member {
         // A restarted daemon may not yet have applied moves that its services had already acknowledged. It
         // must catch up first, or it could tell a new service that it owns shards that it has released.
         if grant.lease_ms > 0 {
-            lock(&self.caught_up_at).get_or_insert(leader_applied);
+            self.caught_up_at.lock().get_or_insert(leader_applied);
         }
         if grant.leader > 0 {
             self.level.store(grant.level, Ordering::Relaxed);
         }
-        lock(&self.holder).accept_grant(sent, grant, &view);
+        self.holder.lock().accept_grant(sent, grant, &view);
         self.republish.notify_one();
     }
 
@@ -204,7 +205,7 @@ impl Member {
         let session = own_node.filter(|node| node.is_live()).map(|node| node.session);
         let lease_profile = state.profile.lease_validity_for(self.node.election_profile());
         let mut granted = {
-            let mut holder = lock(&self.holder);
+            let mut holder = self.holder.lock();
             holder.set_validity(LeaseTimings::for_profile(lease_profile));
             holder.lease(&view, session)
         };
@@ -233,7 +234,7 @@ impl Member {
 
     /// Returns the current cluster map, which is encoded once per revision.
     pub(super) fn encoded_map(&self, state: &ClusterState) -> Arc<EncodedMap> {
-        let mut cached = lock(&self.encoded_map);
+        let mut cached = self.encoded_map.lock();
         match cached.as_ref().filter(|map| map.revision == state.revision) {
             Some(map) => Arc::clone(map),
             None => Arc::clone(cached.insert(Arc::new(EncodedMap::new(state.map())))),

@@ -1,9 +1,9 @@
 //! Detects quorum loss: polls the other nodes while there is no contact with a master, and describes the
 //! situation for operators.
 
+use super::Daemon;
 use super::member::Member;
 use super::messages::{ALIVE, AliveResponse, StatusRequest, VERSION};
-use super::{Daemon, lock};
 use crate::network::NetError;
 use crate::raft_node::NodeError;
 use crate::state::ClusterState;
@@ -129,7 +129,7 @@ pub(super) fn describe(reachability: &Reachability<'_>, since: i64, now_ms: i64)
 
 /// Describes the loss of quorum based on the latest poll.
 pub(super) fn current_status(member: &Member) -> Option<QuorumLossStatus> {
-    let poll = lock(&member.quorum_poll).clone()?;
+    let poll = member.quorum_poll.lock().clone()?;
     let (state, view) = (member.state(), member.node.raft_view());
     let reachability =
         Reachability { state: &state, voters: &view.voters, me: member.id(), responses: &poll.responses };
@@ -195,7 +195,7 @@ pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
         }
         let last_contact_ms = last_master_contact(&member);
         if boot_ms() - last_contact_ms < NO_MASTER_TIMEOUT_MS {
-            *lock(&member.quorum_poll) = None;
+            *member.quorum_poll.lock() = None;
             logged = false;
             continue;
         }
@@ -203,7 +203,7 @@ pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
             () = daemon.stop.cancelled() => return,
             responses = poll_members(&member) => responses,
         };
-        *lock(&member.quorum_poll) = Some(PollResult { last_contact_ms, responses });
+        *member.quorum_poll.lock() = Some(PollResult { last_contact_ms, responses });
         if let Some(status) = current_status(&member).filter(|_| !logged) {
             daemon.record_event(None, "cluster", &status.text);
             logged = true;

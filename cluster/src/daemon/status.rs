@@ -17,7 +17,7 @@ use super::member::Member;
 use super::messages::{MasterInfo, STATUS, StatusRequest, VERSION};
 use super::{
     AdmissionStatus, Daemon, HistoryStatus, NodeTimingStatus, ProfileStatus, QuorumLossStatus, accounts,
-    discovery, history, lock, master, quorum_loss, roles, timing,
+    discovery, history, master, quorum_loss, roles, timing,
 };
 use crate::beacon::WaitingMachine;
 use crate::raft_node::RaftView;
@@ -178,7 +178,7 @@ pub struct NodeEvent {
 
 /// Returns the cluster status as seen from this node. A follower queries the master first.
 pub(super) async fn status(daemon: &Daemon) -> Status {
-    let events = lock(&daemon.events).iter().rev().cloned().collect();
+    let events = daemon.events.lock().iter().rev().cloned().collect();
     let base = Status { version: 1, events, ..Status::default() };
     if let Some(why) = &daemon.eviction_reason {
         let shards = ShardCounts { total: SHARDS, owned: 0 };
@@ -211,7 +211,7 @@ pub(super) async fn status(daemon: &Daemon) -> Status {
         status.majority = Some(quorum_loss);
     }
     if let Some(mine) = status.nodes.iter_mut().find(|node| node.id == member.id()) {
-        let registry = lock(&daemon.registry);
+        let registry = daemon.registry.lock();
         mine.services = registry.services(boot_ms());
         mine.service_health = registry.health(boot_ms());
         let duties = accounts::restrict_capabilities(registry.capabilities(boot_ms()), &member);

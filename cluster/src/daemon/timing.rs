@@ -5,7 +5,7 @@
 use super::member::Member;
 use super::messages::MasterInfo;
 use super::sock::HttpError;
-use super::{Daemon, DaemonError, lock, status};
+use super::{Daemon, DaemonError, status};
 use crate::identity::Identity;
 use crate::profile::headroom::{LatencyKind, LatencyStats};
 use crate::profile::{Profile, ProfileChange, ProfileState, ReportedProfile, SavedProfile};
@@ -88,12 +88,12 @@ pub(super) async fn measure(daemon: Arc<Daemon>) {
         }
         let now = monotonic_ms();
         let expected_ms = i64::try_from(SLEEP_DURATIONS[phase].as_millis()).unwrap_or(0);
-        lock(&daemon.gauge).record(now, LatencyKind::Stall, now - before - expected_ms);
+        daemon.gauge.lock().record(now, LatencyKind::Stall, now - before - expected_ms);
         if now - last_sync >= SYNC_INTERVALS_MS[phase] {
             let probe = probe.clone();
             let written = tokio::task::spawn_blocking(move || write_and_sync(&probe));
             match written.await.map_err(io::Error::other).flatten() {
-                Ok(()) => lock(&daemon.gauge).record(now, LatencyKind::DiskSync, monotonic_ms() - now),
+                Ok(()) => daemon.gauge.lock().record(now, LatencyKind::DiskSync, monotonic_ms() - now),
                 Err(error) => tracing::debug!(%error, "cannot measure disk latency"),
             }
             last_sync = monotonic_ms();
@@ -103,7 +103,7 @@ pub(super) async fn measure(daemon: Arc<Daemon>) {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, self_handshake(&identity)).await {
                 Ok(Err(error)) => tracing::debug!(%error, "cannot measure handshake latency"),
                 // A handshake that times out is recorded with the time spent waiting.
-                _ => lock(&daemon.gauge).record(now, LatencyKind::Handshake, monotonic_ms() - begin),
+                _ => daemon.gauge.lock().record(now, LatencyKind::Handshake, monotonic_ms() - begin),
             }
             last_handshake = monotonic_ms();
         }
@@ -132,7 +132,7 @@ fn write_and_sync(path: &Path) -> io::Result<()> {
 
 /// Returns this machine's timing measurements.
 pub(super) fn margins(daemon: &Daemon) -> LatencyStats {
-    lock(&daemon.gauge).stats(monotonic_ms())
+    daemon.gauge.lock().stats(monotonic_ms())
 }
 
 /// Returns the timing profile for a new cluster: the configured one, or the one that fits the measurements.

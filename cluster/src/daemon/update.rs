@@ -7,7 +7,7 @@ pub(super) use image_store::{ImageStore, read_chunk, receive};
 
 use super::member::Member;
 use super::sock::HttpError;
-use super::{Daemon, lock, master, status};
+use super::{Daemon, master, status};
 use crate::state::Command;
 use crate::update::{
     DEFAULT_OBSERVATION_MS, Image, Planner, Rollout, RolloutEntry, RolloutError, RolloutPlan, RolloutView,
@@ -74,7 +74,7 @@ pub(super) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
         let (machine_state, free_bytes) =
             tokio::join!(run_blocking(move || Ok(host.state())), async { daemon.image_store.free_space() },);
         let command = {
-            let mut inner = lock(&daemon.image_store.inner);
+            let mut inner = daemon.image_store.inner.lock();
             match machine_state {
                 Ok(machine_state) => inner.machine_state = machine_state,
                 Err(error) => tracing::warn!(error, "cannot read this machine's update state"),
@@ -97,7 +97,7 @@ async fn execute(daemon: &Daemon, member: &Member, machine: &Arc<dyn Machine>, c
     let id = command.begun_ms;
     if command.action == UpdateAction::Fetch {
         let (stored, failed) = {
-            let inner = lock(&daemon.image_store.inner);
+            let inner = daemon.image_store.inner.lock();
             (inner.stored.clone(), inner.failed.clone())
         };
         if stored.as_ref() == Some(&command.image) || failed.is_some_and(|(rollout_id, _)| rollout_id == id) {
@@ -114,13 +114,13 @@ async fn execute(daemon: &Daemon, member: &Member, machine: &Arc<dyn Machine>, c
                     "update",
                     &format!("failed to receive image {}: {why}", command.image.version),
                 );
-                lock(&daemon.image_store.inner).failed = Some((id, why));
+                daemon.image_store.inner.lock().failed = Some((id, why));
             }
         }
         return;
     }
     {
-        let mut inner = lock(&daemon.image_store.inner);
+        let mut inner = daemon.image_store.inner.lock();
         if command.action == UpdateAction::Write && inner.stored.as_ref() != Some(&command.image) {
             inner.failed = Some((id, "the image was replaced during the update; upload it again".to_owned()));
             return;
@@ -156,7 +156,7 @@ async fn execute(daemon: &Daemon, member: &Member, machine: &Arc<dyn Machine>, c
             "update",
             &format!("failed to submit the update request to the machine: {why}"),
         );
-        lock(&daemon.image_store.inner).failed = Some((id, why));
+        daemon.image_store.inner.lock().failed = Some((id, why));
     }
 }
 

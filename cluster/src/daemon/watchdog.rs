@@ -1,6 +1,6 @@
 //! Watchdog for this node's services and for Raft.
 
-use super::{Daemon, DaemonError, lock};
+use super::{Daemon, DaemonError};
 use crate::recovery::Eviction;
 use crate::types::boot_ms;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) async fn run(daemon: Arc<Daemon>) {
         let member = daemon.member();
         let profile =
             member.as_ref().map_or(daemon.config.raft.profile, |member| member.node.election_profile());
-        lock(&daemon.registry).set_profile(profile);
+        daemon.registry.lock().set_profile(profile);
         let moves = member.as_ref().map(|member| member.outgoing_moves()).unwrap_or_default();
         // If this process (and possibly the whole machine) stalled, heartbeats are still queued on the
         // socket. Allow time to read them before treating a service as hung.
@@ -38,9 +38,9 @@ pub(super) async fn run(daemon: Arc<Daemon>) {
         let stalled = now - last_tick > 5 * i64::try_from(POLL_INTERVAL.as_millis()).unwrap_or(i64::MAX / 8);
         last_tick = now;
         if stalled {
-            lock(&daemon.registry).extend_deadlines(now);
+            daemon.registry.lock().extend_deadlines(now);
         }
-        let (kill, events) = lock(&daemon.registry).tick(!moves.is_empty(), now);
+        let (kill, events) = daemon.registry.lock().tick(!moves.is_empty(), now);
         for process in kill {
             process.kill();
         }

@@ -9,9 +9,9 @@ use super::sock::HttpError;
 use crate::key::ClusterKey;
 use elpis_node_api::atomic_file::write_atomic;
 use hyper::StatusCode;
+use parking_lot::Mutex;
 use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::Path;
-use std::sync::Mutex;
 
 const FILE: &str = "worker.state";
 
@@ -52,7 +52,7 @@ fn read(path: &Path, key: &ClusterKey) -> IoResult<String> {
 
 fn write(path: &Path, key: &ClusterKey, text: &str) -> IoResult<()> {
     let encrypted = key.encrypt(FILE, text).ok_or_else(|| Error::other("encryption failed"))?;
-    let _writing = super::lock(&WRITING);
+    let _writing = WRITING.lock();
     write_atomic(path, encrypted.as_bytes(), 0o600)
 }
 

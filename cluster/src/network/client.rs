@@ -23,11 +23,12 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -125,7 +126,7 @@ impl Peers {
         if let Some((id, _)) = peers.find(matches_pin) {
             return Some(*id);
         }
-        let relayed = self.relayed.lock().unwrap_or_else(PoisonError::into_inner);
+        let relayed = self.relayed.lock();
         relayed.iter().find(matches_pin).map(|(id, _)| *id)
     }
 
@@ -137,7 +138,7 @@ impl Peers {
             Some(known) if known.state == NodeState::Removed => None,
             Some(known) => Some((known.spki.clone(), known.address.clone())),
             None => {
-                let relayed = self.relayed.lock().unwrap_or_else(PoisonError::into_inner);
+                let relayed = self.relayed.lock();
                 let at_join = self.identity.enrollment.as_ref()?.peers.get(&node);
                 let peer = at_join.or_else(|| relayed.get(&node))?;
                 Some((peer.spki.clone(), peer.address.clone()))
@@ -178,7 +179,7 @@ impl Peers {
                 }
                 if hello.is_later_generation(&me) {
                     let marker = Eviction::new(hello.cluster.clone(), hello.generation, node);
-                    self.eviction.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(marker);
+                    self.eviction.lock().get_or_insert(marker);
                 }
                 match hello.incompatibility(&me) {
                     Some(why) => Err(NetError::Refused { node, why }),
@@ -204,7 +205,7 @@ impl Peers {
         ttl: Duration,
     ) -> Result<Vec<u8>, NetError> {
         let slot = {
-            let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut slots = self.slots.lock();
             Arc::clone(slots.entry((node, lane)).or_default())
         };
         let exchange_future = async {

@@ -6,7 +6,6 @@ use crate::state::{ApplyOutcome, Command};
 use crate::types::{Outcome, Proposal};
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// How long a proposal waits for a leader to accept it.
@@ -85,7 +84,7 @@ impl Inner {
         kind: String,
         body: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
-        let handler = self.handler.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let handler = self.handler.read().clone();
         match handler {
             Some(handler) => handler(peer, kind, body).await,
             None => Err("this node is not accepting calls yet".to_owned()),

@@ -7,8 +7,8 @@ use futures_util::future::BoxFuture;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
 use serde::{Serialize, de::DeserializeOwned};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
@@ -51,7 +51,7 @@ impl Service for Inner {
             return Err(why);
         }
         let now = monotonic_ms();
-        let mut boot_ids = self.boot_ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut boot_ids = self.boot_ids.lock();
         match boot_ids.get(&peer) {
             // Two machines share one identity: the one that connected first wins.
             Some((boot, last_seen_ms))
@@ -74,9 +74,7 @@ impl Service for Inner {
         kind: FrameKind,
         body: Vec<u8>,
     ) -> BoxFuture<'static, Result<Vec<u8>, String>> {
-        if let Some((_, last_seen_ms)) =
-            self.boot_ids.lock().unwrap_or_else(PoisonError::into_inner).get_mut(&peer)
-        {
+        if let Some((_, last_seen_ms)) = self.boot_ids.lock().get_mut(&peer) {
             *last_seen_ms = monotonic_ms();
         }
         Box::pin(async move {

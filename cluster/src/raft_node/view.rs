@@ -5,8 +5,8 @@ use crate::types::{Config, boot_ms, monotonic_ms};
 pub use elpis_cluster_core::raft_view::RaftView;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -67,14 +67,13 @@ pub(super) async fn watch_elections(inner: Arc<Inner>, stop: CancellationToken) 
             let current = metrics.borrow_watched();
             (current.state, current.vote.leader_id.term)
         };
-        let is_recorded =
-            inner.elected.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|e| e.term == term);
+        let is_recorded = inner.elected.lock().is_some_and(|e| e.term == term);
         if state == ServerState::Leader && !is_recorded {
             let at_boot_ms = boot_ms();
             match inner.store.previous_leader(term, inner.id).await {
                 Ok(predecessor) => {
                     let elected = Elected { term, at_boot_ms, predecessor };
-                    *inner.elected.lock().unwrap_or_else(PoisonError::into_inner) = Some(elected);
+                    *inner.elected.lock() = Some(elected);
                 }
                 Err(error) => tracing::error!(%error, "cannot read the Raft log"),
             }
@@ -93,7 +92,7 @@ impl Inner {
 
     pub(super) fn view(&self) -> RaftView {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let elected = *self.elected.lock().unwrap_or_else(PoisonError::into_inner);
+        let elected = *self.elected.lock();
         let transferring = self.transferring.load(Ordering::SeqCst);
         raft_view_of(&metrics, elected, transferring, boot_ms(), |age| self.boot_time_of(age))
     }
@@ -103,7 +102,7 @@ impl Inner {
     fn boot_time_of(&self, age: Duration) -> Option<i64> {
         let (boot, monotonic) = (boot_ms(), monotonic_ms());
         let age = i64::try_from(age.as_millis()).ok()?.saturating_add(1);
-        let mut suspend = self.suspend.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suspend = self.suspend.lock();
         if (boot - monotonic - suspend.0).abs() > 50 {
             *suspend = (boot - monotonic, monotonic);
         }

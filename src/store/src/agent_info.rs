@@ -10,11 +10,11 @@ use crate::schema_state::is_schema_outdated;
 use crate::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{AgentId, AgentInfo};
+use parking_lot::Mutex;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 const LOAD: &str =
     "SELECT i.id_agent, i.info FROM tagent a JOIN tagent_info i ON i.id_agent=a.id_agent WHERE ";
@@ -82,13 +82,12 @@ pub(crate) struct MissedInfos {
 
 impl MissedInfos {
     fn add(&self, agents: impl Iterator<Item = AgentId>) {
-        self.agents.lock().unwrap_or_else(PoisonError::into_inner).extend(agents);
+        self.agents.lock().extend(agents);
         self.any.store(true, Ordering::Release);
     }
 
     fn take(&self, agent: AgentId) -> bool {
-        self.any.load(Ordering::Acquire)
-            && self.agents.lock().unwrap_or_else(PoisonError::into_inner).remove(&agent)
+        self.any.load(Ordering::Acquire) && self.agents.lock().remove(&agent)
     }
 }
 

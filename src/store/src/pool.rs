@@ -10,13 +10,14 @@ pub(crate) use primary::ServerState;
 use crate::error::{self, NO_VARIABLE};
 use crate::secrets::{ConversionPosition, KeyCache};
 use crate::{Endpoint, Scope, StoreError, boxed};
+use parking_lot::{Mutex, RwLock};
 use primary::PrimaryTracker;
 use sqlx::mysql::{MySqlConnection, MySqlPool, MySqlPoolOptions};
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Executor, MySql};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -140,7 +141,7 @@ impl Store {
         let pool = pool_options(self.0.max_connections, self.0.routing).connect_lazy_with(e.options()?);
         let old = {
             let mut tracker = self.tracker();
-            let mut guard = self.0.pool.write().unwrap_or_else(PoisonError::into_inner);
+            let mut guard = self.0.pool.write();
             if e.epoch <= *self.0.epoch.borrow() {
                 return Ok(());
             }
@@ -167,7 +168,7 @@ impl Store {
 
     /// Returns the path of the database's Unix socket, if it is reached through one.
     pub(crate) fn socket(&self) -> Option<PathBuf> {
-        let pool = self.0.pool.read().unwrap_or_else(PoisonError::into_inner);
+        let pool = self.0.pool.read();
         pool.connect_options().get_socket().cloned()
     }
 
@@ -212,7 +213,7 @@ impl Store {
     }
 
     fn current_pool(&self) -> (MySqlPool, watch::Receiver<u64>) {
-        let guard = self.0.pool.read().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.0.pool.read();
         (guard.clone(), self.0.epoch.subscribe())
     }
 

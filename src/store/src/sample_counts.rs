@@ -5,8 +5,8 @@
 
 use crate::db_accounts::TablePrivileges;
 use crate::schema_state::or_default_before_migration;
+use parking_lot::Mutex;
 use sqlx::mysql::MySqlConnection;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Days for which the counts are retained.
 pub(crate) const RETENTION_DAYS: u32 = 7;
@@ -77,19 +77,15 @@ impl SampleCounts {
 pub(crate) struct PendingCounts(Mutex<(SampleCounts, i64)>);
 
 impl PendingCounts {
-    fn lock(&self) -> MutexGuard<'_, (SampleCounts, i64)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn add(&self, counts: SampleCounts) {
-        let (pending, _) = &mut *self.lock();
+        let (pending, _) = &mut *self.0.lock();
         pending.received += counts.received;
         pending.unchanged += counts.unchanged;
     }
 
     /// Takes the counts if they are due for writing, and otherwise returns zeros. `now` is 0 for a batch without a time.
     pub(crate) fn take_due(&self, now: i64) -> SampleCounts {
-        let (pending, written_at) = &mut *self.lock();
+        let (pending, written_at) = &mut *self.0.lock();
         if now == 0 || pending.received == 0 || now.abs_diff(*written_at) < WRITE_INTERVAL_S {
             return SampleCounts::default();
         }

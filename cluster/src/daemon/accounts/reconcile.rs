@@ -6,8 +6,8 @@
 use super::{
     Account, AdminCredentials, NO_KEY_ERROR, ProvisionRequest, admin_credentials, timeout_error, user,
 };
+use crate::daemon::Daemon;
 use crate::daemon::member::Member;
-use crate::daemon::{Daemon, lock};
 use crate::database::Group;
 use crate::state::{ClusterState, Command, MANAGED, NodeState, Secret};
 use elpis_node_api::{Database, NodeId, Role};
@@ -57,12 +57,12 @@ pub(in crate::daemon) async fn run(daemon: Arc<Daemon>, member: Arc<Member>) {
                     if errors.should_report(&error, Instant::now()) {
                         daemon.record_event(None, "accounts", &error);
                     }
-                    *lock(&member.accounts_error) = error;
+                    *member.accounts_error.lock() = error;
                 }
             }
         } else {
             errors = ErrorTracker::default();
-            lock(&member.accounts_error).clear();
+            member.accounts_error.lock().clear();
         }
         tokio::select! {
             () = daemon.stop.cancelled() => return,
@@ -100,7 +100,7 @@ async fn reconcile(daemon: &Daemon, member: &Member, term: u64, full_pass: bool)
     };
     let Some(database) = state.database.as_ref().filter(|database| database.ready || created(database))
     else {
-        lock(&member.accounts_error).clear();
+        member.accounts_error.lock().clear();
         return Ok(());
     };
     // Skip the full pass for a managed database, where nothing else drops accounts. Account statements are
@@ -110,7 +110,7 @@ async fn reconcile(daemon: &Daemon, member: &Member, term: u64, full_pass: bool)
     // The schema of a managed database is migrated by the master, which may run a newer version.
     let migrate = database.mode == MANAGED && (full_pass || !database.ready);
     if pending.is_empty() && !migrate {
-        lock(&member.accounts_error).clear();
+        member.accounts_error.lock().clear();
         return Ok(());
     }
     let key = member.key.as_ref().ok_or(NO_KEY_ERROR)?;
@@ -166,7 +166,7 @@ async fn reconcile(daemon: &Daemon, member: &Member, term: u64, full_pass: bool)
         })?;
         tracing::info!(created, dropped, epoch = database.epoch, "updated database accounts");
     }
-    lock(&member.accounts_error).clear();
+    member.accounts_error.lock().clear();
     Ok(())
 }
 
@@ -187,7 +187,7 @@ async fn provision(
         if elapsed < REVIEW_INTERVAL * 2 {
             daemon.record_event(None, "accounts", &progress);
         }
-        *lock(&member.accounts_error) = progress;
+        *member.accounts_error.lock() = progress;
         let view = member.node.raft_view();
         let is_same_database = member.state().database.as_ref().is_some_and(|database| database.epoch == epoch);
         elapsed < limit && view.is_leader && view.term == term && is_same_database

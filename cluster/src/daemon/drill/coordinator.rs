@@ -8,7 +8,7 @@ use super::steps::{self, Action, Observation};
 use crate::bootstrap;
 use crate::daemon::admin::{self, NodeRequest};
 use crate::daemon::member::Member;
-use crate::daemon::{Daemon, interval, lock, status};
+use crate::daemon::{Daemon, interval, status};
 use crate::types::boot_ms;
 use elpis_node_api::atomic_file::write_atomic;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Task {
     async fn tick(&mut self) {
         let me = self.member.id();
         let exchange_interval_ms = {
-            let log = lock(&self.daemon.drills.log);
+            let log = self.daemon.drills.log.lock();
             match log.running() {
                 Some(_) if log.coordinated_by(me).is_some() => 0,
                 Some(_) => RUNNING_EXCHANGE_INTERVAL_MS,
@@ -69,7 +69,7 @@ impl Task {
             return;
         }
         let (coordinated, abandoned) = {
-            let log = lock(&self.daemon.drills.log);
+            let log = self.daemon.drills.log.lock();
             (log.coordinated_by(me).cloned(), log.abandoned(me, boot_ms()).cloned())
         };
         if let Some(drill) = coordinated {
@@ -89,7 +89,7 @@ impl Task {
 
     async fn advance(&mut self, mut drill: Drill, peers: &Peers) {
         let status = status::status(&self.daemon).await;
-        let run_counts = *lock(&self.daemon.drills.run_counts);
+        let run_counts = *self.daemon.drills.run_counts.lock();
         let seen = Observation { now_ms: self.member.cluster_now_ms(), status: &status, peers, run_counts };
         let before = drill.clone();
         let action = steps::advance(&mut drill, &seen);
@@ -112,10 +112,10 @@ impl Task {
     /// Saves a changed drill and sends it to the other daemons. Returns `false` if another has taken over.
     async fn publish(&mut self, drill: &mut Drill) -> bool {
         drill.progress.revision += 1;
-        lock(&self.daemon.drills.log).merge(drill.clone(), boot_ms());
+        self.daemon.drills.log.lock().merge(drill.clone(), boot_ms());
         self.save().await;
         peers::exchange(&self.daemon, &self.member).await;
-        lock(&self.daemon.drills.log).newest_first().any(|known| known == drill)
+        self.daemon.drills.log.lock().newest_first().any(|known| known == drill)
     }
 
     async fn perform(&self, drill: &Drill, action: Action) -> Result<(), String> {
@@ -136,7 +136,7 @@ impl Task {
     /// Writes the log to disk if it has changed. After an error, the next change causes another attempt.
     async fn save(&mut self) {
         let body = {
-            let log = lock(&self.daemon.drills.log);
+            let log = self.daemon.drills.log.lock();
             if std::mem::replace(&mut self.saved_changes, log.changes) == log.changes {
                 return;
             }

@@ -3,9 +3,9 @@
 //! services do nothing. The node therefore needs no other node in order to return.
 
 use super::record::{Kind, Step};
+use crate::daemon::Daemon;
 use crate::daemon::member::Member;
 use crate::daemon::pidfd::Process;
-use crate::daemon::{Daemon, lock};
 use crate::types::boot_ms;
 use elpis_node_api::DatabaseKind;
 use rustix::process::{Signal, getpid, kill_process};
@@ -26,7 +26,7 @@ const RESPONSE_DELAY: Duration = Duration::from_millis(20);
 /// Crashes this node shortly, provided that the running drill calls for it.
 pub(super) async fn schedule(daemon: &Arc<Daemon>, member: &Member, id: i64) -> Result<(), String> {
     let name = member.state().nodes.get(&member.id()).map(|node| node.name.clone());
-    let is_due = lock(&daemon.drills.log).running().is_some_and(|drill| {
+    let is_due = daemon.drills.log.lock().running().is_some_and(|drill| {
         (drill.id, drill.kind, drill.step) == (id, Kind::Abrupt, Step::FailingOver)
             && name.as_ref() == Some(&drill.node)
     });
@@ -50,7 +50,7 @@ fn kill_node(daemon: &Daemon) {
     let servers: Vec<Process> =
         DatabaseKind::ALL.into_iter().filter_map(|kind| database_server(data_dir, kind)).collect();
     // Lease renewals need this lock, so none can report the killed services to the master.
-    let registry = lock(&daemon.registry);
+    let registry = daemon.registry.lock();
     registry.processes().chain(&servers).for_each(Process::kill);
     if let Err(error) = kill_process(getpid(), Signal::KILL) {
         tracing::error!(%error, "failover drill: cannot kill the node daemon");

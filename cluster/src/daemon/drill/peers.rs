@@ -3,8 +3,8 @@
 use super::log::MAX_DRILLS;
 use super::record::Drill;
 use super::{StartRequest, crash};
+use crate::daemon::Daemon;
 use crate::daemon::member::Member;
-use crate::daemon::{Daemon, lock};
 use crate::types::boot_ms;
 use elpis_node_api::NodeId;
 use futures_util::future::join_all;
@@ -70,7 +70,7 @@ pub(super) async fn call<T: DeserializeOwned>(
 /// Exchanges drills with all other members.
 pub(super) async fn exchange(daemon: &Daemon, member: &Member) -> Peers {
     let request = {
-        let log = lock(&daemon.drills.log);
+        let log = daemon.drills.log.lock();
         Request::Exchange {
             latest: log.newest_first().next().cloned().map(Box::new),
             finished: log.newest_first().filter(|drill| drill.is_finished()).map(|drill| drill.id).collect(),
@@ -82,7 +82,7 @@ pub(super) async fn exchange(daemon: &Daemon, member: &Member) -> Peers {
     let responses =
         join_all(others.iter().map(|id| call::<PeerReport>(member, *id, &request, CALL_TIMEOUT))).await;
     let mut peers = Peers::from([(member.id(), Ok(local_report(daemon, Vec::new())))]);
-    let mut log = lock(&daemon.drills.log);
+    let mut log = daemon.drills.log.lock();
     for (id, mut response) in others.into_iter().zip(responses) {
         if let Ok(report) = &mut response {
             for drill in report.drills.drain(..) {
@@ -99,8 +99,8 @@ pub(super) async fn exchange(daemon: &Daemon, member: &Member) -> Peers {
 }
 
 fn local_report(daemon: &Daemon, drills: Vec<Drill>) -> PeerReport {
-    let is_backing_up = lock(&daemon.last_backup).as_ref().is_some_and(|(_, state)| state.borrow().running);
-    PeerReport { drills, is_backing_up, last_stored: lock(&daemon.registry).last_stored() }
+    let is_backing_up = daemon.last_backup.lock().as_ref().is_some_and(|(_, state)| state.borrow().running);
+    PeerReport { drills, is_backing_up, last_stored: daemon.registry.lock().last_stored() }
 }
 
 /// Handles a [`Request`] from another daemon.
@@ -115,7 +115,7 @@ pub(in crate::daemon) async fn handle_call(
         Request::Exchange { latest, mut finished, is_coordinator } => {
             finished.truncate(MAX_DRILLS);
             let missing = {
-                let mut log = lock(&daemon.drills.log);
+                let mut log = daemon.drills.log.lock();
                 if let Some(latest) = latest {
                     log.merge(*latest, boot_ms());
                 }

@@ -2,9 +2,9 @@
 //! responds with commands and proposes Raft entries.
 
 use super::propose;
+use crate::daemon::Daemon;
 use crate::daemon::member::Member;
 use crate::daemon::messages::{GroupCommand, GroupReport, POKE, ReplicaInfo};
-use crate::daemon::{Daemon, lock};
 use crate::database::{
     AppliedPositions, BlockedFailover, Disks, Entry, Group, MemberReport, Planner, PrimaryChange,
     SupervisorCommand, applied_positions, blocked_failover,
@@ -12,10 +12,11 @@ use crate::database::{
 use crate::raft_node::RaftView;
 use crate::state::{ClusterState, Command, NodeState};
 use elpis_node_api::{DatabaseKind, NodeId};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Timeout for asking a node to renew immediately.
@@ -53,12 +54,12 @@ struct PendingChange {
 impl GroupCoordinator {
     /// Clears the state; called when this node is not the master.
     pub(super) fn reset(&self) {
-        *lock(&self.inner) = Inner::default();
+        *self.inner.lock() = Inner::default();
     }
 
     /// Returns the latest member status report and the replication lag of each node.
     pub(super) fn reports(&self, now_ms: i64) -> BTreeMap<NodeId, ReplicaInfo> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let replica_info = |node: &NodeId, report: &MemberReport| ReplicaInfo {
             lag_ms: inner.planner.lag_ms(report, now_ms),
             disks: inner.disks.get(node).cloned().unwrap_or_default(),
@@ -69,7 +70,7 @@ impl GroupCoordinator {
 
     /// Stores a node's status report.
     pub(super) fn record_report(&self, term: u64, node: NodeId, group_report: GroupReport) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.enter_term(term);
         inner.reports.insert(node, group_report.report);
         inner.disks.insert(node, group_report.disks);
@@ -77,7 +78,7 @@ impl GroupCoordinator {
 
     /// Returns the missing nodes that the database replication group is waiting for, if any.
     pub(super) fn waiting_for(&self, state: &ClusterState) -> Option<BlockedFailover> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let group = state.group.as_ref()?;
         // A newly elected master may not have reports from all nodes yet.
         blocked_failover(group, &state.live_nodes(), &inner.reports)
@@ -85,14 +86,14 @@ impl GroupCoordinator {
 
     /// Returns the nodes that have a dedicated disk for `what`.
     fn nodes_with_disk(&self, what: &str) -> BTreeSet<NodeId> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let with = inner.disks.iter().filter(|(_, disks)| disks.disks.iter().any(|disk| disk.what == what));
         with.map(|(node, _)| *node).collect()
     }
 
     /// Returns the current command for a node.
     pub(super) fn command_for(&self, node: NodeId) -> Option<GroupCommand> {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let order = inner.orders.get(&node)?.clone();
         Some(GroupCommand { round: inner.round, order, applied: Some(inner.applied.clone()) })
     }
@@ -131,7 +132,7 @@ pub(super) fn plan(
         DatabaseKind::History => member.master.groups.main.nodes_with_disk("history"),
     };
     let (entry, changed, event, plan_reason) = {
-        let mut inner = lock(&coordinator.inner);
+        let mut inner = coordinator.inner.lock();
         inner.enter_term(view.term);
         let live = state.live_nodes();
         inner.reports.retain(|node, _| live.contains(node));

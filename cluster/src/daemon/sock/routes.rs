@@ -5,8 +5,8 @@ use super::response::{Body, HttpError, error_response, json, text};
 use crate::daemon::member::Member;
 use crate::daemon::pidfd::Process;
 use crate::daemon::{
-    Daemon, add_node, admin, audit, backup, discovery, drill, formation, history, lock, log_level,
-    lost_primary, recover, restore, roles, status, timing, update, worker_state,
+    Daemon, add_node, admin, audit, backup, discovery, drill, formation, history, log_level, lost_primary,
+    recover, restore, roles, status, timing, update, worker_state,
 };
 use crate::types::boot_ms;
 use elpis_node_api::{
@@ -55,7 +55,7 @@ async fn route(
             let role =
                 beat.role.ok_or_else(|| HttpError::bad_request("a heartbeat must include its role"))?;
             peer.trust.authorize_role(role)?;
-            lock(&daemon.registry).record_heartbeat(role, &beat, boot_ms())?;
+            daemon.registry.lock().record_heartbeat(role, &beat, boot_ms())?;
             json(&EmptyResponse {})
         }
         (&Method::POST, "/v1/hello") => {
@@ -69,7 +69,7 @@ async fn route(
             check_version(released.version)?;
             peer.trust.authorize_role(released.role)?;
             let member = require_member(daemon)?;
-            lock(&daemon.registry).record_released(&released)?;
+            daemon.registry.lock().record_released(&released)?;
             member.renew_now.notify_one();
             json(&EmptyResponse {})
         }
@@ -77,7 +77,7 @@ async fn route(
             let done: TrafficAck = read_json(body).await?;
             check_version(done.version)?;
             peer.trust.authorize_role(Role::DbGate)?;
-            lock(&daemon.registry).ensure_current(Role::DbGate, done.incarnation)?;
+            daemon.registry.lock().ensure_current(Role::DbGate, done.incarnation)?;
             require_member(daemon)?.supervisors.get(done.database).ack_traffic(done);
             json(&EmptyResponse {})
         }
@@ -95,7 +95,7 @@ async fn route(
             let report: EventReport = read_json(body).await?;
             check_version(report.version)?;
             peer.trust.authorize_role(report.role)?;
-            lock(&daemon.registry).ensure_current(report.role, report.incarnation)?;
+            daemon.registry.lock().ensure_current(report.role, report.incarnation)?;
             let kind: String = report.kind.chars().take(64).collect();
             let message: String = report.text.chars().take(MAX_EVENT_CHARS).collect();
             daemon.record_event(Some(report.role), &kind, &message);
@@ -118,7 +118,7 @@ async fn route(
             formation::join(daemon, read_json(body).await?)?;
             json(&EmptyResponse {})
         }
-        (&Method::GET, "/v1/cluster/join") => json(&lock(&daemon.join).status()),
+        (&Method::GET, "/v1/cluster/join") => json(&daemon.join.lock().status()),
         (&Method::GET, "/v1/audit") => json(&audit::entries(&*require_member(daemon)?)),
         (&Method::POST, "/v1/audit") => {
             audit::record_for_user(&*require_member(daemon)?, read_json(body).await?).await?;
@@ -237,7 +237,7 @@ fn register_process(daemon: &Daemon, peer: Peer, hello: &Hello) -> Result<Welcom
         HttpError::bad_request(format!("process {} does not exist in this PID namespace", hello.pid))
     })?;
     let incarnation = {
-        let mut registry = lock(&daemon.registry);
+        let mut registry = daemon.registry.lock();
         registry.set_incarnation_base(member.state().incarnation_base(member.id()));
         registry.register(hello, process, boot_ms())?
     };

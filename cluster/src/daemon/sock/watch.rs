@@ -3,7 +3,7 @@
 
 use super::response::{Body, HttpError};
 use crate::daemon::member::Member;
-use crate::daemon::{Daemon, frame, lock};
+use crate::daemon::{Daemon, frame};
 use bytes::Bytes;
 use elpis_node_api::{Role, VERSION};
 use http_body_util::BodyExt;
@@ -45,7 +45,7 @@ pub(super) fn open(
     role: Role,
     incarnation: u64,
 ) -> Result<Response<Body>, HttpError> {
-    lock(&daemon.registry).ensure_current(role, incarnation)?;
+    daemon.registry.lock().ensure_current(role, incarnation)?;
     let (lines, body) = mpsc::channel(1);
     let daemon = Arc::clone(daemon);
     daemon.tasks.clone().spawn(async move {
@@ -70,7 +70,7 @@ async fn stream_frames(
     let mut sent_revision = None;
     loop {
         let started = Instant::now();
-        if lock(&daemon.registry).ensure_current(role, incarnation).is_err() {
+        if daemon.registry.lock().ensure_current(role, incarnation).is_err() {
             return;
         }
         states.borrow_and_update();
@@ -83,7 +83,7 @@ async fn stream_frames(
         };
         member.publish();
         let lease = *leases.borrow_and_update();
-        let log = lock(&daemon.log_overrides).get(Some(role));
+        let log = daemon.log_overrides.lock().get(Some(role));
         let line = frame::encode(
             &elpis_node_api::Frame {
                 version: VERSION,

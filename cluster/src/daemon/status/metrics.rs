@@ -1,7 +1,7 @@
 //! `GET /healthz` and `GET /metrics`, for load balancers and metrics collectors.
 
 use super::super::sock::HttpError;
-use super::super::{Daemon, lock, timing};
+use super::super::{Daemon, timing};
 use super::{disk, update};
 use crate::types::boot_ms;
 use elpis_node_api::Exposition;
@@ -86,7 +86,7 @@ pub(in crate::daemon) fn metrics(daemon: &Daemon) -> String {
 }
 
 fn add_services(metrics: &mut Exposition, daemon: &Daemon) {
-    let registry = lock(&daemon.registry);
+    let registry = daemon.registry.lock();
     super::load::add_metrics(metrics, &registry.health(boot_ms()));
     for (role, state) in registry.services(boot_ms()) {
         metrics

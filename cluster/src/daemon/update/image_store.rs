@@ -2,20 +2,21 @@
 //! or not at all.
 
 use super::{Machine, MachineState};
+use crate::daemon::Daemon;
 use crate::daemon::member::Member;
 use crate::daemon::messages::{IMAGE, ImageChunkRequest};
 use crate::daemon::sock::HttpError;
-use crate::daemon::{Daemon, lock};
 use crate::update::{Image, RolloutError, UpdateAction, UpdateCommand, UpdateReport};
 use aws_lc_rs::digest::{Context, SHA256};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout};
@@ -91,7 +92,7 @@ impl ImageStore {
     /// or its state has not been read yet.
     pub(in crate::daemon) fn version_report(&self) -> Option<UpdateReport> {
         self.machine.as_ref()?;
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let machine_state = inner.machine_state.clone();
         if machine_state.running.is_empty() {
             return None;
@@ -117,7 +118,7 @@ impl ImageStore {
 
     /// Stores the master's command from a renewal response.
     pub(in crate::daemon) fn set_command(&self, command: Option<UpdateCommand>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.uploaded &= command.is_none();
         inner.command = command;
     }
@@ -128,7 +129,7 @@ impl ImageStore {
             |inner: &Inner| inner.machine_state.confirmed && inner.machine_state.running == completed.version;
         let Ok(write_guard) = Arc::clone(&self.writing).try_lock_owned() else { return };
         {
-            let mut inner = lock(&self.inner);
+            let mut inner = self.inner.lock();
             if inner.uploaded || inner.stored.as_ref() != Some(completed) || !is_running(&inner) {
                 return;
             }
@@ -192,13 +193,13 @@ struct ActivityGuard<'a>(&'a ImageStore);
 
 impl ActivityGuard<'_> {
     fn set(&self, text: &str) {
-        text.clone_into(&mut lock(&self.0.inner).activity);
+        text.clone_into(&mut self.0.inner.lock().activity);
     }
 }
 
 impl Drop for ActivityGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.0.inner).activity.clear();
+        self.0.inner.lock().activity.clear();
     }
 }
 
@@ -233,7 +234,7 @@ async fn commit(
     });
     let result = result.await;
     // If the new image was rejected, the previous one is still there.
-    lock(&store.inner).stored = result.as_ref().ok().cloned().or_else(|| stored_image(&store.dir));
+    store.inner.lock().stored = result.as_ref().ok().cloned().or_else(|| stored_image(&store.dir));
     result
 }
 
@@ -269,7 +270,7 @@ async fn receive_all(daemon: &Daemon, body: &mut Incoming) -> Result<Image, Stri
     let store = &daemon.image_store;
     let why = "this machine is not an appliance; update it with its package manager";
     let machine = store.machine.clone().ok_or(why)?;
-    let blocker = lock(&store.inner).machine_state.blocker.clone();
+    let blocker = store.inner.lock().machine_state.blocker.clone();
     if !blocker.is_empty() {
         return Err(blocker);
     }
@@ -294,7 +295,7 @@ async fn receive_all(daemon: &Daemon, body: &mut Incoming) -> Result<Image, Stri
     ensure_no_rollout(daemon)?;
     activity.set("verifying the image");
     let image = commit(store, &machine, partial).await?;
-    lock(&store.inner).uploaded = true;
+    store.inner.lock().uploaded = true;
     Ok(image)
 }
 
@@ -308,7 +309,7 @@ fn ensure_no_rollout(daemon: &Daemon) -> Result<(), String> {
 /// Returns a chunk of this node's image to another node.
 pub(in crate::daemon) async fn read_chunk(daemon: Arc<Daemon>, request: Vec<u8>) -> Result<Vec<u8>, String> {
     let request: ImageChunkRequest = serde_json::from_slice(&request).map_err(|error| error.to_string())?;
-    let stored = lock(&daemon.image_store.inner).stored.clone();
+    let stored = daemon.image_store.inner.lock().stored.clone();
     let stored = stored
         .filter(|image| image.sha256 == request.sha256)
         .ok_or("this node does not have the requested image")?;
@@ -347,7 +348,7 @@ pub(super) async fn download(
     }
     activity.set("verifying the image");
     if commit(store, machine, partial).await? != *image {
-        lock(&store.inner).stored = None;
+        store.inner.lock().stored = None;
         return Err("the downloaded image does not match the requested one".to_owned());
     }
     Ok(())

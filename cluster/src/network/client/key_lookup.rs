@@ -5,7 +5,7 @@ use crate::identity::Peer;
 use crate::network::FrameKind;
 use crate::raft_node::{PIN_CALL, RPC_TIMEOUT, call_frame};
 use crate::state::{MAX_NODES, NodeState};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum number of members queried for a key, and the minimum interval between two lookups.
@@ -18,7 +18,7 @@ impl Peers {
     /// reports a removal overrides all others.
     pub(crate) async fn look_up_pin(self: &Arc<Self>, spki: &str) -> Option<u64> {
         {
-            let mut last_lookup = self.last_lookup.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_lookup = self.last_lookup.lock();
             // Rate limit, so that unknown peers cannot trigger unlimited lookups.
             if last_lookup.is_some_and(|at| at.elapsed() < MIN_LOOKUP_INTERVAL) {
                 return None;
@@ -56,7 +56,7 @@ impl Peers {
             node = id,
             "another member confirmed a node that was admitted while this node was offline"
         );
-        let mut relayed = self.relayed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut relayed = self.relayed.lock();
         if relayed.len() >= MAX_NODES {
             relayed.clear();
         }

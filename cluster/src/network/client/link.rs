@@ -98,8 +98,9 @@ pub(super) async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use parking_lot::Mutex;
     use std::collections::VecDeque;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
     use tokio::io::{DuplexStream, duplex};
     use tokio::time::{sleep, timeout};
 
@@ -122,7 +123,7 @@ mod tests {
         async fn request(&mut self, text: &str) -> String {
             let connections = Arc::clone(&self.connections);
             let connect = || {
-                let delays = connections.lock().unwrap().pop_front();
+                let delays = connections.lock().pop_front();
                 async move {
                     let delays = delays.ok_or(NetError::Unknown(2))?;
                     // Simulates the handshake.
@@ -184,6 +185,6 @@ mod tests {
             assert!(attempts < 300, "the link never reconnected");
         }
         assert!(begin.elapsed() > GRACE, "{:?}", begin.elapsed());
-        assert!(fixture.connections.lock().unwrap().is_empty());
+        assert!(fixture.connections.lock().is_empty());
     }
 }

@@ -6,13 +6,12 @@ use crate::recovery::Eviction;
 use crate::state::{Node, NodeState};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 impl Peers {
     /// Returns the eviction marker if a member of a later generation has been seen.
     pub(crate) fn eviction(&self) -> Option<Eviction> {
-        self.eviction.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.eviction.lock().clone()
     }
 
     /// Exchanges hellos with all other members once, within a timeout, to detect whether the cluster was

@@ -1,7 +1,7 @@
 //! A small cache whose entries expire.
 
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 /// Holds a limited number of values for a limited time. Times are in Unix seconds.
 pub(crate) struct ExpiringCache<K, V> {
@@ -17,14 +17,14 @@ impl<K: PartialEq, V: Clone> ExpiringCache<K, V> {
     }
 
     pub(crate) fn get(&self, key: &K, now: i64) -> Option<V> {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.lock();
         let (_, value, at) = entries.iter().find(|(other, ..)| other == key)?;
         (0..self.ttl_s).contains(&(now - at)).then(|| value.clone())
     }
 
     /// Adds or replaces an entry. If the cache is full, the oldest is removed.
     pub(crate) fn insert(&self, key: K, value: V, now: i64) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         entries.retain(|(other, _, at)| *other != key && now - at < self.ttl_s);
         if entries.len() >= self.capacity {
             entries.pop_front();

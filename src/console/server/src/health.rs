@@ -8,8 +8,9 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_node_api::{SELF_MONITORING_LEVEL, boottime_ms};
 use elpis_store::SelfMonitoringState;
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,13 +77,13 @@ pub(crate) struct Health(Mutex<Tracker>);
 impl Health {
     /// Returns the reason why the stored states may be out of date, or `None` while monitoring works.
     pub(crate) fn fault(&self) -> Option<Fault> {
-        self.lock().confirmed.clone()
+        self.0.lock().confirmed.clone()
     }
 
     /// Fails immediately, with the cause, while the node has neither quorum nor a database. A read would only
     /// time out.
     pub(crate) fn check_readable(&self) -> Result<(), ApiError> {
-        let tracker = self.lock();
+        let tracker = self.0.lock();
         tracker
             .confirmed
             .as_ref()
@@ -93,7 +94,7 @@ impl Health {
     /// Fails immediately, with the cause, while database reads time out or the node is cut off. The result lags a
     /// recovery by a few seconds, which suits pages, because they retry automatically.
     pub(crate) fn check_responsive(&self) -> Result<(), ApiError> {
-        let tracker = self.lock();
+        let tracker = self.0.lock();
         tracker
             .confirmed
             .as_ref()
@@ -114,10 +115,6 @@ impl Health {
             }
             None => Ok(()),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Tracker> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -149,7 +146,7 @@ pub(crate) async fn monitor(app: &App) {
                 now: app.now(),
             };
             {
-                let mut tracker = app.health.lock();
+                let mut tracker = app.health.0.lock();
                 tracker.is_cut_off = !has_lease && observation.state.is_err();
                 tracker.reads_time_out = reads_time_out;
                 // The node daemon reports a loss of quorum only after an election would have finished.

@@ -7,13 +7,14 @@ use nix::sys::signal::{Signal, killpg};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -140,7 +141,7 @@ fn run(file: &Path, request: RunRequest, limit: Duration) -> io::Result<Response
     let _ = killpg(group, Signal::SIGKILL);
     let status = child.wait()?;
     let _ = closed.recv_timeout(OUTPUT_CLOSE_TIMEOUT);
-    let summary = join_lines(tail.lock().unwrap_or_else(PoisonError::into_inner).make_contiguous());
+    let summary = join_lines(tail.lock().make_contiguous());
     Ok(match (timed_out, status.code()) {
         (true, _) => Response::Late(limit.as_secs(), summary),
         (false, Some(code)) => Response::Exit(code, summary),
@@ -171,7 +172,7 @@ fn capture_tail(mut output: io::PipeReader) -> (OutputTail, mpsc::Receiver<()>) 
     thread::spawn(move || {
         let mut buffer = [0; 4_096];
         while let Ok(read @ 1..) = output.read(&mut buffer) {
-            let mut tail = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tail = shared.lock();
             tail.extend(buffer.iter().take(read));
             let excess = tail.len().saturating_sub(OUTPUT_TAIL_BYTES);
             tail.drain(..excess);

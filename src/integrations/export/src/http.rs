@@ -214,7 +214,8 @@ mod tests {
     use super::*;
     use crate::Sender;
     use crate::tests::point;
-    use std::sync::{Arc, Mutex};
+    use parking_lot::Mutex;
+    use std::sync::Arc;
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
     fn points(times: &[i64]) -> Vec<Point> {
@@ -262,7 +263,7 @@ mod tests {
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
             stream.read_exact(&mut body).await.unwrap();
-            requests.lock().unwrap().push((head, String::from_utf8(body).unwrap()));
+            requests.lock().push((head, String::from_utf8(body).unwrap()));
             let response = format!("HTTP/1.1 {status} X\r\nretry-after: 9\r\ncontent-length: 0\r\n\r\n");
             stream.write_all(response.as_bytes()).await.unwrap();
         }
@@ -291,7 +292,7 @@ mod tests {
         );
         sender.deliver(&mut delivery).await.unwrap();
         assert_eq!((delivery.tally.sent, delivery.tally.refused), (4, 0));
-        let requests = requests.lock().unwrap();
+        let requests = requests.lock();
         let times = |body: &str| body.lines().filter_map(|line| line.chars().last()).collect::<String>();
         assert_eq!(
             Vec::from_iter(requests.iter().map(|(_, body)| times(body))),

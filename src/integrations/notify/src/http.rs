@@ -7,10 +7,10 @@ use elpis_monitor::format::ellipsize;
 use elpis_tls::outbound::Outbound;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
+use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderValue, RETRY_AFTER};
 use reqwest::{RequestBuilder, StatusCode, Url};
 use serde_json::Value;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -183,7 +183,7 @@ impl Throttle {
 
     /// Fails while the service's `Retry-After` lasts.
     pub(crate) fn check(&self) -> Result<(), Outcome> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         match state.paused_until.saturating_duration_since(Instant::now()) {
             Duration::ZERO => Ok(()),
             left => {
@@ -199,7 +199,7 @@ impl Throttle {
             return paused;
         }
         let start = {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.lock();
             let start = state.next_request.max(Instant::now());
             state.next_request = start + self.interval;
             start
@@ -208,7 +208,7 @@ impl Throttle {
             sleep_until(start).await;
         }
         let outcome = request.await;
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         // The service counts from when the request arrived, which may have been just now.
         state.next_request = state.next_request.max(Instant::now() + self.interval);
         if let Outcome::Retry(Retry { after: Some(after), reason, .. }) = &outcome {

@@ -1,10 +1,7 @@
 //! Limits the number of concurrent probes per target address.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use parking_lot::Mutex;
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 type SemaphoreMap = Arc<Mutex<HashMap<IpAddr, Arc<Semaphore>>>>;
@@ -31,7 +28,7 @@ impl TargetLimiter {
     /// Waits for permits to run `probes` probes against `address`, capped at the per-target limit.
     pub(crate) async fn acquire(&self, address: IpAddr, probes: usize) -> TargetPermit {
         let semaphore = {
-            let mut map = self.map.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut map = self.map.lock();
             Arc::clone(map.entry(address).or_insert_with(|| Arc::new(Semaphore::new(self.max_per_target))))
         };
         // Create the guard before waiting, so that the map entry is also cleaned up if the wait is cancelled.
@@ -71,7 +68,7 @@ impl TargetPermit {
 impl Drop for TargetPermit {
     fn drop(&mut self) {
         self.permit = None;
-        let mut map = self.map.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut map = self.map.lock();
         // The map holds one reference and this guard the other, so no other probe is running or waiting.
         if Arc::strong_count(&self.semaphore) <= 2 {
             map.remove(&self.address);
@@ -104,7 +101,7 @@ mod tests {
         large.shrink_to(1);
         drop(limiter.acquire(a, 1).await);
         drop(large);
-        assert!(limiter.map.lock().unwrap().is_empty());
+        assert!(limiter.map.lock().is_empty());
     }
 
     /// Polls the future once and returns whether it is pending.

@@ -8,6 +8,7 @@ use crate::{Failure, LeaseGuard, ProbeFuture, ProbeJob, ProbeValue};
 use codec::Echo;
 use drops::DropCounter;
 use nix::sys::socket::{SockaddrStorage, recvfrom};
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
     collections::HashMap,
@@ -15,7 +16,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     os::fd::AsRawFd,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicU32, Ordering},
     },
     time::Duration,
@@ -201,10 +202,6 @@ impl IcmpSocket {
         Ok(icmp)
     }
 
-    fn pending(&self) -> std::sync::MutexGuard<'_, PendingMap> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reads one packet without blocking, and routes it to the check that is waiting for it, if any.
     fn receive(&self) -> io::Result<()> {
         let mut packet = [0_u8; 2048];
@@ -218,7 +215,7 @@ impl IcmpSocket {
             return Ok(());
         };
         let key = (from, if self.raw { echo.id } else { 0 }, echo.sequence);
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         if pending.get(&key).is_some_and(|(token, ..)| *token == echo.token)
             && let Some((_, sent, rtt_tx)) = pending.remove(&key)
         {
@@ -273,7 +270,7 @@ impl Ping {
             let key = (*address, if icmp.raw { id } else { 0 }, sequence);
             let packet = codec::encode_request(Echo { id, sequence, token }, icmp.v6);
             guard.ensure_valid()?;
-            icmp.pending().insert(key, (token, Instant::now(), self.rtt_tx.clone()));
+            icmp.pending.lock().insert(key, (token, Instant::now(), self.rtt_tx.clone()));
             self.keys.push((icmp.clone(), key));
             if let Err(error) = icmp.socket.send_to(&packet, SocketAddr::new(*address, 0)).await {
                 tracing::debug!(%address, %error, "failed to send an echo request");
@@ -298,7 +295,7 @@ impl Ping {
 impl Drop for Ping {
     fn drop(&mut self) {
         for (icmp, key) in &self.keys {
-            icmp.pending().remove(key);
+            icmp.pending.lock().remove(key);
         }
     }
 }

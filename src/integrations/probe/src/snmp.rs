@@ -26,12 +26,13 @@ use cache::Cache;
 use capacity::Capacities;
 use elpis_monitor::Check;
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use query::Query;
 use rows::NameTable;
 use security::{Security, User, UserKeys};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
@@ -119,10 +120,6 @@ impl SnmpClient {
         for (index, _) in queries {
             on_result(index, Err(Failure::failed("the row's index changed while it was being read")));
         }
-    }
-
-    fn capacities(&self) -> std::sync::MutexGuard<'_, Capacities> {
-        self.capacities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -247,7 +244,7 @@ impl<'a> Connection<'a> {
             let (device, start) = (self.device(attempt).await?, Instant::now());
             // When retrying an address, request one OID at a time, which every device supports.
             let is_retry = attempt >= self.job.addresses.len();
-            let capacity = if is_retry { 1 } else { self.client.capacities().get(device.peer, start) };
+            let capacity = if is_retry { 1 } else { self.client.capacities.lock().get(device.peer, start) };
             self.run_attempt(&device, batch, capacity, on_result).await?;
             if !batch.is_done() && attempt + 1 == self.attempts() {
                 device.ensure_not_ignored(start)?;
@@ -280,7 +277,7 @@ impl<'a> Connection<'a> {
                     let Some((request, response)) = completed else { return Ok(()) };
                     let step = batch.handle_response(device.peer, &request, response?);
                     if let Some(objects) = step.capacity
-                        && self.client.capacities().learn(device.peer, objects, Instant::now())
+                        && self.client.capacities.lock().learn(device.peer, objects, Instant::now())
                     {
                         tracing::debug!(device = %device.peer, objects, "reduced the number of OIDs per request for an SNMP device");
                     }

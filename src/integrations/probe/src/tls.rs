@@ -1,13 +1,14 @@
 //! TLS connections of probes, and the descriptions of their failures.
 
 use elpis_tls::{Trust, Verifier, crypto_provider};
+use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{AlertDescription, CertificateError, ClientConfig, Error};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client::TlsStream};
@@ -55,7 +56,7 @@ pub(crate) fn parse_server_name(name: &str) -> Result<ServerName<'static>, Strin
 fn client(ca: Option<&str>) -> Result<Client, String> {
     static CLIENTS: LazyLock<Mutex<HashMap<Option<String>, Client>>> = LazyLock::new(Mutex::default);
     let key = ca.map(str::to_owned);
-    let mut clients = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut clients = CLIENTS.lock();
     if let Some(client) = clients.get(&key).filter(|client| client.created.elapsed() < CLIENT_LIFETIME) {
         return Ok(client.clone());
     }

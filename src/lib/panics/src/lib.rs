@@ -3,8 +3,8 @@
 //! Without the abort, a panic would end only its task or thread, and a service would keep sending heartbeats while
 //! part of it is dead.
 //!
-//! Isolated code must leave shared data valid wherever it can panic, because the other users of a lock ignore its
-//! poisoning. A crate that relies on isolation must refuse to compile with `panic = "abort"`.
+//! Isolated code must leave shared data valid wherever it can panic, because our locks are not
+//! poisoned. A crate that relies on isolation must refuse to compile with `panic = "abort"`.
 #![forbid(unsafe_code)]
 
 use std::cell::Cell;

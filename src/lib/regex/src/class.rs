@@ -1,9 +1,10 @@
 //! Character classes. `\w` alone has about 800 ranges, so all programs share them through a cache.
 
 use crate::{Budget, Error};
+use parking_lot::Mutex;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 /// A full cache is emptied; programs keep the classes that they use.
 const MAX_CACHED: usize = 4_096;
@@ -37,7 +38,7 @@ impl CharClass {
     /// The class for an expression that matches exactly one character, such as `\d` or `[^a-z]`.
     pub(crate) fn get(source: &str, ignore_case: bool, budget: &mut Budget) -> Result<Arc<CharClass>, Error> {
         let key = (source.to_owned(), ignore_case);
-        let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || CACHE.lock();
         if let Some(class) = lock().get(&key) {
             return Ok(class.clone());
         }

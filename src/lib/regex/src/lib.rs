@@ -18,9 +18,10 @@ mod tests;
 pub use budget::Budget;
 pub use fancy_regex::escape;
 
+use parking_lot::Mutex;
 use program::Program;
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 /// Steps that a search may always take, even when the [`Budget`] is exhausted. Ordinary expressions need no more.
 const FREE_STEPS: u64 = 200;
@@ -63,7 +64,7 @@ impl Regex {
     /// Compiles an expression, or returns the program that is already in use for it.
     pub fn new(expression: &str, ignore_case: bool) -> Result<Regex, Error> {
         let key = (expression.to_owned(), ignore_case);
-        let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || CACHE.lock();
         if let Some(program) = lock().programs.get(&key).and_then(Weak::upgrade) {
             return Ok(Regex(program));
         }

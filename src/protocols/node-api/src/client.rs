@@ -4,10 +4,11 @@
 use bytes::{Buf, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -214,7 +215,7 @@ impl NodeClient {
     /// Acknowledges that these shards have been stopped, flushed and unloaded for these moves. Retried in the
     /// background until the daemon confirms.
     pub fn ack_released(&self, shards: &[(u16, u64)]) {
-        let mut pending = self.shared.pending_releases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.shared.pending_releases.lock();
         for &(shard, epoch) in shards {
             let held = pending.entry(shard).or_insert(epoch);
             *held = epoch.max(*held);
@@ -430,7 +431,7 @@ async fn heartbeat_loop(shared: Arc<Shared>) {
 async fn send_released(shared: Arc<Shared>) {
     loop {
         let shards: Vec<(u16, u64)> = {
-            let pending = shared.pending_releases.lock().unwrap_or_else(PoisonError::into_inner);
+            let pending = shared.pending_releases.lock();
             pending.iter().map(|(s, e)| (*s, *e)).collect()
         };
         if shards.is_empty() {
@@ -453,7 +454,7 @@ async fn send_released(shared: Arc<Shared>) {
         .await
         {
             Ok(_) => {
-                let mut pending = shared.pending_releases.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut pending = shared.pending_releases.lock();
                 for (shard, epoch) in shards {
                     if pending.get(&shard) == Some(&epoch) {
                         pending.remove(&shard);

@@ -1,9 +1,10 @@
 //! The heartbeat that a service sends to its node daemon every 500 ms, reporting liveness, progress and
 //! health.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::types::{Heartbeat, VERSION};
@@ -56,7 +57,7 @@ impl Progress {
         if why.len() > MAX_ERROR_BYTES {
             why = why.chars().take(MAX_ERROR_BYTES / 4).collect();
         }
-        *self.inner.health_error.lock().unwrap_or_else(PoisonError::into_inner) = why;
+        *self.inner.health_error.lock() = why;
     }
 
     /// Counts values, files or settings that were rejected.
@@ -67,21 +68,21 @@ impl Progress {
     /// Records that a transaction with results was committed at this cluster time and under this map
     /// revision.
     pub fn record_stored(&self, cluster_ms: i64, revision: u64) {
-        *self.inner.stored.lock().unwrap_or_else(PoisonError::into_inner) = (cluster_ms, revision);
+        *self.inner.stored.lock() = (cluster_ms, revision);
     }
 
     /// Queues the load of owned shards, in checks per second. Each heartbeat carries up to 1,024 entries.
     pub fn report_load(&self, load: Vec<(u16, f32)>) {
-        self.inner.load.lock().unwrap_or_else(PoisonError::into_inner).extend(load);
+        self.inner.load.lock().extend(load);
     }
 
     /// Updates the metrics that the next heartbeats carry.
     pub fn update_metrics(&self, update: impl FnOnce(&mut ServiceMetrics)) {
-        update(&mut self.inner.metrics.lock().unwrap_or_else(PoisonError::into_inner));
+        update(&mut self.inner.metrics.lock());
     }
 
     fn next_loads(&self) -> Vec<(u16, f32)> {
-        let mut waiting = self.inner.load.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.inner.load.lock();
         std::iter::from_fn(|| waiting.pop_first()).take(MAX_LOAD_ENTRIES).collect()
     }
 
@@ -91,18 +92,18 @@ impl Progress {
         if stall > 0 && boottime_ms() - self.inner.bumped_boot_ms.load(Ordering::Relaxed) > stall {
             return None;
         }
-        let (stored_ms, stored_revision) = *self.inner.stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let (stored_ms, stored_revision) = *self.inner.stored.lock();
         Some(Heartbeat {
             version: VERSION,
             role: Some(role),
             incarnation,
             progress: self.inner.count.load(Ordering::Relaxed),
-            unfit: self.inner.health_error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            unfit: self.inner.health_error.lock().clone(),
             stored_ms,
             stored_revision,
             load: self.next_loads(),
             refused: self.inner.rejected.load(Ordering::Relaxed),
-            metrics: *self.inner.metrics.lock().unwrap_or_else(PoisonError::into_inner),
+            metrics: *self.inner.metrics.lock(),
         })
     }
 }

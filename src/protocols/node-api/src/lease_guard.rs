@@ -1,7 +1,8 @@
 //! The lease check before every side effect. The guard is open while this node's lease is valid and closes
 //! when it expires.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 use crate::{Lease, boottime_ms};
 
@@ -30,7 +31,7 @@ impl LeaseGuard {
 
     /// Returns the lease from the node daemon's latest update, whether or not it is still valid.
     pub fn lease(&self) -> Lease {
-        *self.lease.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.lease.lock()
     }
 
     /// Returns cluster time in Unix milliseconds, or 0 before the node daemon's first lease update.
@@ -42,7 +43,7 @@ impl LeaseGuard {
     /// Stores the lease from an update sent by the node daemon. Sessions never go backwards, so a lease with
     /// an older session closes the guard.
     pub fn set(&self, lease: Lease) {
-        let mut current = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.lease.lock();
         if lease.session < current.session {
             current.until_boot_ms = 0;
         } else {
@@ -52,7 +53,7 @@ impl LeaseGuard {
 
     /// Closes the guard until the node daemon's next lease update.
     pub fn close(&self) {
-        self.lease.lock().unwrap_or_else(PoisonError::into_inner).until_boot_ms = 0;
+        self.lease.lock().until_boot_ms = 0;
     }
 }
 

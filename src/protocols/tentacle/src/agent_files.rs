@@ -6,8 +6,8 @@
 
 use crate::protocol::{ActionResult, is_valid_name};
 use md5::{Digest as _, Md5};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The directory of the published files, inside a node's certificate directory.
@@ -69,12 +69,8 @@ pub(crate) fn check_upload_size(size: u64) -> ActionResult {
 pub(crate) struct UploadChecksums(Mutex<HashMap<String, (String, Instant)>>);
 
 impl UploadChecksums {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, (String, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn remember(&self, name_hash: String, checksum: String, now: Instant) {
-        let mut checksums = self.lock();
+        let mut checksums = self.0.lock();
         if checksums.len() >= MAX_CHECKSUMS {
             // This costs each agent only one more upload.
             checksums.clear();
@@ -85,7 +81,7 @@ impl UploadChecksums {
     /// Returns the response to a request for a file that is not published.
     pub(crate) fn respond(&self, name: &str, now: Instant) -> ActionResult {
         match classify(name) {
-            Some((FileKind::ConfigChecksum, name_hash)) => match self.lock().get(name_hash) {
+            Some((FileKind::ConfigChecksum, name_hash)) => match self.0.lock().get(name_hash) {
                 Some((checksum, expiry)) if now < *expiry => {
                     ActionResult::Content(checksum.clone().into_bytes())
                 }
@@ -93,7 +89,7 @@ impl UploadChecksums {
             },
             // The agent's own file has changed. Without a checksum, it uploads the new one in its next cycle.
             Some((FileKind::Config, name_hash)) => {
-                self.lock().remove(name_hash);
+                self.0.lock().remove(name_hash);
                 ActionResult::Missing
             }
             _ => ActionResult::Missing,

@@ -3,13 +3,14 @@
 //! Connections only append to a bounded queue in memory, which a background task writes several times a second.
 
 use crate::connection::Peer;
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -69,7 +70,7 @@ impl AuditLog {
         let time = jiff::Timestamp::now();
         let record =
             Record { time, peer: address, subject, verified: is_verified, command, file, bytes, result };
-        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.0.lock();
         match queue.records.len() {
             ..MAX_QUEUED => queue.records.push(record),
             _ => queue.dropped += 1,
@@ -87,8 +88,7 @@ impl AuditLog {
         let (mut lost, mut is_running) = (0, true);
         while is_running {
             is_running = stop.run_until_cancelled(tokio::time::sleep(FLUSH_INTERVAL)).await.is_some();
-            let Queue { records, dropped } =
-                std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+            let Queue { records, dropped } = std::mem::take(&mut *self.0.lock());
             if records.is_empty() {
                 continue;
             }

@@ -7,9 +7,10 @@ use crate::backoff::Backoff;
 use crate::files::{FileContent, FileStore, FileVersion, SERVER_INFO_FILE};
 use crate::protocol::{Action, ActionResult, Closed, Limits, Session, Verb};
 use crate::tls::ServerTls;
+use parking_lot::Mutex;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -120,11 +121,7 @@ impl Gateway {
 
     /// Records a password check and applies the address's back-off. Returns whether the session may continue.
     pub(crate) async fn throttle(&self, peer: &Peer, is_valid: bool) -> bool {
-        let delay = self.backoff.lock().unwrap_or_else(PoisonError::into_inner).record(
-            peer.address,
-            is_valid,
-            Instant::now(),
-        );
+        let delay = self.backoff.lock().record(peer.address, is_valid, Instant::now());
         if !is_valid || delay.is_none() {
             let result = if is_valid {
                 "too many failed attempts from this address"

@@ -9,14 +9,15 @@ use crate::agent_files::UploadChecksums;
 use crate::connection::{Peer, Storage};
 use crate::protocol::{ActionResult, file_name};
 use nix::fcntl::OFlag;
+use parking_lot::Mutex;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The name under which a collection point describes itself to a sync server. Other servers report it as missing.
@@ -121,10 +122,6 @@ impl Inner {
         self.settings.filters.directory(&self.settings.directory, name).join(name)
     }
 
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fails unless `bytes` more fit into the quota.
     fn check_quota(&self, usage: &mut Usage, bytes: u64) -> io::Result<()> {
         let fits = |usage: &Usage| usage.bytes.saturating_add(blocks(bytes)) <= self.settings.quota;
@@ -149,7 +146,7 @@ impl Inner {
             _ if name.starts_with(RESERVED_PREFIX) => Err(ErrorKind::InvalidFilename.into()),
             Ok(existing) if existing.is_dir() => Err(ErrorKind::InvalidFilename.into()),
             Ok(_) if !self.settings.overwrite => Err(ErrorKind::AlreadyExists.into()),
-            _ => self.check_quota(&mut self.usage(), size),
+            _ => self.check_quota(&mut self.usage.lock(), size),
         }
     }
 
@@ -171,7 +168,7 @@ impl Inner {
 
     /// Gives a complete temporary file its final name.
     fn publish(&self, temp: &Path, path: &Path, size: u64) -> io::Result<()> {
-        let mut usage = self.usage();
+        let mut usage = self.usage.lock();
         self.check_quota(&mut usage, size)?;
         let replaced = fs::symlink_metadata(path).map_or(0, |file| blocks(file.len()));
         match self.settings.overwrite {
@@ -231,7 +228,7 @@ impl Inner {
 
     /// Deletes a file unless it has changed. The deletion is not synced: after a crash, the file is only fetched again.
     fn remove(&self, version: &FileVersion) -> io::Result<bool> {
-        let mut usage = self.usage();
+        let mut usage = self.usage.lock();
         let file = fs::symlink_metadata(&version.path)?;
         let is_unchanged = FileVersion::new(version.path.clone(), &file) == *version;
         if is_unchanged {
@@ -365,7 +362,7 @@ mod tests {
         store.write("a", b"new").unwrap();
         assert!(!store.remove(&version).unwrap());
         assert!(store.remove(&read_version(&store, "a")).unwrap());
-        assert_eq!((store.list("").unwrap(), store.usage().bytes), (b".\n..\n".to_vec(), 0));
+        assert_eq!((store.list("").unwrap(), store.usage.lock().bytes), (b".\n..\n".to_vec(), 0));
     }
 
     #[test]
@@ -376,7 +373,7 @@ mod tests {
         store.write("a", b"x").unwrap();
         assert_eq!(store.write("b", b"x").unwrap_err().kind(), ErrorKind::QuotaExceeded);
         fs::remove_file(dir.path().join("a")).unwrap();
-        store.usage().scanned_at -= RESCAN_INTERVAL;
+        store.usage.lock().scanned_at -= RESCAN_INTERVAL;
         store.check_offer("b", 1).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file remains");
     }

@@ -4,12 +4,13 @@
 use crate::spool::{EntryId, Header, Intake, LARGE_FILE_BYTES, SpoolError, Stored};
 use crate::tls::NodeKey;
 use elpis_node_api::{Node, NodeId};
+use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -211,9 +212,9 @@ impl Peers {
         content: &[u8],
     ) -> io::Result<(Reply, Vec<u8>)> {
         let pool_key = (id, format!("{} {}", node.spool_address, node.spki));
-        let permits = self.pools().entry(pool_key.clone()).or_default().permits.clone();
+        let permits = self.pools.lock().entry(pool_key.clone()).or_default().permits.clone();
         let _permit = permits.acquire().await.map_err(io::Error::other)?;
-        let pooled = self.pools().get_mut(&pool_key).and_then(|pool| pool.idle.pop());
+        let pooled = self.pools.lock().get_mut(&pool_key).and_then(|pool| pool.idle.pop());
         if let Some(mut stream) = pooled {
             // The peer may have closed the pooled connection. All requests are idempotent, so retry on a new
             // one.
@@ -238,13 +239,9 @@ impl Peers {
     }
 
     fn return_to_pool(&self, pool_key: &(NodeId, String), stream: TlsStream<TcpStream>) {
-        if let Some(pool) = self.pools().get_mut(pool_key) {
+        if let Some(pool) = self.pools.lock().get_mut(pool_key) {
             pool.idle.push(stream);
         }
-    }
-
-    fn pools(&self) -> MutexGuard<'_, HashMap<(NodeId, String), Pool>> {
-        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

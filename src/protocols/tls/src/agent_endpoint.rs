@@ -2,10 +2,11 @@
 //! survives a change of the machine's own certificate. A client selects it by its TLS server name.
 
 use crate::custom_cert::{self, CertBundle};
+use parking_lot::RwLock;
 use rustls::sign::CertifiedKey;
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The certificate in [`custom_cert::AGENT_ENDPOINT_FILE`], which does not exist before the first enrollment token.
 pub(crate) struct AgentEndpointCert {
@@ -29,7 +30,7 @@ impl AgentEndpointCert {
                 return tracing::warn!(%path, %error, "cannot read the certificate for enrolled agents");
             }
         };
-        if self.loaded.read().unwrap_or_else(PoisonError::into_inner).0 == pem {
+        if self.loaded.read().0 == pem {
             return;
         }
         let bundle = custom_cert::parse(&pem);
@@ -38,12 +39,12 @@ impl AgentEndpointCert {
         {
             tracing::error!(%path, why, "enrolled agents cannot connect, because their server certificate is invalid");
         }
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = (pem, bundle.ok());
+        *self.loaded.write() = (pem, bundle.ok());
     }
 
     /// Returns the certificate if it is issued for `server_name`.
     pub(crate) fn resolve(&self, server_name: &str) -> Option<Arc<CertifiedKey>> {
-        let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
+        let loaded = self.loaded.read();
         let bundle = loaded.1.as_ref()?;
         bundle
             .info

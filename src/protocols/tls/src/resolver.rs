@@ -5,6 +5,7 @@ use crate::agent_endpoint::AgentEndpointCert;
 use crate::custom_cert::{self, AGENT_ENDPOINT_FILE, CertBundle, CertInfo, FILE_MODE};
 use crate::{TlsError, crypto_provider, file_error};
 use elpis_node_api::atomic_file::{remove, write_atomic};
+use parking_lot::{Mutex, RwLock};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
@@ -13,7 +14,7 @@ use std::io::{Error, ErrorKind, Result as IoResult};
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -119,16 +120,16 @@ impl CertResolver {
     /// previous one stays in use.
     pub fn reload(&self) {
         let Some(path) = &self.custom else { return };
-        let _guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.reload_lock.lock();
         self.agent_endpoint.iter().for_each(AgentEndpointCert::reload);
         let stamp = match std::fs::metadata(path) {
             Ok(file) => Some((file.ino(), file.mtime(), file.mtime_nsec(), file.len())),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return self.record_failure(path, &error.to_string(), None),
         };
-        if self.active().stamp == stamp {
+        if self.active.read().stamp == stamp {
             // The file is unchanged. Clear a temporary access error, but keep an error in its content.
-            let mut active = self.active.write().unwrap_or_else(PoisonError::into_inner);
+            let mut active = self.active.write();
             active.last_error = active.last_error.take().filter(|_| active.is_invalid);
             return;
         }
@@ -142,13 +143,13 @@ impl CertResolver {
             },
         };
         tracing::info!(sha256 = bundle.info.sha256, custom, "loaded the certificate");
-        *self.active.write().unwrap_or_else(PoisonError::into_inner) =
+        *self.active.write() =
             ActiveCert { stamp, bundle, is_custom: custom, last_error: None, is_invalid: false };
     }
 
     /// Records a failed reload. `stamp` identifies an invalid file that need not be read again.
     fn record_failure(&self, path: &Path, why: &str, stamp: Option<FileStamp>) {
-        let mut active = self.active.write().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.active.write();
         active.is_invalid = stamp.is_some();
         active.stamp = stamp.or(active.stamp);
         if active.last_error.as_deref() != Some(why) {
@@ -182,15 +183,11 @@ impl CertResolver {
         let Some(path) = &self.custom else {
             return Err(Error::other("this port does not support a custom certificate"));
         };
-        let guard = self.reload_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.reload_lock.lock();
         work(path)?;
         drop(guard);
         self.reload();
         Ok(())
-    }
-
-    fn active(&self) -> RwLockReadGuard<'_, ActiveCert> {
-        self.active.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reloads the custom certificate periodically until `stop` is cancelled.
@@ -207,20 +204,20 @@ impl CertResolver {
     /// Returns the details of the current certificate, and whether it is the custom one.
     #[must_use]
     pub fn info(&self) -> (CertInfo, bool) {
-        let active = self.active();
+        let active = self.active.read();
         (active.bundle.info.clone(), active.is_custom)
     }
 
     /// Returns the reason why the custom certificate file is not in use, if there is one.
     #[must_use]
     pub fn last_error(&self) -> Option<String> {
-        self.active().last_error.clone()
+        self.active.read().last_error.clone()
     }
 
     /// Returns the current certificate chain as PEM.
     #[must_use]
     pub fn pem(&self) -> String {
-        self.active().bundle.chain.clone()
+        self.active.read().bundle.chain.clone()
     }
 
     /// Returns a server configuration for TLS 1.2 and 1.3. If `clients` is a PEM file of authorities, clients
@@ -257,6 +254,6 @@ impl ResolvesServerCert for CertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let for_agent =
             self.agent_endpoint.as_ref().zip(hello.server_name()).and_then(|(cert, name)| cert.resolve(name));
-        Some(for_agent.unwrap_or_else(|| self.active().bundle.key.clone()))
+        Some(for_agent.unwrap_or_else(|| self.active.read().bundle.key.clone()))
     }
 }

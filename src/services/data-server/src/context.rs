@@ -10,10 +10,11 @@ use elpis_monitor::AgentId;
 use elpis_monitor::alert::CascadeNode;
 use elpis_node_api::{ClusterMap, Database, NodeApiError, NodeClient, Role};
 use elpis_store::{AlertingConfig, Endpoint, Routing, Secret, Store, Writer};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -167,7 +168,7 @@ impl ServerContext {
             };
             let primary_changes = self.store.primary_changes();
             if self.primary_changes.swap(primary_changes, Ordering::Relaxed) != primary_changes {
-                *self.raised_fences.lock().unwrap_or_else(PoisonError::into_inner) = RaisedFences::default();
+                *self.raised_fences.lock() = RaisedFences::default();
             }
             self.health.begin("register");
             let registered = match self.switch_database_if_changed().await {
@@ -259,14 +260,14 @@ impl ServerContext {
     /// shard's state is read.
     pub(crate) async fn raise_fences(&self, map: &ClusterMap) -> Result<(), elpis_store::StoreError> {
         let rows = {
-            let raised_fences = self.raised_fences.lock().unwrap_or_else(PoisonError::into_inner);
+            let raised_fences = self.raised_fences.lock();
             raised_fences.rows_to_raise(map, self.link.welcome().node)
         };
         if rows.is_empty() {
             return Ok(());
         }
         self.store.raise(&rows).await?;
-        self.raised_fences.lock().unwrap_or_else(PoisonError::into_inner).mark_raised(&rows);
+        self.raised_fences.lock().mark_raised(&rows);
         Ok(())
     }
 }

@@ -4,9 +4,9 @@
 
 use elpis_node_api::Progress;
 use elpis_store::StoreError;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -63,7 +63,7 @@ impl DatabaseHealth {
     /// Records the start of a database operation. It counts as failing until it succeeds, so a missing
     /// response is detected too.
     pub(crate) fn begin(&self, operation: &'static str) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.failing.entry(operation).or_insert_with(|| Failure {
             since: Instant::now(),
             why: "no response yet".to_owned(),
@@ -73,7 +73,7 @@ impl DatabaseHealth {
 
     /// Records that an operation succeeded.
     pub(crate) fn succeeded(&self, operation: &'static str) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.failing.remove(operation);
         inner.last_success = Some(Instant::now());
     }
@@ -97,7 +97,7 @@ impl DatabaseHealth {
     }
 
     fn record_failure(&self, operation: &'static str, why: String, is_slow: bool) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let entry = inner.failing.entry(operation).or_insert_with(|| Failure {
             since: Instant::now(),
             why: String::new(),
@@ -121,18 +121,18 @@ impl DatabaseHealth {
     /// Returns whether an operation has been stalled or failing for a while. If so, recent data may still be
     /// waiting to be read.
     pub(crate) fn is_unavailable(&self) -> bool {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         inner.failing_for(UNAVAILABLE_AFTER, Instant::now()).is_some()
     }
 
     /// Clears all failures. Called when a session ends, because its operations will never complete.
     pub(crate) fn clear(&self) {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).failing.clear();
+        self.inner.lock().failing.clear();
     }
 
     /// Reports the health status to the node daemon. Call about once per second.
     pub(crate) fn report_status(&self) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let failure = inner.failing_for(UNHEALTHY_AFTER, Instant::now()).map(
             |(operation, Failure { since, why, .. })| {
                 format!(

@@ -5,8 +5,8 @@
 
 use elpis_monitor::{AgentId, ModuleState};
 use elpis_node_api::{Progress, RateMeter, boottime_ms};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// The status history bridges skipped runs for this many intervals or seconds, whichever is longer.
@@ -79,12 +79,12 @@ struct Totals {
 impl SpoolMetrics {
     /// Counts spooled reports that have been committed.
     pub(crate) fn count_committed(&self, reports: usize) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).committed += reports as u64;
+        self.0.lock().committed += reports as u64;
     }
 
     /// Records a lane's lag, and updates the metrics.
     pub(crate) fn publish(&self, lane: u16, lag_ms: u64, progress: &Progress) {
-        let totals = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let totals = &mut *self.0.lock();
         totals.lag_ms.insert(lane, lag_ms);
         progress.update_metrics(|metrics| {
             metrics.lag_ms = totals.lag_ms.values().max().copied();

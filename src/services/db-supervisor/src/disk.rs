@@ -240,7 +240,8 @@ fn create_reserve(path: &Path, bytes: u64) -> Result<(), Error> {
 mod tests {
     use super::*;
     use crate::Config;
-    use std::sync::{Arc, Mutex};
+    use parking_lot::Mutex;
+    use std::sync::Arc;
 
     #[tokio::test]
     async fn reserve_file_is_allocated_and_released() {
@@ -252,7 +253,7 @@ mod tests {
         folder.create_dirs().unwrap();
         let messages = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&messages);
-        let events = EventSink::new(move |kind, text| sink.lock().unwrap().push(format!("{kind}: {text}")));
+        let events = EventSink::new(move |kind, text| sink.lock().push(format!("{kind}: {text}")));
         let mut monitor = DiskMonitor::new(&folder, data.path(), reserve_bytes, events);
         monitor.check_now(false);
         let status = monitor.status(&BinlogUsage::default());
@@ -273,7 +274,7 @@ mod tests {
         assert_eq!((file.len(), file.blocks() * 512 >= 3 << 20), (3 << 20, true));
         monitor.release_reserve();
         assert!(!folder.path("reserve").exists() && monitor.status.reserve == 0);
-        assert!(messages.lock().unwrap().last().unwrap().contains("was deleted"), "{messages:?}");
+        assert!(messages.lock().last().unwrap().contains("was deleted"), "{messages:?}");
         fs::create_dir(folder.path("tmp/in")).unwrap();
         fs::write(folder.path("tmp/in/some"), vec![7; 100_000]).unwrap();
         assert!(

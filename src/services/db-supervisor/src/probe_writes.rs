@@ -3,11 +3,12 @@
 
 use crate::Error;
 use crate::sql::{connect, upsert_fence};
+use parking_lot::Mutex;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Executor};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -114,14 +115,14 @@ impl ProbeWriter {
         let (socket, done, idle) = (self.socket.clone(), self.done.clone(), Arc::clone(&self.idle));
         self.tasks.spawn(async move {
             let work = async {
-                let pooled = idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+                let pooled = idle.lock().pop();
                 let mut conn = match pooled {
                     Some(conn) => conn,
                     None => connect(socket).await?,
                 };
                 let executed = conn.execute(sqlx::raw_sql(AssertSqlSafe(text))).await;
                 executed.map_err(|error| Error::Sql("writing a probe row", error))?;
-                idle.lock().unwrap_or_else(PoisonError::into_inner).push(conn);
+                idle.lock().push(conn);
                 Ok(())
             };
             let result = WriteResult { purpose, round, outcome: work.await };

@@ -28,12 +28,13 @@ use elpis_cluster::state::MANAGED;
 use elpis_cluster::tls;
 use elpis_node_api::{ClusterMap, DatabaseKind, LeaseGuard, NodeClient, NodeId, PerDatabase};
 use handshake::{PeerRequest, PeerResponse};
+use parking_lot::RwLock;
 use relay::{FlowControl, relay};
 use rustls::pki_types::ServerName;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -233,7 +234,7 @@ async fn follow_map(state: Arc<ProxyState>, link: NodeClient) {
     let mut maps = link.map();
     loop {
         let map = maps.borrow_and_update().clone();
-        *state.map.write().unwrap_or_else(PoisonError::into_inner) = map;
+        *state.map.write() = map;
         let epoch = state.primary().map_or(0, |(_, epoch)| epoch);
         state.table.set_epoch(epoch).await;
         if maps.changed().await.is_err() {
@@ -244,7 +245,7 @@ async fn follow_map(state: Arc<ProxyState>, link: NodeClient) {
 
 impl ProxyState {
     fn map(&self) -> Arc<ClusterMap> {
-        self.map.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.map.read().clone()
     }
 
     /// Spawns a task for a connection, unless the connection limit has been reached.

@@ -6,8 +6,9 @@ use crate::queue::FairQueue;
 use crate::socket::{Route, TrapSocket};
 use bytes::Bytes;
 use elpis_monitor::trap::Trap;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// An accepted trap that is not committed yet.
@@ -45,16 +46,16 @@ impl SharedState {
     }
 
     pub(crate) fn queue(&self) -> MutexGuard<'_, FairQueue<PendingTrap>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     pub(crate) fn counters(&self) -> MutexGuard<'_, Counters> {
-        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counters.lock()
     }
 
     /// Returns the changed settings that the receiver has not applied yet.
     pub(crate) fn new_policy(&self) -> MutexGuard<'_, Option<Policy>> {
-        self.new_policy.lock().unwrap_or_else(PoisonError::into_inner)
+        self.new_policy.lock()
     }
 
     /// Returns the cluster time in Unix milliseconds.

@@ -3,8 +3,8 @@
 
 use elpis_node_api::Progress;
 use elpis_store::{CommitError, StoreError};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 /// Returns whether a write failed only because the database did not finish it in time.
 pub(crate) fn is_slow(error: &CommitError) -> bool {
@@ -25,7 +25,7 @@ impl WorkerHealth {
 
     /// Sets the current error of a component, or clears it with `None`.
     pub(crate) fn set(&self, part: &'static str, why: Option<String>) {
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         if errors.get(part) == why.as_ref() {
             return;
         }

@@ -8,9 +8,9 @@ use super::{Conn, Store, close_in_background, pool_options, run};
 use crate::StoreError;
 use crate::error::{self, NO_VARIABLE};
 use futures_util::future::BoxFuture;
+use parking_lot::MutexGuard;
 use sqlx::mysql::{MySqlConnection, MySqlPool};
 use sqlx::{ConnectOptions, Executor};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -132,7 +132,7 @@ impl Store {
     }
 
     pub(super) fn tracker(&self) -> MutexGuard<'_, PrimaryTracker> {
-        self.0.tracker.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.tracker.lock()
     }
 
     /// Returns a tested connection and its pool. The future is boxed, because every query contains it.
@@ -196,7 +196,7 @@ impl Store {
     /// Closes the idle connections now, and the others when their work is done.
     fn replace_pool(&self, tracker: &mut PrimaryTracker) {
         (tracker.pool_number, tracker.pool_opened_at) = (tracker.pool_number + 1, Instant::now());
-        let mut pool = self.0.pool.write().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.0.pool.write();
         let options = pool.connect_options().as_ref().clone();
         let new_pool = pool_options(self.0.max_connections, self.0.routing).connect_lazy_with(options);
         close_in_background(std::mem::replace(&mut *pool, new_pool));

@@ -10,7 +10,6 @@ use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::sha256_hex;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
-use std::sync::PoisonError;
 
 /// Seconds for which a retired key remains, so that a reader that has just fetched a value can still load its key.
 const RETIRED_KEY_GRACE_S: i64 = 60;
@@ -146,7 +145,7 @@ impl Store {
     }
 
     fn replace_position(&self, position: Position) -> Position {
-        std::mem::replace(&mut self.0.conversion.lock().unwrap_or_else(PoisonError::into_inner), position)
+        std::mem::replace(&mut self.0.conversion.lock(), position)
     }
 
     async fn read_data_keys(&self) -> Result<Vec<StoredKey>, StoreError> {

@@ -4,8 +4,9 @@ use super::columns::SecretColumn;
 use crate::Store;
 use aws_lc_rs::hmac;
 use elpis_secrets::{DataKey, WrappingKey};
+use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
@@ -40,16 +41,16 @@ impl KeyCache {
     }
 
     pub(super) fn wrapping_key(&self) -> Option<WrappingKey> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).wrapping.clone()
+        self.keys.read().wrapping.clone()
     }
 
     pub(super) fn get(&self, id: &str) -> Option<Arc<DataKey>> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).data.get(id).cloned()
+        self.keys.read().data.get(id).cloned()
     }
 
     /// Unwraps and caches a data key. Returns `None` if another cluster has wrapped it.
     pub(super) fn add_wrapped(&self, id: &str, wrapped: &str) -> Option<Arc<DataKey>> {
-        let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.write();
         let key =
             DataKey::from_wrapped(wrapped, keys.wrapping.as_ref()?).ok().filter(|key| key.id() == id)?;
         let key = Arc::new(key);
@@ -59,7 +60,7 @@ impl KeyCache {
 
     /// Logs an unreadable value, at a limited rate because some are read every second.
     pub(super) fn warn_unreadable(&self, column: &SecretColumn, row: &str) {
-        let mut last = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_warning.lock();
         if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             *last = Some(Instant::now());
             tracing::warn!(
@@ -95,7 +96,7 @@ impl Store {
     /// Sets the cluster's key, which wraps the data keys. Without it, encrypted credentials are unreadable.
     pub fn set_wrapping_key(&self, key: [u8; 32]) {
         let wrapping = Some(WrappingKey::from_bytes(key));
-        let mut keys = self.0.key_cache.keys.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.key_cache.keys.write();
         if keys.wrapping != wrapping {
             *keys = Keys { wrapping, data: HashMap::new() };
         }

@@ -16,9 +16,10 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use elpis_access::Access;
 use elpis_store::api_tokens::{ApiToken, ApiTokenUse, USE_INTERVAL_S};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -78,11 +79,11 @@ impl Default for ApiTokens {
 
 impl ApiTokens {
     fn cached(&self, hash: &TokenHash) -> Option<KnownToken> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(hash).cloned()
+        self.cache.lock().get(hash).cloned()
     }
 
     fn update_cache(&self, hash: TokenHash, found: Option<KnownToken>) {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         if cache.len() >= MAX_CACHED_TOKENS {
             cache.clear();
         }
@@ -94,14 +95,14 @@ impl ApiTokens {
 
     /// Makes a revocation apply immediately on this node.
     pub(crate) fn evict(&self, id: u32) {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, known| known.token.id != id);
+        self.cache.lock().retain(|_, known| known.token.id != id);
     }
 
     fn note_use(&self, token: &ApiToken, address: &str, now: i64) {
         if token.last_used.is_some_and(|last_used| now - last_used < USE_INTERVAL_S) {
             return;
         }
-        let mut pending = self.pending_uses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending_uses.lock();
         if pending.len() < MAX_PENDING_USES {
             pending.insert(token.id, ApiTokenUse { id: token.id, at: now, address: address.to_owned() });
         }
@@ -241,8 +242,7 @@ pub(crate) async fn track_usage(app: &App) {
             while !app.db.can_write() {
                 tokio::time::sleep(WRITE_INTERVAL).await;
             }
-            let pending =
-                std::mem::take(&mut *tokens.pending_uses.lock().unwrap_or_else(PoisonError::into_inner));
+            let pending = std::mem::take(&mut *tokens.pending_uses.lock());
             let (uses, now) = (&Vec::from_iter(pending.into_values()), app.now());
             let write = app
                 .db

@@ -5,8 +5,9 @@ use crate::http::error::ApiError;
 use axum::http::StatusCode;
 use elpis_node_api::{LeaseGuard, NodeClient};
 use elpis_store::{CommitError, Endpoint, Routing, Secret, SelfMonitoringState, Store, StoreError, Writer};
+use parking_lot::RwLock;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -42,7 +43,7 @@ impl Db {
     }
 
     fn update_state(&self, update: impl FnOnce(&mut DbState)) {
-        update(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
+        update(&mut self.state.write());
     }
 
     /// Returns the number of undelivered notifications, or `None` if the database cannot be read.
@@ -59,7 +60,7 @@ impl Db {
 
     /// Returns the store for reading.
     pub(in crate::auth) fn store(&self) -> Result<Store, ApiError> {
-        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.read();
         state.store.clone().ok_or_else(|| {
             ApiError::unavailable(format!(
                 "{}; `elpis cluster status` works without the database",
@@ -72,7 +73,7 @@ impl Db {
     fn writer(&self) -> Result<(Store, Writer), ApiError> {
         let store = self.store()?;
         let session = self.gate.session_if_valid().ok_or_else(read_only_error)?;
-        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.read();
         match &state.writer {
             Some(writer) if writer.session == session => Ok((store, writer.clone())),
             _ => Err(ApiError::unavailable(
@@ -160,7 +161,7 @@ impl Db {
     }
 
     async fn poll(&self, link: &NodeClient, endpoint: &Endpoint) -> Duration {
-        let current = self.state.read().unwrap_or_else(PoisonError::into_inner).store.clone();
+        let current = self.state.read().store.clone();
         let store = match current {
             Some(store) if store.epoch() >= endpoint.epoch => store,
             Some(store) => {
@@ -202,7 +203,7 @@ impl Db {
     /// delay until the next poll.
     async fn register(&self, link: &NodeClient, store: &Store) -> Duration {
         let Some(session) = self.gate.session_if_valid() else { return POLL_INTERVAL };
-        let registered = self.state.read().unwrap_or_else(PoisonError::into_inner).writer.clone();
+        let registered = self.state.read().writer.clone();
         if registered.is_some_and(|writer| writer.session == session) {
             return POLL_INTERVAL;
         }

@@ -3,8 +3,8 @@
 
 use elpis_monitor::format::ellipsize;
 use elpis_node_api::Progress;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 /// The length that all errors share, in characters. The node daemon stores 400.
 const MAX_HEALTH_CHARS: usize = 390;
@@ -23,7 +23,7 @@ impl Faults {
 
     /// Records the result of a task's latest attempt, and logs a change.
     pub(crate) fn record(&self, task: &'static str, result: Result<(), String>) {
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         if errors.get(task) == result.as_ref().err() {
             return;
         }

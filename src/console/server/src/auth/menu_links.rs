@@ -3,7 +3,8 @@
 use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_store::menu_links::MenuLink;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval at which changes from other nodes and from configuration files are picked up.
@@ -19,7 +20,7 @@ pub(crate) struct MenuLinkCache {
 
 impl MenuLinkCache {
     pub(crate) fn get(&self) -> Arc<[MenuLink]> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.links.lock().clone()
     }
 }
 
@@ -31,7 +32,7 @@ async fn read(app: &App) -> Result<Arc<[MenuLink]>, ApiError> {
 pub(crate) async fn refresh(app: &App) {
     let _refreshing = app.menu_links.refreshing.lock().await;
     match Box::pin(read(app)).await {
-        Ok(links) => *app.menu_links.links.lock().unwrap_or_else(PoisonError::into_inner) = links,
+        Ok(links) => *app.menu_links.links.lock() = links,
         Err(error) => tracing::debug!(error = %error.message, "cannot read the menu links"),
     }
 }

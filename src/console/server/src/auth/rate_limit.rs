@@ -1,7 +1,7 @@
 //! Counts failed attempts in this node's memory, per client address and per name. Performs no I/O.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 /// Length of the window in which failures are counted, in seconds.
 const WINDOW_S: i64 = 300;
@@ -53,7 +53,7 @@ impl RateLimiter {
     /// # Errors
     /// If there were too many failures; the error is the number of seconds to wait.
     pub(crate) fn start_attempt(&self, address: &str, name: &str, now: i64) -> Result<(), i64> {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         let keys = keys(address, name);
         for (key, max) in &keys {
             if let Some((since, n)) = failures.get(key)
@@ -79,7 +79,7 @@ impl RateLimiter {
     /// Uncounts an attempt that ended before the password was checked, so that a database failover does not
     /// lock users out.
     pub(crate) fn cancel_attempt(&self, address: &str, name: &str) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         for (key, _) in keys(address, name) {
             if let Some((_, count)) = failures.get_mut(&key) {
                 *count = count.saturating_sub(1);
@@ -89,7 +89,7 @@ impl RateLimiter {
 
     /// Resets the counters after a correct password.
     pub(crate) fn record_success(&self, address: &str, name: &str) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         for (key, _) in keys(address, name) {
             failures.remove(&key);
         }
@@ -137,7 +137,7 @@ mod tests {
             assert_eq!(limiter.start_attempt(&i.to_string(), &i.to_string(), 6), Ok(()));
         }
         assert_eq!(limiter.start_attempt("1.2.3.4", "other", 7), Err(298));
-        assert_eq!(limiter.failures.lock().unwrap()["n admin"], (5, MAX_FAILURES_PER_ADDRESS));
+        assert_eq!(limiter.failures.lock()["n admin"], (5, MAX_FAILURES_PER_ADDRESS));
     }
 
     #[test]
@@ -146,6 +146,6 @@ mod tests {
         for i in 0..3 * MAX_ENTRIES {
             let _ = limiter.start_attempt(&i.to_string(), &i.to_string(), 5);
         }
-        assert!(limiter.failures.lock().unwrap().len() <= MAX_ENTRIES);
+        assert!(limiter.failures.lock().len() <= MAX_ENTRIES);
     }
 }

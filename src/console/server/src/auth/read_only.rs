@@ -5,7 +5,8 @@ use super::Principal;
 use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_access::Permission;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval at which the setting is read. It is polled so that no request waits for it during a database outage.
@@ -17,7 +18,7 @@ pub(crate) struct ReadOnlyState(Mutex<Option<bool>>);
 
 impl ReadOnlyState {
     fn get(&self) -> Option<bool> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     pub(crate) fn is_on(&self) -> bool {
@@ -27,7 +28,7 @@ impl ReadOnlyState {
 
 async fn refresh(app: &App) -> Result<bool, ApiError> {
     let is_on = app.db.store()?.read_only_consoles().await?.contains(&app.link.welcome().name);
-    *app.read_only.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(is_on);
+    *app.read_only.0.lock() = Some(is_on);
     Ok(is_on)
 }
 

@@ -2,8 +2,8 @@
 //! page that waits for the agent takes the command from this node's memory.
 
 use elpis_api::enrollment::CreatedEnrollmentToken;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 const MAX_COMMANDS: usize = 100;
 /// How long a command is shown, in seconds.
@@ -15,7 +15,7 @@ pub(crate) struct RecentCommands(Mutex<VecDeque<(String, i64, CreatedEnrollmentT
 
 impl RecentCommands {
     pub(crate) fn add(&self, user: &str, created: CreatedEnrollmentToken, now: i64) {
-        let mut commands = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commands = self.0.lock();
         if commands.len() >= MAX_COMMANDS {
             commands.pop_front();
         }
@@ -24,7 +24,7 @@ impl RecentCommands {
 
     /// Returns a token's command, but only to the user who created it.
     pub(crate) fn get(&self, user: &str, id: u32, now: i64) -> Option<CreatedEnrollmentToken> {
-        let mut commands = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commands = self.0.lock();
         commands.retain(|(_, created_at, _)| now - created_at < LIFETIME_S);
         let found = commands.iter().rfind(|(creator, _, created)| creator == user && created.id == id);
         found.map(|(_, _, created)| created.clone())

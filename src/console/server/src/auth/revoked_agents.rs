@@ -1,9 +1,9 @@
 //! Events about revoked agents that still send requests.
 
 use crate::app::App;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 
 /// Minimum interval between this node's events about the same agent, in seconds.
 const EVENT_INTERVAL_S: i64 = 3_600;
@@ -19,7 +19,7 @@ pub(crate) struct RevokedAgents(Mutex<HashMap<String, i64>>);
 impl RevokedAgents {
     /// Returns whether an event is due, and if so starts the next interval.
     fn claim_event(&self, agent: &str, now: i64) -> bool {
-        let mut due = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut due = self.0.lock();
         if due.get(agent).is_some_and(|at| now < *at) {
             return false;
         }
@@ -32,7 +32,7 @@ impl RevokedAgents {
     }
 
     fn retry_soon(&self, agent: &str, now: i64) {
-        if let Some(at) = self.0.lock().unwrap_or_else(PoisonError::into_inner).get_mut(agent) {
+        if let Some(at) = self.0.lock().get_mut(agent) {
             *at = now + RETRY_DELAY_S;
         }
     }

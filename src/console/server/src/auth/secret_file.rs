@@ -2,15 +2,15 @@
 
 use elpis_node_api::atomic_file::{remove, write_atomic};
 use elpis_tls::custom_cert::FILE_MODE;
+use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 /// Gives the file this content, or removes it if the content is empty. Returns whether it had to be changed.
 pub(super) fn write_if_changed(file: &Path, content: &str) -> io::Result<bool> {
     // A request and a background task may write the same file.
     static WRITING: Mutex<()> = Mutex::new(());
-    let _guard = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = WRITING.lock();
     let is_current = match std::fs::read(file) {
         Ok(current) => current == content.as_bytes(),
         Err(error) => error.kind() == ErrorKind::NotFound && content.is_empty(),

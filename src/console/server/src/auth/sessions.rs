@@ -9,8 +9,9 @@ use aws_lc_rs::{constant_time, digest, hmac, rand};
 use elpis_access::Access;
 use elpis_store::UserTimeZones;
 use elpis_store::sign_in::SessionTimes;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::time::{Duration, Instant};
 
 /// Minimum time between two writes of a session's last activity, in seconds.
@@ -148,14 +149,14 @@ pub(crate) struct SessionCache {
 
 impl SessionCache {
     fn cached(&self, hash: &[u8; 32], now: i64, max_age: Duration) -> Option<SessionUser> {
-        let cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = self.cached.lock();
         let entry = cached.get(hash)?;
         (entry.user.times.expires > now && entry.cached_at.elapsed() < max_age).then(|| entry.user.clone())
     }
 
     /// Caches a session. `read_at` is when its lookup began, so that a slow lookup does not prolong a revoked session.
     fn insert(&self, user: SessionUser, read_at: Instant) {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.lock();
         if cached.len() >= MAX_CACHED_SESSIONS {
             cached.retain(|_, entry| entry.cached_at.elapsed() < STALLED_CACHE_TTL);
         }
@@ -167,19 +168,19 @@ impl SessionCache {
 
     /// Restarts the idle timeout of a cached session, so that an active user stays signed in during a database outage.
     fn record_activity(&self, hash: &[u8; 32], now: i64) {
-        if let Some(entry) = self.cached.lock().unwrap_or_else(PoisonError::into_inner).get_mut(hash) {
+        if let Some(entry) = self.cached.lock().get_mut(hash) {
             entry.user.times.record_activity(now);
         }
     }
 
     /// Evicts all sessions of `user` except the one with the hash `keep`.
     pub(crate) fn evict_user_except(&self, user: &str, keep: Option<&[u8; 32]>) {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.lock();
         cached.retain(|hash, entry| entry.user.name != user || Some(hash) == keep);
     }
 
     pub(crate) fn evict(&self, hash: &[u8; 32]) {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner).remove(hash);
+        self.cached.lock().remove(hash);
     }
 }
 

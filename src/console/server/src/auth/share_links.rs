@@ -11,10 +11,11 @@ use crate::http::throttle::Throttle;
 use elpis_store::share_links::{ShareLink, SharedObject};
 use elpis_store::{Scope, ScopedStore};
 use maud::Markup;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex as AsyncMutex;
 
@@ -96,17 +97,13 @@ impl Default for ShareLinks {
 }
 
 impl ShareLinks {
-    fn entries(&self) -> MutexGuard<'_, HashMap<TokenHash, Arc<Entry>>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes a revocation apply immediately on this node.
     pub(crate) fn clear(&self) {
-        self.entries().clear();
+        self.entries.lock().clear();
     }
 
     fn insert(&self, hash: TokenHash, link: ShareLink, read_at: Instant) -> Arc<Entry> {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         entries.retain(|_, entry| !entry.link.try_lock().is_ok_and(|link| link.1.elapsed() > IDLE_TIME));
         let entry = Entry { link: AsyncMutex::new((Some(link), read_at)), content: Arc::default() };
         entries.entry(hash).or_insert_with(|| Arc::new(entry)).clone()
@@ -136,7 +133,7 @@ async fn read_link(app: &App, hash: &TokenHash) -> Result<Option<ShareLink>, Api
 
 async fn find_entry(app: &App, hash: TokenHash) -> Result<Arc<Entry>, ApiError> {
     let links = &app.share_links;
-    let cached = || links.entries().get(&hash).cloned();
+    let cached = || links.entries.lock().get(&hash).cloned();
     if let Some(entry) = cached() {
         return Ok(entry);
     }

@@ -5,9 +5,10 @@ use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_store::Endpoint;
 use elpis_store::reporting::{self, Query, SqlAccess, SqlError, SqlRequest, SqlResult};
+use parking_lot::Mutex;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

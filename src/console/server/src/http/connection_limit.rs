@@ -2,9 +2,10 @@
 //! full, because a reverse proxy or NAT needs many connections.
 
 use crate::auth::sign_in::network;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Returns whether a network that has `own` of the `total` open connections may open another. In the last quarter of
 /// the capacity, it must have fewer than are free.
@@ -39,7 +40,7 @@ impl ConnectionLimit {
     /// Counts a new connection, or returns `None` if it must be closed.
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
         let network = network(address);
-        let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut networks = self.networks.lock();
         let total = networks.values().map(|usage| usage.connections).sum();
         if let Some(usage) = networks.get_mut(&network)
             && !has_room(self.capacity, total, usage.connections)
@@ -60,7 +61,7 @@ impl ConnectionLimit {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut networks = self.limit.networks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut networks = self.limit.networks.lock();
         let Some(usage) = networks.get_mut(&self.network) else { return };
         usage.connections -= 1;
         if usage.connections == 0 {
@@ -82,6 +83,6 @@ mod tests {
         let slots = ["2001:db8::1", "2001:db8::2", "192.0.2.1", "192.0.2.2"].map(fill);
         assert_eq!(slots.each_ref().map(Vec::len), [384, 0, 64, 32]);
         drop(slots);
-        assert!(limit.networks.lock().unwrap().is_empty());
+        assert!(limit.networks.lock().is_empty());
     }
 }

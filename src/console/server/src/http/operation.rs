@@ -6,10 +6,11 @@ use axum::routing::MethodRouter;
 use elpis_access::Permission;
 use elpis_api::schema::{JsonSchema, RequestSchema, ResponseSchemas};
 use elpis_monitor::setting::{FieldType, Setting};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The location of a parameter in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +101,7 @@ impl Operation {
         /// The fields of each operation's request types, which are derived once because their texts are leaked.
         static DERIVED: Mutex<BTreeMap<&str, Vec<Field>>> = Mutex::new(BTreeMap::new());
         let mut fields = (self.fields)();
-        let mut derived = DERIVED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut derived = DERIVED.lock();
         fields.extend_from_slice(derived.entry(self.name).or_insert_with(|| {
             let query = self.types.query.map(|schema| request_fields(ParamLocation::Query, &schema()));
             let body = self.types.body.map(|schema| request_fields(ParamLocation::Body, &schema()));

@@ -1,7 +1,7 @@
 //! A rate limit per key that allows bursts. Performs no I/O.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Maximum number of keys. Beyond it, the half that is furthest from its limit is forgotten.
@@ -29,7 +29,7 @@ impl Throttle {
 
     /// Returns whether the next event of `key` would be rejected.
     pub(crate) fn is_exhausted(&self, key: &str, now: Instant) -> bool {
-        let keys = self.refilled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.refilled_at.lock();
         keys.get(key).is_some_and(|refilled_at| !self.delay(*refilled_at, now).is_zero())
     }
 
@@ -38,7 +38,7 @@ impl Throttle {
     /// # Errors
     /// If the limit is exceeded; the error is the time to wait. A rejected event does not count.
     pub(crate) fn acquire(&self, key: &str, now: Instant) -> Result<(), Duration> {
-        let mut keys = self.refilled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.refilled_at.lock();
         if keys.len() >= MAX_KEYS {
             let mut times: Vec<Instant> = keys.values().copied().collect();
             let median = *times.select_nth_unstable(MAX_KEYS / 2).1;
@@ -76,6 +76,6 @@ mod tests {
         for key in 0..3 * MAX_KEYS {
             assert_eq!(throttle.acquire(&key.to_string(), now), Ok(()));
         }
-        assert!(throttle.is_exhausted("a", now) && throttle.refilled_at.lock().unwrap().len() <= MAX_KEYS);
+        assert!(throttle.is_exhausted("a", now) && throttle.refilled_at.lock().len() <= MAX_KEYS);
     }
 }

@@ -24,7 +24,7 @@ pub(crate) use settings::{changed_values, default_input};
 
 use elpis_monitor::SettingValues;
 use maud::{Markup, html};
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 /// The name of a form's buttons, whose value selects the action.
 pub(crate) const ACTION_FIELD: &str = "order";
@@ -105,10 +105,7 @@ impl FormState {
 
     /// Starts a field. Finish it with one of the methods of [`Field`] that return markup.
     pub(crate) fn field<'a>(&'a self, name: &'a str, label: &'a str) -> Field<'a> {
-        self.rendered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push((name.to_owned(), label.to_owned()));
+        self.rendered.lock().push((name.to_owned(), label.to_owned()));
         Field::new(self, name, label)
     }
 
@@ -138,7 +135,7 @@ impl FormState {
     }
 
     fn summary(&self, heading: &str) -> Markup {
-        let rendered = self.rendered.lock().unwrap_or_else(PoisonError::into_inner);
+        let rendered = self.rendered.lock();
         let item = |error: &str| {
             let field =
                 rendered.iter().find_map(|(name, label)| Some((name, label, message_for(error, name)?)));

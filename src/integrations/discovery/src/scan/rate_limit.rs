@@ -1,6 +1,6 @@
 //! Spaces out the probes of a scan.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -34,18 +34,18 @@ impl RateLimiter {
 
     pub(super) async fn acquire(&self) {
         let _first_in_line = self.queue.lock().await;
-        let slot = self.state().next_slot;
+        let slot = self.state.lock().next_slot;
         if slot > Instant::now() {
             sleep_until(slot).await;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.unused_slots = state.unused_slots.saturating_add(1);
         self.advance(&mut state);
     }
 
     /// Accounts for a packet that is about to be sent.
     pub(super) fn count_packet(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match state.unused_slots.checked_sub(1) {
             Some(rest) => state.unused_slots = rest,
             None => self.advance(&mut state),
@@ -56,10 +56,6 @@ impl RateLimiter {
         let now = Instant::now();
         let earliest = now.checked_sub(MAX_CATCH_UP).unwrap_or(now);
         state.next_slot = (state.next_slot.max(earliest) + self.interval).min(now + MAX_DEBT);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Collects the warnings of a scan. One cause usually affects many addresses, so each is listed once.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 
 const MAX_WARNINGS: usize = 20;
 
@@ -13,7 +13,7 @@ pub(super) struct Warnings(Mutex<BTreeMap<String, BTreeSet<IpAddr>>>);
 impl Warnings {
     pub(super) fn add(&self, address: IpAddr, message: &str) {
         let message = message.replace(&format!("\"{address}\""), "the address");
-        let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.0.lock();
         if warnings.len() < MAX_WARNINGS || warnings.contains_key(&message) {
             warnings.entry(message).or_default().insert(address);
         }
@@ -26,6 +26,6 @@ impl Warnings {
                 (first, count) => format!("{first} and {} more: {message}", count - 1),
             })
         };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(format).collect()
+        self.0.lock().iter().filter_map(format).collect()
     }
 }

@@ -1,7 +1,8 @@
 //! A cache for providers' metadata. It also limits how often anonymous visitors can cause a download.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// Maximum number of URLs. More than that are reached only through repeated changes of the settings.
 const MAX_ENTRIES: usize = 100;
@@ -59,7 +60,7 @@ impl<T> Cache<T> {
     }
 
     fn entry(&self, url: &str) -> Arc<tokio::sync::Mutex<Entry<T>>> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         if entries.len() >= MAX_ENTRIES && !entries.contains_key(url) {
             entries.clear();
         }

@@ -13,11 +13,11 @@ use crate::{Cause, Channel, Notification, Outcome, Properties, Retry, Transport}
 use elpis_monitor::channel::{Service, Webhook};
 use elpis_tls::outbound::Outbound;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -140,7 +140,7 @@ impl WebhookTransport {
     }
 
     fn recent_incidents(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
-        let mut recent = self.recent_incidents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent_incidents.lock();
         let now = Instant::now();
         recent.retain(|_, until| *until > now);
         recent

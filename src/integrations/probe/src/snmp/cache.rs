@@ -1,8 +1,9 @@
 //! A bounded map of state that concurrent requests share. Performs no I/O.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,7 +28,7 @@ impl<K, V> Default for Cache<K, V> {
 
 impl<K: Eq + Hash, V: Default> Cache<K, V> {
     pub(super) fn get_or_default(&self, key: K, now: Instant) -> Arc<V> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if now.duration_since(entries.pruned_at) >= MAX_IDLE {
             entries.values.retain(|_, (_, used_at)| now.duration_since(*used_at) < MAX_IDLE);
             entries.pruned_at = now;

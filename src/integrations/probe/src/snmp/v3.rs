@@ -11,8 +11,9 @@ use async_snmp::v3::auth::{authenticate_message, verify_message};
 use async_snmp::v3::{MAX_ENGINE_TIME, PrivKey, ReportStatus, UsmSecurityParams, classify_report};
 use async_snmp::{DecodeConfig, LocalizedKey, Pdu, PduType, SecurityLevel, UDP_RECEIVE_LIMITS};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// `snmpUnavailableContexts.0` and `snmpUnknownContexts.0`.
@@ -52,7 +53,7 @@ struct SessionState {
 impl Session {
     /// Returns the engine, or `None` if it has to be discovered.
     pub(super) fn engine(&self) -> Option<Arc<Engine>> {
-        self.state().engine.clone()
+        self.0.lock().engine.clone()
     }
 
     /// Adopts the identity and clock in a report, which change when the device is replaced or restarted.
@@ -66,27 +67,23 @@ impl Session {
         let (auth_key, priv_key) = localized.map_or((None, None), |(auth, privacy)| (Some(auth), privacy));
         let (id, boots, time) = (report.engine_id().clone(), report.engine_boots(), report.engine_time());
         let engine = Engine { id, boots, time, learned_at: now, auth_key, priv_key };
-        *self.state() = SessionState { engine: Some(Arc::new(engine)), unconfirmed_report_at: Some(now) };
+        *self.0.lock() = SessionState { engine: Some(Arc::new(engine)), unconfirmed_report_at: Some(now) };
         Ok(())
     }
 
     /// Records that the device has answered a request.
     pub(super) fn confirm(&self) {
-        self.state().unconfirmed_report_at = None;
+        self.0.lock().unconfirmed_report_at = None;
     }
 
     /// Makes the next request discover the engine again. Some devices ignore requests for another engine.
     pub(super) fn forget_engine(&self) {
-        self.state().engine = None;
+        self.0.lock().engine = None;
     }
 
     /// Returns whether the device has responded to discovery since `start`, but to no request.
     pub(super) fn is_ignoring_requests(&self, start: Instant) -> bool {
-        self.state().unconfirmed_report_at.is_some_and(|at| at >= start)
-    }
-
-    fn state(&self) -> MutexGuard<'_, SessionState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unconfirmed_report_at.is_some_and(|at| at >= start)
     }
 }
 

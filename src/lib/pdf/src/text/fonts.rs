@@ -2,10 +2,11 @@
 
 use crate::PdfError;
 use crate::theme::Weight;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 const FONT_DIRECTORY: &str = "/usr/share/fonts";
 const MAX_LISTED_CHARACTERS: usize = 5;
@@ -87,7 +88,7 @@ enum LoadError {
 /// Loads a font once per process. Failures are not cached, so installing a font requires no restart.
 fn load(path: &'static str) -> Result<&'static Font, LoadError> {
     static LOADED: Mutex<BTreeMap<&str, &Font>> = Mutex::new(BTreeMap::new());
-    let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut loaded = LOADED.lock();
     if let Some(font) = loaded.get(path) {
         return Ok(font);
     }

@@ -73,8 +73,8 @@ async fn handle(fake: Arc<FakeDaemon>, request: Request<Incoming>) -> Result<Res
         "/v1/hello" => {
             let hello: Hello = serde_json::from_slice(&body).unwrap();
             let incarnation = hello.incarnation.unwrap_or(41);
-            fake.hellos.lock().unwrap().push(hello);
-            if fake.hellos.lock().unwrap().len() <= fake.hellos_before_joining {
+            fake.hellos.lock().push(hello);
+            if fake.hellos.lock().len() <= fake.hellos_before_joining {
                 return Ok(json(503, &ErrorResponse { version: VERSION, error: "no cluster yet".into() }));
             }
             if fake.supersede.load(Ordering::SeqCst) {
@@ -196,7 +196,7 @@ async fn follows_the_watch_stream_across_a_daemon_restart() {
     map.changed().await.unwrap();
     assert_eq!(map.borrow().revision, 12);
     assert_eq!(client.lease_guard().session_if_valid(), Some(4));
-    assert_eq!(fake.hellos.lock().unwrap().last().unwrap().incarnation, Some(41));
+    assert_eq!(fake.hellos.lock().last().unwrap().incarnation, Some(41));
 
     // Another process takes over the role: this one is superseded and its guard is closed.
     fake.supersede.store(true, Ordering::SeqCst);
@@ -249,5 +249,5 @@ async fn waits_beyond_its_timeout_only_for_a_daemon_that_has_no_cluster_yet() {
     // This runtime has one thread, so the daemon listens once it has been polled.
     tokio::task::yield_now().await;
     NodeClient::connect_within(&socket, Role::NetworkServer, RETRY_DELAY).await.unwrap();
-    assert_eq!(fake.hellos.lock().unwrap().len(), 6);
+    assert_eq!(fake.hellos.lock().len(), 6);
 }

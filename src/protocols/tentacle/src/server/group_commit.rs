@@ -2,7 +2,8 @@
 //! one thread.
 
 use crate::spool::SpoolError;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// Maximum number of files in a group.
@@ -60,7 +61,7 @@ impl<T: Send + 'static, R: Send + 'static> GroupCommit<T, R> {
     }
 
     fn queue(&self, files: impl IntoIterator<Item = (T, oneshot::Sender<Result<R, SpoolError>>)>) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.pending.extend(files);
         if std::mem::replace(&mut queue.is_busy, true) {
             return;
@@ -78,7 +79,7 @@ impl<T: Send + 'static, R: Send + 'static> GroupCommit<T, R> {
 /// Takes the next group from the queue. Returns `None` if the queue is empty, in which case the thread must
 /// exit.
 fn next_group<T, R>(queue: &Mutex<Queue<T, R>>) -> Option<Group<T, R>> {
-    let mut queue = lock(queue);
+    let mut queue = queue.lock();
     if queue.pending.is_empty() {
         queue.is_busy = false;
         return None;
@@ -93,8 +94,4 @@ fn commit_group<T, R>(commit: &CommitFn<T, R>, group: Group<T, R>) {
         // A sender that has disconnected will send the file again, and it is then recognised as a duplicate.
         let _ = result_tx.send(outcome);
     }
-}
-
-fn lock<T, R>(queue: &Mutex<Queue<T, R>>) -> MutexGuard<'_, Queue<T, R>> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,10 @@
 //! Reports agents that cannot connect to the operator, with their address and the remedy.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -81,7 +81,7 @@ impl RejectionReporter {
     /// reported.
     pub(super) fn report(&self, peer: IpAddr, error: &io::Error) -> bool {
         let Some(why) = rejection_of(error) else { return false };
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         reported.retain(|_, at| at.elapsed() < REPEAT_INTERVAL);
         if reported.len() >= MAX_ADDRESSES || reported.contains_key(&peer) {
             return false;

@@ -5,9 +5,10 @@ use super::Cluster;
 use crate::peer::{Peers, Reply, Request};
 use crate::spool::Header;
 use elpis_node_api::{Node, NodeId};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -83,7 +84,7 @@ impl ReplicaBatcher {
             tokio::spawn(send_batches(self.cluster.clone(), self.peers.clone(), id, waiting));
             queue
         };
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner).entry(id).or_insert_with(open).clone()
+        self.queues.lock().entry(id).or_insert_with(open).clone()
     }
 }
 

@@ -5,12 +5,13 @@ use super::{Shared, accept_local};
 use crate::agent_files::UploadChecksums;
 use crate::peer::{read, write};
 use crate::protocol::ActionResult;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
@@ -49,12 +50,8 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<ConfigUpload>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn add(&self, upload: ConfigUpload) -> ActionResult {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.retain(|other| other.name_hash != upload.name_hash);
         let bytes: usize = waiting.iter().chain([&upload]).map(|upload| upload.content.len()).sum();
         if waiting.len() >= MAX_WAITING || bytes > MAX_WAITING_BYTES {
@@ -65,7 +62,7 @@ impl Uploads {
     }
 
     fn take(&self, max_uploads: usize) -> Vec<ConfigUpload> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let count = waiting.len().min(max_uploads).min(MAX_TAKEN);
         waiting.drain(..count).collect()
     }

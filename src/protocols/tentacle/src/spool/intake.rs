@@ -7,9 +7,10 @@ use super::journal::Journal;
 use super::recover::{OldSegment, recover, restore};
 use super::segment::{EntryStatus, Segment, ShardEntryId};
 use super::{DirCache, Entry, EntryId, Header, READINESS_FILE, Spool, SpoolError, Stored, VERSION, remove};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Number of sequence numbers reserved on disk at a time, so that this many files share one sync. Unused
@@ -170,7 +171,7 @@ impl Intake {
     pub fn accept_all(&self, offers: &[Offer<'_>]) -> Vec<Result<Accepted, SpoolError>> {
         let keys: Vec<String> = offers.iter().map(|offer| report_key(offer.name, offer.content)).collect();
         let mut accepted: Vec<_> = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             offers.iter().zip(keys).map(|(offer, key)| self.admit(&mut state, offer, key)).collect()
         };
         let new: Vec<(usize, Header)> = (0..)
@@ -184,7 +185,7 @@ impl Intake {
             new.iter().map(|(position, header)| (header, offers[*position].content)).collect();
         for ((position, header), put) in new.iter().zip(self.put_all(&files)) {
             if let Err(error) = put {
-                self.lock().forget(header.shard, header.id());
+                self.state.lock().forget(header.shard, header.id());
                 accepted[*position] = Err(error);
             }
         }
@@ -246,7 +247,7 @@ impl Intake {
         let files: Vec<_> = new.iter().map(|position| replicas[*position]).collect();
         for (position, put) in new.into_iter().zip(self.put_all(&files)) {
             if let Err(error) = put {
-                self.lock().forget(replicas[position].0.shard, replicas[position].0.id());
+                self.state.lock().forget(replicas[position].0.shard, replicas[position].0.id());
                 results[position] = Err(error);
             }
         }
@@ -265,7 +266,7 @@ impl Intake {
                 format!("a replica from another node does not match its header (version {})", header.version);
             return Err(SpoolError::Corrupt { path: id.file_name().into(), why });
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.find(&self.spool, header.shard, id).is_some() {
             return Ok(false);
         }
@@ -293,7 +294,7 @@ impl Intake {
             return put;
         }
         match self.journal.append(&records) {
-            Ok(appended) => self.lock().add_records(&appended.entries),
+            Ok(appended) => self.state.lock().add_records(&appended.entries),
             Err(error) => indexes.into_iter().for_each(|position| put[position] = Err(error.clone())),
         }
         put
@@ -329,7 +330,7 @@ impl Intake {
     /// Returns the journal entries that have been pending since before `cutoff`, in the shards that
     /// `includes_shard` selects.
     pub fn pending_since(&self, cutoff: Instant, includes_shard: impl Fn(u16) -> bool) -> Vec<Entry> {
-        let state = self.lock();
+        let state = self.state.lock();
         let is_overdue = |record: &&Record| record.status.is_none() && record.since < cutoff;
         let old = state.records.values().filter(is_overdue).map(|record| &record.entry);
         old.filter(|entry| includes_shard(entry.shard)).cloned().collect()
@@ -349,7 +350,7 @@ impl Intake {
 
     /// Locks the state and applies the data server's latest status updates.
     fn lock_refreshed(&self) -> Result<MutexGuard<'_, State>, SpoolError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.apply_status_updates(&mut state, &self.journal.segments())?;
         Ok(state)
     }
@@ -384,14 +385,14 @@ impl Intake {
     }
 
     fn restore_old(&self, force: bool) -> Result<(), SpoolError> {
-        let mut guard = self.unrestored.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.unrestored.lock();
         let (old, last_attempt) = &mut *guard;
         if old.is_empty() || (!force && last_attempt.elapsed() < RESTORE_RETRY_INTERVAL) {
             return Ok(());
         }
         let (restored, outcome) = restore(&self.spool, old, 0);
         *last_attempt = Instant::now();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         restored.iter().for_each(|(header, bytes)| state.index(header, *bytes));
         outcome
     }
@@ -399,7 +400,7 @@ impl Intake {
     /// Moves a segment's remaining entries to their own files and deletes the segment.
     fn evacuate_segment(&self, segment: &Arc<Segment>) -> Result<(), SpoolError> {
         let remaining: Vec<(Entry, Option<EntryStatus>)> = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             self.apply_status_updates(&mut state, std::slice::from_ref(segment))?;
             let is_in_segment = |record: &&Record| record.entry.segment() == Some(segment);
             state
@@ -422,7 +423,7 @@ impl Intake {
         if !sync_each {
             sync_file_system(&self.spool.root)?;
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         remaining.iter().for_each(|(entry, _)| drop(state.records.remove(&(entry.shard, entry.id))));
         segment.remove()?;
         // From now on, the data server moves the files itself. Apply the status updates that it wrote just
@@ -449,7 +450,7 @@ impl Intake {
     pub fn delete_all(&self, entries: &[Entry]) -> Result<(), SpoolError> {
         let mut by_segment: Vec<(Arc<Segment>, Vec<ShardEntryId>)> = Vec::new();
         let mut files = Vec::new();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         for entry in entries {
             let entry_key = (entry.shard, entry.id);
             let record = state.records.get(&entry_key).and_then(|record| record.entry.segment());
@@ -478,17 +479,13 @@ impl Intake {
 
     /// Returns the number and total content bytes of the spool entries that are pending or not yet deleted.
     pub fn backlog(&self) -> (u64, u64) {
-        let state = self.lock();
+        let state = self.state.lock();
         (state.sizes.len() as u64, state.bytes)
     }
 
     /// Returns the receive time of the oldest entry in the backlog, in Unix milliseconds.
     pub fn oldest_receive_ms(&self) -> Option<i64> {
-        self.lock().sizes.keys().map(|(_, id)| id.receive_ms).min()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().sizes.keys().map(|(_, id)| id.receive_ms).min()
     }
 }
 

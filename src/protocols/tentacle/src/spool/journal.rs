@@ -9,10 +9,11 @@ use super::disk::{create_dir, sync_dir};
 use super::entry::Location;
 use super::segment::{JOURNAL_DIR, RECORD_HEADER_BYTES, RECORD_MAGIC, Segment};
 use super::{Entry, EntryId, SpoolError};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 /// Age and size at which a segment is closed.
@@ -131,7 +132,7 @@ impl Journal {
             locations.push((records.len() as u64, length));
             records.extend_from_slice(bytes);
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.open.has_sync_error || state.open.is_truncated {
             state = self.rotate(state)?;
         }
@@ -147,7 +148,7 @@ impl Journal {
         let (number, in_flight) = (state.written, state.open.in_flight.clone());
         while state.synced < number {
             if state.is_syncing {
-                state = self.synced.wait(state).unwrap_or_else(PoisonError::into_inner);
+                self.synced.wait(&mut state);
                 continue;
             }
             // This sync covers everything that has been written so far.
@@ -155,7 +156,7 @@ impl Journal {
             let (open, up_to) = (state.open.segment.clone(), state.written);
             drop(state);
             let result = open.file().sync_data();
-            state = self.lock();
+            state = self.state.lock();
             // After a failed sync, appends made in the meantime may be lost too.
             let up_to = if result.is_ok() { up_to } else { state.written };
             state.finish_sync(up_to, result.is_ok());
@@ -179,7 +180,7 @@ impl Journal {
     /// Rotates the open segment if it is due, and returns the segments that can be removed, even if there is
     /// no space for a new segment. `force` returns all of them and is for shutdown.
     pub(super) fn take_removable(&self, force: bool) -> (Vec<TrackedSegment>, Result<(), SpoolError>) {
-        let state = self.lock();
+        let state = self.state.lock();
         let closed = match state.open.needs_rotation() || (force && state.open.bytes > 0) {
             true => self.rotate(state),
             false => Ok(state),
@@ -188,17 +189,17 @@ impl Journal {
         let is_indexed = |tracked: &TrackedSegment| Arc::strong_count(&tracked.in_flight) == 1;
         let should_remove =
             |tracked: &mut TrackedSegment| tracked.is_removable() || (force && is_indexed(tracked));
-        (self.lock().closed.extract_if(.., should_remove).collect(), closed)
+        (self.state.lock().closed.extract_if(.., should_remove).collect(), closed)
     }
 
     /// Puts back a segment that could not be removed yet.
     pub(super) fn put_back(&self, tracked: TrackedSegment) {
-        self.lock().closed.push(tracked);
+        self.state.lock().closed.push(tracked);
     }
 
     /// Returns all segments that may hold entries.
     pub(super) fn segments(&self) -> Vec<Arc<Segment>> {
-        let state = self.lock();
+        let state = self.state.lock();
         state.closed.iter().chain([&state.open]).map(|tracked| tracked.segment.clone()).collect()
     }
 
@@ -206,7 +207,7 @@ impl Journal {
     /// it do not depend on a file that may be deleted.
     fn rotate<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Result<MutexGuard<'a, State>, SpoolError> {
         while state.is_syncing {
-            state = self.synced.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.synced.wait(&mut state);
         }
         if state.synced < state.written {
             let (up_to, result) = (state.written, state.open.segment.file().sync_data());
@@ -218,10 +219,6 @@ impl Journal {
         let previous = std::mem::replace(&mut state.open, next);
         state.closed.push(TrackedSegment { since: Instant::now(), ..previous });
         Ok(state)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

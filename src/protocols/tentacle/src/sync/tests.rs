@@ -2,8 +2,8 @@ use super::*;
 use crate::audit::AuditDestination;
 use crate::files::{FileSettings, Filters};
 use crate::standalone::{Mode, StandaloneConfig, StandaloneServer};
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -57,7 +57,6 @@ impl<F: Fn(&FetchedFile) -> StoreOutcome + Sync> ReportSink for Sink<F> {
             if outcome == StoreOutcome::Stored {
                 self.stored
                     .lock()
-                    .unwrap()
                     .push((file.name.clone(), String::from_utf8(file.content.clone()).unwrap()));
             }
             outcome
@@ -96,7 +95,7 @@ async fn drains_in_order_past_files_that_cannot_be_fetched() {
     let (mut poller, sink) =
         (Poller::new(start(dir.path(), true, None).await), sink(|_| StoreOutcome::Stored));
     assert_eq!(poller.poll(&sink).await.unwrap(), expected.len());
-    assert_eq!(*sink.stored.lock().unwrap(), expected);
+    assert_eq!(*sink.stored.lock(), expected);
     assert_eq!(poller.stuck_files().map(|(name, _)| name).collect::<Vec<_>>(), ["huge.1.data"]);
     // The server deletes a file just after sending it.
     while names(dir.path()).len() > 5 {
@@ -127,7 +126,7 @@ async fn loses_nothing_that_changes_between_fetch_and_removal() {
     assert_eq!(poller.poll(&sink).await.unwrap(), 1);
     poller.poll(&sink).await.unwrap();
     let stored: Vec<_> =
-        sink.stored.lock().unwrap().iter().map(|(name, content)| format!("{name} {content}")).collect();
+        sink.stored.lock().iter().map(|(name, content)| format!("{name} {content}")).collect();
     assert_eq!(
         stored,
         ["grows.1.data <a>", "replaced.2.data <a>", "replaced.20.data <b>", "grows.1.data <a><b>"]
@@ -173,7 +172,7 @@ async fn drains_through_a_firewall_that_allows_two_connections() {
         let result = poller.poll(&sink).await;
         assert!(started.elapsed() < Duration::from_secs(60), "{result:?}");
     }
-    assert_eq!(sink.stored.lock().unwrap().iter().collect::<std::collections::BTreeSet<_>>().len(), 300);
+    assert_eq!(sink.stored.lock().iter().collect::<std::collections::BTreeSet<_>>().len(), 300);
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@
 //! never attributed to an unrelated report.
 
 use elpis_store::ReportCrash;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File, OpenOptions};
@@ -15,7 +16,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 type ReportKey = [u8; 32];
@@ -57,10 +58,6 @@ struct CrashRecords {
     by_report: HashMap<ReportKey, BTreeSet<u64>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn read_if_exists(path: &Path) -> io::Result<Vec<u8>> {
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -89,14 +86,14 @@ impl CrashTracker {
 
     /// Counts a crash for every report that the previous process, or a thread that panicked, left in progress.
     pub(super) fn recover(&self, now: i64) -> io::Result<()> {
-        let _idle = self.processing.write().unwrap_or_else(PoisonError::into_inner);
+        let _idle = self.processing.write();
         let panic_file = self.dir.join(PANIC_FILE);
         let files = [read_if_exists(&self.dir.join(MARKER_FILE))?, read_if_exists(&panic_file)?];
         let keys = files.iter().flat_map(|bytes| bytes.as_chunks().0).filter(|key| **key != FREE_SLOT);
         let keys: BTreeSet<ReportKey> = keys.copied().collect();
         let mut id = [0; 8];
         aws_lc_rs::rand::fill(&mut id).map_err(|_| io::Error::other("cannot generate a random crash id"))?;
-        let mut records = lock(&self.records);
+        let mut records = self.records.lock();
         records.pending.extend(keys.iter().map(|&report| ReportCrash {
             report,
             id: u64::from_le_bytes(id),
@@ -105,7 +102,7 @@ impl CrashTracker {
         for crash in records.pending.clone() {
             records.by_report.entry(crash.report).or_default().insert(crash.id);
         }
-        lock(&self.slots).clear();
+        self.slots.lock().clear();
         self.marker.set_len(0)?;
         if !keys.is_empty() {
             tracing::warn!(
@@ -124,12 +121,12 @@ impl CrashTracker {
 
     /// Returns the crashes that are not in the database yet.
     pub(super) fn pending(&self) -> Vec<ReportCrash> {
-        lock(&self.records).pending.clone()
+        self.records.lock().pending.clone()
     }
 
     /// Replaces the known crashes with those in the database, plus those that are still pending.
     pub(super) fn update(&self, stored: &[ReportCrash]) -> io::Result<()> {
-        let mut records = lock(&self.records);
+        let mut records = self.records.lock();
         let pending = records.pending.len();
         records.pending.retain(|crash| !stored.contains(crash));
         let mut by_report: HashMap<_, BTreeSet<u64>> = HashMap::new();
@@ -142,7 +139,7 @@ impl CrashTracker {
 
     /// Returns the number of crashes that occurred while this report was being processed.
     pub(super) fn count(&self, report: &ReportKey) -> usize {
-        lock(&self.records).by_report.get(report).map_or(0, BTreeSet::len)
+        self.records.lock().by_report.get(report).map_or(0, BTreeSet::len)
     }
 
     /// Returns a marker for synchronous work on consecutive reports. A thread may have only one at a time.
@@ -162,7 +159,7 @@ impl CrashTracker {
 
     /// Returns how long the oldest in-progress report has been running.
     pub(super) fn longest_in_progress(&self) -> Duration {
-        lock(&self.slots).iter().flatten().map(Instant::elapsed).max().unwrap_or_default()
+        self.slots.lock().iter().flatten().map(Instant::elapsed).max().unwrap_or_default()
     }
 
     /// Runs work on several reports at once. A panic counts as a crash for each report that has none yet, and
@@ -216,12 +213,12 @@ impl Marker<'_> {
     pub(super) fn track<T>(&mut self, report: &ReportKey, work: impl FnOnce() -> T) -> T {
         let processing = &self.tracker.processing;
         if self.tracker.count(report) == 0 {
-            self.shared_lock.get_or_insert_with(|| processing.read().unwrap_or_else(PoisonError::into_inner));
+            self.shared_lock.get_or_insert_with(|| processing.read());
             self.mark(report);
             return work();
         }
         self.clear();
-        let _exclusive = processing.write().unwrap_or_else(PoisonError::into_inner);
+        let _exclusive = processing.write();
         self.mark(report);
         let result = work();
         self.clear();
@@ -229,7 +226,7 @@ impl Marker<'_> {
     }
 
     fn mark(&mut self, report: &ReportKey) {
-        let mut slots = lock(&self.tracker.slots);
+        let mut slots = self.tracker.slots.lock();
         let slot = self.slot.or_else(|| slots.iter().position(Option::is_none)).unwrap_or_else(|| {
             slots.push(None);
             slots.len() - 1
@@ -243,7 +240,7 @@ impl Marker<'_> {
     pub(super) fn clear(&mut self) {
         if let Some(slot) = self.slot.take() {
             self.tracker.write_slot(slot, &FREE_SLOT);
-            lock(&self.tracker.slots)[slot] = None;
+            self.tracker.slots.lock()[slot] = None;
         }
         self.shared_lock = None;
     }
@@ -312,9 +309,9 @@ mod tests {
         let crashes = start(dir.path());
         let marked = || fs::read(dir.path().join(MARKER_FILE)).unwrap();
         let mut marker = crashes.marker();
-        assert!(marker.track(&INNOCENT, || crashes.processing.try_read().is_ok()));
-        assert!(crashes.processing.try_write().is_err(), "another report is still marked");
-        assert!(marker.track(&POISON, || crashes.processing.try_read().is_err() && marked() == POISON));
+        assert!(marker.track(&INNOCENT, || crashes.processing.try_read().is_some()));
+        assert!(crashes.processing.try_write().is_none(), "another report is still marked");
+        assert!(marker.track(&POISON, || crashes.processing.try_read().is_none() && marked() == POISON));
         assert_eq!(marked(), FREE_SLOT);
         marker.track(&INNOCENT, || ());
         drop(marker);

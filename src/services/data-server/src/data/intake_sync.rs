@@ -4,8 +4,9 @@ use super::crashes::CrashTracker;
 use crate::context::ServerContext;
 use elpis_monitor::AgentId;
 use elpis_store::{LimitHit, Writer};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +28,7 @@ impl IntakeSync {
     }
 
     pub(super) fn record_hit(&self, hit: LimitHit) {
-        let mut hits = self.hits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hits = self.hits.lock();
         if hits.len() < MAX_PENDING_HITS || hit.agent == AgentId(0) {
             hits.insert(hit.agent, hit);
         }
@@ -38,12 +39,11 @@ impl IntakeSync {
     pub(super) async fn sync(&self, server: &ServerContext, writer: &Writer) {
         let now = server.link.cluster_now_ms().div_euclid(1000);
         let crashes = self.crashes.pending();
-        let hits: Vec<LimitHit> =
-            self.hits.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        let hits: Vec<LimitHit> = self.hits.lock().values().cloned().collect();
         if !crashes.is_empty() || !hits.is_empty() {
             match server.store.record_intake(writer, &crashes, &hits, now).await {
                 Ok(()) => {
-                    let mut pending = self.hits.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut pending = self.hits.lock();
                     pending.retain(|_, hit| !hits.contains(hit));
                 }
                 // Debug level is enough, because the batch writer reports database failures.

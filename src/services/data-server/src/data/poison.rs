@@ -2,8 +2,8 @@
 //! batch is retried in a batch of its own. An item that is rejected on its own is the poison.
 
 use elpis_monitor::ModuleId;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 /// Maximum number of tracked items. Above this, all entries are cleared and have to be detected again.
 const MAX_SUSPECTS: usize = 10_000;
@@ -32,7 +32,7 @@ pub(super) struct PoisonTracker(Mutex<HashMap<[u8; 32], PoisonState>>);
 impl PoisonTracker {
     /// Records that the database rejected a batch with these keys.
     pub(super) fn record_rejection(&self, keys: &[[u8; 32]], reason: &str) {
-        let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suspects = self.0.lock();
         if suspects.len() + keys.len() > MAX_SUSPECTS {
             suspects.clear();
         }
@@ -46,7 +46,7 @@ impl PoisonTracker {
 
     /// Clears the state of items that have been committed, as stored or as rejected.
     pub(super) fn mark_committed(&self, keys: &[[u8; 32]]) {
-        let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suspects = self.0.lock();
         if !suspects.is_empty() {
             keys.iter().for_each(|key| {
                 suspects.remove(key);
@@ -55,11 +55,11 @@ impl PoisonTracker {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.0.lock().is_empty()
     }
 
     pub(super) fn state(&self, key: &[u8; 32]) -> Option<PoisonState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+        self.0.lock().get(key).cloned()
     }
 }
 

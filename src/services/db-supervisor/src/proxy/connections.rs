@@ -1,11 +1,11 @@
 //! Tracks the proxy's open connections and enforces the traffic policy on them.
 
 use elpis_node_api::{NodeId, Traffic};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{Error, ErrorKind, Result};
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -78,19 +78,15 @@ impl ConnectionPermit<'_> {
 
 impl Drop for ConnectionPermit<'_> {
     fn drop(&mut self) {
-        self.table.lock().open.remove(&self.number);
+        self.table.inner.lock().open.remove(&self.number);
         self.table.closed.notify_waiters();
     }
 }
 
 impl ConnectionTable {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a permit, or `None` if the connection is not currently allowed.
     pub(super) fn try_acquire(&self, kind: ConnectionKind) -> Option<ConnectionPermit<'_>> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if !is_allowed(kind, &inner.traffic, inner.epoch) {
             return None;
         }
@@ -112,7 +108,7 @@ impl ConnectionTable {
                 if let Some(permit) = self.try_acquire(kind) {
                     return Some(permit);
                 }
-                if matches!(kind, ConnectionKind::ToPrimary { epoch } | ConnectionKind::AsPrimary { epoch } if epoch < self.lock().epoch)
+                if matches!(kind, ConnectionKind::ToPrimary { epoch } | ConnectionKind::AsPrimary { epoch } if epoch < self.inner.lock().epoch)
                 {
                     return None;
                 }
@@ -132,24 +128,24 @@ impl ConnectionTable {
 
     /// Returns the throttling delay for statements, in milliseconds.
     pub(super) fn delay_ms(&self) -> u32 {
-        self.lock().traffic.slow_ms
+        self.inner.lock().traffic.slow_ms
     }
 
     /// Returns the node from which this node's server may replicate.
     pub(super) fn source(&self) -> Option<NodeId> {
-        self.lock().traffic.source
+        self.inner.lock().traffic.source
     }
 
     /// Sets the traffic policy. Returns once all connections that it forbids are closed.
     pub(super) async fn set_policy(&self, traffic: Traffic) {
-        self.lock().traffic = traffic;
+        self.inner.lock().traffic = traffic;
         self.changed.notify_waiters();
         self.close_forbidden().await;
     }
 
     /// Sets the current database epoch. Returns once all statement connections of other epochs are closed.
     pub(super) async fn set_epoch(&self, epoch: u64) {
-        self.lock().epoch = epoch;
+        self.inner.lock().epoch = epoch;
         self.changed.notify_waiters();
         self.close_forbidden().await;
     }
@@ -160,7 +156,7 @@ impl ConnectionTable {
             tokio::pin!(closed);
             closed.as_mut().enable();
             let remaining = {
-                let inner = self.lock();
+                let inner = self.inner.lock();
                 let forbidden =
                     inner.open.values().filter(|(kind, _)| !is_allowed(*kind, &inner.traffic, inner.epoch));
                 forbidden.map(|(_, cut)| cut.cancel()).count()
@@ -194,7 +190,7 @@ mod tests {
             wait.await.unwrap();
             cut
         });
-        while table.lock().open.is_empty() {
+        while table.inner.lock().open.is_empty() {
             tokio::task::yield_now().await;
         }
         let mut applying =

@@ -3,8 +3,9 @@
 
 use elpis_monitor::ModuleType;
 use elpis_probe::{Outcome, ProbeResult};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -41,7 +42,7 @@ impl StallDetector {
     }
 
     fn record_tick(&self, now: Instant) {
-        let mut timeline = self.lock();
+        let mut timeline = self.0.lock();
         let due = std::mem::replace(&mut timeline.next_tick, now + TICK_INTERVAL);
         if now > due + STALL_THRESHOLD {
             if timeline.stalls.len() == MAX_STALLS {
@@ -61,7 +62,7 @@ impl StallDetector {
         if result.elapsed < MIN_STALLED || !depends_on_time() {
             return;
         }
-        let mut timeline = self.lock();
+        let mut timeline = self.0.lock();
         // The probe may have been resumed before the detector.
         let current = Some((timeline.next_tick, now)).filter(|(due, _)| now > *due + STALL_THRESHOLD);
         let overlap =
@@ -75,11 +76,7 @@ impl StallDetector {
 
     /// Returns the number of results that have been discarded.
     pub(super) fn discarded(&self) -> u64 {
-        self.lock().discarded
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Timeline> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().discarded
     }
 }
 

@@ -3,11 +3,12 @@
 use super::transport::Transport;
 use super::{algorithms, greeting, sanitize, sanitize_line};
 use elpis_remote_protocol::{Failure, FailureKind, HostKey};
+use parking_lot::Mutex;
 use russh::client::{AuthResult, Config, DisconnectReason, GexParams, Handle, Handler, Session};
 use russh::keys::{HashAlg, PublicKeyOrCertificate, ssh_encoding};
 use russh::{AlgorithmKind, Disconnect, Error, SshId};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -64,6 +65,7 @@ impl Connection {
             Ok(Ok(handle)) => handle,
             Ok(Err(error)) => {
                 return Err(observations
+                    .0
                     .lock()
                     .end
                     .take()
@@ -75,7 +77,7 @@ impl Connection {
                 return Err(Failure::new(FailureKind::Timeout, message));
             }
         };
-        let host_key = observations.lock().host_key.take();
+        let host_key = observations.0.lock().host_key.take();
         let host_key = host_key.ok_or_else(|| {
             Failure::new(FailureKind::WrongProtocol, format!("{address} presented no host key"))
         })?;
@@ -110,20 +112,20 @@ impl Connection {
 
     /// Returns the banner text that has arrived since the previous call.
     pub(super) fn take_banner(&self) -> String {
-        std::mem::take(&mut self.observations.lock().banner)
+        std::mem::take(&mut self.observations.0.lock().banner)
     }
 
     /// Explains why an operation found the connection closed.
     pub(super) async fn describe_end(&self) -> Failure {
         // The operation can fail just before the task records the reason.
         timeout(CLOSE_TIMEOUT, self.ended.cancelled()).await.ok();
-        let end = self.observations.lock().end.clone();
+        let end = self.observations.0.lock().end.clone();
         end.unwrap_or_else(|| describe_error(self.address, &Error::Disconnect))
     }
 
     /// Returns whether the server has announced an orderly end of the connection.
     pub(super) fn was_closed_normally(&self) -> bool {
-        self.observations.lock().was_closed_normally
+        self.observations.0.lock().was_closed_normally
     }
 
     /// Notifies the server, if it is still connected and reading, and closes the socket.
@@ -162,12 +164,6 @@ struct Observed {
 #[derive(Clone, Default)]
 struct Observations(Arc<Mutex<Observed>>);
 
-impl Observations {
-    fn lock(&self) -> MutexGuard<'_, Observed> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Records the events that `russh` reports from its own task.
 pub(super) struct Observer {
     address: SocketAddr,
@@ -182,7 +178,7 @@ impl Handler for Observer {
     /// Records the key for the console's decision. `russh` itself refuses a different key in a later key exchange.
     async fn check_server_key(&mut self, presented: &PublicKeyOrCertificate) -> Result<bool, Error> {
         let PublicKeyOrCertificate::PublicKey { key, .. } = presented else { return Ok(false) };
-        self.observations.lock().host_key = Some(HostKey {
+        self.observations.0.lock().host_key = Some(HostKey {
             algorithm: algorithms::key_type(&key.algorithm()).to_owned(),
             fingerprint: key.fingerprint(HashAlg::Sha256).to_string(),
         });
@@ -191,14 +187,14 @@ impl Handler for Observer {
 
     async fn auth_banner(&mut self, text: &str, _session: &mut Session) -> Result<(), Error> {
         self.has_input.send_replace(false);
-        let banner = &mut self.observations.lock().banner;
+        let banner = &mut self.observations.0.lock().banner;
         let remaining = MAX_BANNER_CHARS.saturating_sub(banner.chars().count());
         banner.push_str(&sanitize(text, remaining));
         Ok(())
     }
 
     async fn disconnected(&mut self, reason: DisconnectReason<Error>) -> Result<(), Error> {
-        let mut observed = self.observations.lock();
+        let mut observed = self.observations.0.lock();
         observed.end = Some(match reason {
             DisconnectReason::ReceivedDisconnect(notice) => {
                 observed.was_closed_normally = matches!(notice.reason_code, Disconnect::ByApplication);

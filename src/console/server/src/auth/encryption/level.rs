@@ -2,7 +2,7 @@
 
 use elpis_node_api::LeaseGuard;
 use elpis_store::secrets::LEVEL_ZERO_GRACE_S;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 /// The time since which the level has been 0 with a valid lease, in Unix seconds.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ impl LevelTracker {
     }
 
     fn observe(&self, level: u16, has_lease: bool, now: i64) -> Option<u16> {
-        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.0.lock();
         *since = (level == 0 && has_lease).then(|| since.unwrap_or(now).min(now));
         (level > 0 || since.is_some_and(|since| now - since >= LEVEL_ZERO_GRACE_S)).then_some(level)
     }

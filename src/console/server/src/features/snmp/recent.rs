@@ -2,8 +2,9 @@
 //! back to the browser.
 
 use super::service::Device;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const MAX_DEVICES: usize = 32;
@@ -37,5 +38,5 @@ pub(super) fn find(key: &str, user: &str) -> Option<Arc<Device>> {
 }
 
 fn entries() -> MutexGuard<'static, VecDeque<Entry>> {
-    RECENT.lock().unwrap_or_else(PoisonError::into_inner)
+    RECENT.lock()
 }

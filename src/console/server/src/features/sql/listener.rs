@@ -7,7 +7,7 @@ use crate::http::connection_limit::ConnectionLimit;
 use crate::http::serve::has_console_role;
 use crate::http::throttle::Throttle;
 use elpis_store::reporting::SqlAccess;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -44,7 +44,7 @@ async fn follow_settings(app: &App, sender: &watch::Sender<SqlAccess>) {
 }
 
 fn set_listen_error(app: &App, text: String) {
-    let mut current = app.sql.listen_error.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut current = app.sql.listen_error.lock();
     if *current != text && !text.is_empty() {
         tracing::error!("{text}");
     }

@@ -7,7 +7,6 @@ use crate::http::error::ApiError;
 use elpis_api::sql::{SqlAccess, SqlColumn, SqlPassword, SqlQueryResponse};
 use elpis_store::Secret;
 use elpis_store::reporting::{self, SQL_USER, SetSqlPassword, SqlError, Statement, classify, mask_strings};
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -74,7 +73,7 @@ pub(super) async fn status(app: &App, access: &reporting::SqlAccess) -> SqlAcces
         }
         None => Some("the database is not ready".to_owned()),
     };
-    let listen_error = app.sql.listen_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let listen_error = app.sql.listen_error.lock().clone();
     let problems = [
         access.schema_problem.as_ref().map(|why| format!("The reporting schema is not ready: {why}")),
         (settings.enabled && access.password.is_none()).then(|| {

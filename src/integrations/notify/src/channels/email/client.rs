@@ -10,7 +10,8 @@ use elpis_panics::inherit;
 use elpis_tls::outbound::Outbound;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::extension::ClientId;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
@@ -44,10 +45,6 @@ struct Server {
 struct ServerState {
     failed_at: Option<Instant>,
     idle: Vec<(Instant, Session)>,
-}
-
-fn lock(state: &Mutex<ServerState>) -> MutexGuard<'_, ServerState> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Permission to use one connection at a time.
@@ -94,7 +91,7 @@ impl SmtpClient {
     /// Reuses an idle connection, or opens one.
     async fn connect(&self, server: &Server) -> Result<Session, String> {
         loop {
-            let Some((_, mut session)) = lock(&server.state).idle.pop() else { break };
+            let Some((_, mut session)) = server.state.lock().idle.pop() else { break };
             if session.is_alive().await {
                 return Ok(session);
             }
@@ -125,19 +122,19 @@ impl Server {
     }
 
     fn demote(&self) {
-        lock(&self.state).failed_at = Some(Instant::now());
+        self.state.lock().failed_at = Some(Instant::now());
     }
 
     /// Keeps a working connection for the next email, and closes it if none follows.
     fn release(&self, session: Session) {
-        lock(&self.state).idle.push((Instant::now(), session));
+        self.state.lock().idle.push((Instant::now(), session));
         // Dropping the client closes its connections at once.
         let state = Arc::downgrade(&self.state);
         tokio::spawn(inherit(async move {
             sleep(IDLE_TIMEOUT).await;
             let Some(state) = state.upgrade() else { return };
             let expired: Vec<_> =
-                lock(&state).idle.extract_if(.., |(since, _)| since.elapsed() >= IDLE_TIMEOUT).collect();
+                state.lock().idle.extract_if(.., |(since, _)| since.elapsed() >= IDLE_TIMEOUT).collect();
             for (_, session) in expired {
                 session.close().await;
             }
@@ -160,7 +157,7 @@ impl<'a> Slot<'a> {
     pub(super) fn servers(&self) -> Vec<ServerRef<'a>> {
         let mut servers: Vec<_> = self.client.servers.iter().map(ServerRef).collect();
         servers.sort_by_cached_key(|server| {
-            lock(&server.0.state).failed_at.filter(|at| at.elapsed() < DEMOTION)
+            server.0.state.lock().failed_at.filter(|at| at.elapsed() < DEMOTION)
         });
         servers
     }
@@ -195,7 +192,7 @@ impl<'a> Slot<'a> {
             let transaction = session.send(envelope).await?;
             match transaction.response {
                 Some(_) => {
-                    lock(&server.state).failed_at = None;
+                    server.state.lock().failed_at = None;
                     server.release(session);
                 }
                 None => session.close().await,

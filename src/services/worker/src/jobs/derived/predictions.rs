@@ -8,9 +8,10 @@ use elpis_derived::{
     Definition, Definitions, Evaluation, Formula, Kind, Prediction, Snapshot, prediction_source,
 };
 use elpis_monitor::ModuleId;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -59,10 +60,6 @@ impl Calculated {
 pub(super) struct Predictions(Mutex<HashMap<ModuleId, Calculated>>);
 
 impl Predictions {
-    fn lock(&self) -> MutexGuard<'_, HashMap<ModuleId, Calculated>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the results that are still valid. A prediction turns unknown together with its source.
     pub(super) fn current(
         &self,
@@ -78,12 +75,12 @@ impl Predictions {
                 Err(why) => Some((*id, Evaluation::unknown(&why))),
             }
         };
-        self.lock().iter().filter_map(current).collect()
+        self.0.lock().iter().filter_map(current).collect()
     }
 
     /// Returns the prediction that has been due the longest. New and changed ones come first.
     fn next_due(&self, definitions: &Definitions, now: i64) -> Option<(ModuleId, Definition)> {
-        let mut results = self.lock();
+        let mut results = self.0.lock();
         results.retain(|id, calculated| definitions.get(id) == Some(&calculated.definition));
         let predictions = definitions.iter().filter(|(_, definition)| definition.kind() == Kind::Prediction);
         let with_due =
@@ -117,8 +114,8 @@ impl Predictions {
                 _ => Ok(None),
             };
             let interval_s = module.map_or(RETRY_DELAY_S, |module| module.interval_s.into());
-            let failing_since = self.lock().get(&id).and_then(|previous| previous.failing_since);
-            self.lock().insert(id, Calculated::new(definition, outcome, failing_since, (interval_s, now)));
+            let failing_since = self.0.lock().get(&id).and_then(|previous| previous.failing_since);
+            self.0.lock().insert(id, Calculated::new(definition, outcome, failing_since, (interval_s, now)));
             // The pause limits predictions to half of one connection.
             sleep(started.elapsed()).await;
         }

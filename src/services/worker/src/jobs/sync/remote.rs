@@ -10,10 +10,11 @@ use elpis_tentacle::client::{ClientConfig, describe_error};
 use elpis_tentacle::server::{Replication, intake_socket_path, store_in_spool};
 use elpis_tentacle::sync::{FetchedFile, Poller, Progress, ReportSink, StoreOutcome};
 use elpis_tentacle::tls::ClientTls;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -98,7 +99,7 @@ impl RemoteTask {
 
     /// Returns what needs to be stored, if anything.
     pub(super) fn pending_update(&self, now: i64) -> Option<SyncUpdate> {
-        let observed = self.sink.observations();
+        let observed = self.sink.observations.lock();
         let is_saved = self.saved.as_ref().is_some_and(|saved| {
             let updated_at = saved.status.updated_at;
             (updated_at..updated_at + REFRESH_S).contains(&now)
@@ -115,7 +116,7 @@ impl RemoteTask {
     }
 
     pub(super) fn mark_saved(&mut self, mut update: SyncUpdate) {
-        let mut observed = self.sink.observations();
+        let mut observed = self.sink.observations.lock();
         for agent in std::mem::take(&mut update.agents) {
             observed.agents.remove(&agent);
         }
@@ -135,7 +136,7 @@ async fn exchange_files_forever(remote: &SyncRemote, config: &ClientConfig, sink
         tokio::time::sleep(Duration::from_secs(remote.interval_s.max(1).into())).await;
         idle_polls += 1;
         // The polls report an unreachable remote, and the job reports an unavailable database.
-        let is_reachable = sink.observations().status.failures == 0;
+        let is_reachable = sink.observations.lock().status.failures == 0;
         let revision = if is_reachable { sink.run.store.agent_files_revision().await.ok() } else { None };
         if revision.is_none() || (revision == exchanged_revision && idle_polls < FILE_EXCHANGE_POLLS) {
             continue;
@@ -157,7 +158,7 @@ async fn exchange_files_forever(remote: &SyncRemote, config: &ClientConfig, sink
         };
         let problem =
             problem.map(|why| ellipsize(&format!("configurations cannot be sent: {why}"), MAX_TEXT_CHARS));
-        let previous = std::mem::replace(&mut sink.observations().file_problem, problem.clone());
+        let previous = std::mem::replace(&mut sink.observations.lock().file_problem, problem.clone());
         if let Some(problem) = problem.filter(|problem| Some(problem) != previous.as_ref()) {
             tracing::warn!(remote = remote.name, "{problem}");
         }
@@ -171,7 +172,7 @@ async fn poll_forever(remote: &SyncRemote, config: &ClientConfig, sink: &Sink) {
         match polled {
             Ok(Ok(files)) => {
                 tracing::debug!(remote = remote.name, files, "sync poll finished");
-                let mut observed = sink.observations();
+                let mut observed = sink.observations.lock();
                 if std::mem::take(&mut observed.is_failing) {
                     tracing::info!(remote = remote.name, "the sync remote works again");
                 }
@@ -186,7 +187,7 @@ async fn poll_forever(remote: &SyncRemote, config: &ClientConfig, sink: &Sink) {
                 sink.record_failure(remote, PANICKED, 0);
             }
         }
-        let failures = sink.observations().status.failures;
+        let failures = sink.observations.lock().status.failures;
         tokio::time::sleep(next_delay(remote, failures)).await;
     }
 }
@@ -209,17 +210,13 @@ pub fn is_complete_report(content: &[u8]) -> bool {
 }
 
 impl Sink {
-    fn observations(&self) -> MutexGuard<'_, Observations> {
-        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn now(&self) -> i64 {
         self.run.now_ms().div_euclid(1000)
     }
 
     /// Records a failed attempt, and counts at least `min_failures`.
     fn record_failure(&self, remote: &SyncRemote, error: &str, min_failures: u32) {
-        let mut observed = self.observations();
+        let mut observed = self.observations.lock();
         let (status, error) = (&mut observed.status, ellipsize(error, MAX_TEXT_CHARS));
         status.failures = status.failures.saturating_add(1).max(min_failures);
         if status.failures <= remote.retries.max(1) || status.last_error != error {
@@ -255,13 +252,13 @@ impl ReportSink for Sink {
         })?;
         let names: Vec<String> =
             files.iter().filter_map(|file| elpis_agentxml::extract_agent_name(&file.content)).collect();
-        let agents = &mut self.observations().agents;
+        let agents = &mut self.observations.lock().agents;
         agents.extend(names.into_iter().take(MAX_UNSAVED_AGENTS.saturating_sub(agents.len())));
         Ok(outcomes)
     }
 
     fn report_progress(&self, progress: Progress<'_>) {
-        let (status, now) = (&mut self.observations().status, self.now());
+        let (status, now) = (&mut self.observations.lock().status, self.now());
         (status.version, status.waiting) = (ellipsize(&progress.server.version, 60), progress.waiting as u64);
         status.last_contact = now;
         if progress.stored > 0 {
