@@ -285,9 +285,7 @@ fn a_machine_installed_on_disk_survives_a_power_cut() {
         let started = Instant::now();
         guest.wait_for_text("Install   on vda done", BOOT_TIMEOUT);
         println!("installed in {:.0} s", started.elapsed().as_secs_f64());
-        guest.press("p", "Press p again to confirm");
-        guest.press("p", "powering off");
-        guest.wait_for_power_off(TIMEOUT);
+        guest.power_off();
 
         let logs = LogServer::start("disk");
         let usb_drive = Disk::usb_drive(&format!("logs = {}\n", logs.config_value()));

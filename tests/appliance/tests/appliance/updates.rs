@@ -38,9 +38,7 @@ fn check_update(firmware: Firmware) {
     let started = Instant::now();
     guest.wait_for_text("Update    on vda done", BOOT_TIMEOUT);
     println!("{firmware:?}: update written in {:.0} s", started.elapsed().as_secs_f64());
-    guest.press("p", "Press p again to confirm");
-    guest.press("p", "powering off");
-    guest.wait_for_power_off(TIMEOUT);
+    guest.power_off();
     // A copy of the disk on which the new version cannot boot.
     let broken = disk.copy();
     broken.corrupt_slot(1);
@@ -82,9 +80,7 @@ fn check_rollback(newer: Guest, firmware: Firmware, disk: &Disk, old: &str) {
         guest.press("v", "Press v again to confirm");
         guest.press("v", "checking the other version");
         guest.wait_for_text("Rollback  on vda done", BOOT_TIMEOUT);
-        guest.press("p", "Press p again to confirm");
-        guest.press("p", "powering off");
-        guest.wait_for_power_off(TIMEOUT);
+        guest.power_off();
     };
     let assert_runs = |guest: &Guest, version: &str| {
         let elapsed = guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);

@@ -6,7 +6,7 @@ mod qemu;
 use super::disk::Disk;
 use super::lan::Port;
 use super::logs::LogServer;
-use super::machine::{Machine, Observe, Service, TIMEOUT};
+use super::machine::{BOOT_TIMEOUT, Machine, Observe, Service, TIMEOUT};
 use super::paths::image;
 use super::tpm::Tpm;
 use qemu::{BootDevice, DEFAULT_CONFIG, MachineConfig};
@@ -164,6 +164,27 @@ impl Guest {
         assert!(self.qemu.borrow_mut().wait().unwrap().success(), "QEMU failed: {}", self.diagnostics());
     }
 
+    /// Powers the machine off from its screen. The confirmation may be cleared before it can be read.
+    pub(crate) fn power_off(self) {
+        self.press("p", "Press p again to confirm");
+        self.press_and_wait("p", || {
+            self.wait_until("the machine powers off", BOOT_TIMEOUT, || !self.is_running())
+        });
+        self.wait_for_power_off(TIMEOUT);
+    }
+
+    fn press_and_wait(&self, keys: &str, wait: impl FnOnce()) {
+        let mut port = UnixStream::connect(self.folder().join("keys")).unwrap();
+        // A connected client must keep reading, or the guest's output blocks. Disconnecting too early would
+        // discard the keys.
+        let mut output = port.try_clone().unwrap();
+        let reader = std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
+        port.write_all(keys.as_bytes()).unwrap();
+        wait();
+        port.shutdown(std::net::Shutdown::Both).unwrap();
+        let _ = reader.join();
+    }
+
     /// Pauses or resumes the machine, including its clock.
     pub(crate) fn set_paused(&self, paused: bool) {
         let (command, state) = if paused { ("stop", "paused") } else { ("cont", "running") };
@@ -225,15 +246,14 @@ impl Machine for Guest {
     }
 
     fn press(&self, keys: &str, expected: &str) {
-        let mut port = UnixStream::connect(self.folder().join("keys")).unwrap();
-        // A connected client must keep reading, or the guest's output blocks. Disconnecting too early would
-        // discard the keys.
-        let mut output = port.try_clone().unwrap();
-        let reader = std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
-        port.write_all(keys.as_bytes()).unwrap();
-        self.wait_for_text(expected, TIMEOUT);
-        port.shutdown(std::net::Shutdown::Both).unwrap();
-        let _ = reader.join();
+        self.press_and_wait(keys, || {
+            self.wait_for_text(expected, TIMEOUT);
+        });
+    }
+
+    /// On a slow host, the guest's database responds too slowly for minutes after it has started.
+    fn min_timeout(&self) -> Duration {
+        BOOT_TIMEOUT
     }
 
     fn is_running(&self) -> bool {
