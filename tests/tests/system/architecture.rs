@@ -41,6 +41,14 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-worker", &["elpis-cli"]),
 ];
 
+/// Crates that must stay pure or small, and the only ones of the product that they may depend on.
+const LIMITED_CRATES: &[(&str, &[&str])] = &[
+    ("elpis-agent-protocol", &[]),
+    ("elpis-cluster-core", &["elpis-node-api"]),
+    ("elpis-monitor", &["elpis-regex"]),
+    ("elpis-panics", &[]),
+];
+
 /// The software agent is small because its crates use only each other and these.
 const AGENT_DEPENDENCIES: &[&str] = &["elpis-agent-protocol", "elpis-panics"];
 
@@ -85,7 +93,7 @@ fn workspace_crates() -> BTreeMap<String, Crate> {
 #[test]
 fn crates_use_only_allowed_dependencies() {
     let crates = workspace_crates();
-    assert!(RESTRICTED_CRATES.iter().all(|(name, _)| crates.contains_key(*name)));
+    assert!(RESTRICTED_CRATES.iter().chain(LIMITED_CRATES).all(|(name, _)| crates.contains_key(*name)));
     for (name, user) in crates.iter().filter(|(_, user)| GROUPS[user.group] != "tests") {
         for dependency in &user.dependencies {
             if let Some(used) = crates.get(dependency) {
@@ -93,6 +101,9 @@ fn crates_use_only_allowed_dependencies() {
                     used.group <= user.group,
                     "{name} depends on {dependency}, which is in a later group"
                 );
+                if let Some((_, allowed)) = LIMITED_CRATES.iter().find(|(limited, _)| limited == name) {
+                    assert!(allowed.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
+                }
                 let suits_agent =
                     used.group == user.group || AGENT_DEPENDENCIES.contains(&dependency.as_str());
                 assert!(
