@@ -50,12 +50,12 @@ pub async fn record_schema_complete(admin: &Endpoint) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Returns how long ago [`record_schema_complete`] wrote the record of this version, if it has. A record from the
-/// future counts as old, so that a clock that was set back hides no damage.
+/// Returns how long ago [`record_schema_complete`] wrote the record of this version, if it has. Time in the
+/// future counts alike: a little means that it was written during this query, and more that the clock was set back.
 pub(crate) async fn time_since_completion(c: &mut MySqlConnection) -> Result<Option<Duration>, sqlx::Error> {
     match sqlx::query_scalar::<_, i64>(READ_AGE).bind(&*FINGERPRINT).fetch_optional(c).await {
         Err(error) if number(&error) == Some(NO_TABLE) => Ok(None),
-        age => Ok(age?.map(|micros| u64::try_from(micros).map_or(Duration::MAX, Duration::from_micros))),
+        age => Ok(age?.map(|micros| Duration::from_micros(micros.unsigned_abs()))),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use elpis_store::testdb::TestDb;
 use elpis_store::{CommitError, DbRole, DeleteGroup, Store, StoreError, Writer, record_schema_complete};
+use sqlx::Executor;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,15 +36,18 @@ async fn a_read_is_empty_before_the_migration_and_fails_after_it() {
 async fn a_read_that_began_before_the_migration_ended_reports_no_damage() {
     let db = TestDb::fresh().await.unwrap();
     let store = db.store().await.unwrap();
-    db.undo_migration("ALTER TABLE tnews DROP COLUMN expires").await.unwrap();
-    let lock = db.lock_table("tnews").await.unwrap();
+    db.execute("DROP TABLE tnews").await.unwrap();
+    // The read fails, and then waits to learn the schema's state.
+    let mut lock = db.lock_table("tconfig").await.unwrap();
     let read = tokio::spawn(async move { store.news().await });
     let waiting = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
     while db.rows(waiting).await.unwrap() == ["0"] {
         assert!(!read.is_finished(), "the read did not wait");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    record_schema_complete(&db.endpoint()).await.unwrap();
+    let complete_now = "UPDATE tconfig SET value=CONCAT(SUBSTRING_INDEX(value, '@', 1), '@', UTC_TIMESTAMP(6)) \
+        WHERE token='schema_complete'";
+    lock.execute(complete_now).await.unwrap();
     drop(lock);
     assert_eq!(read.await.unwrap().unwrap(), []);
 }

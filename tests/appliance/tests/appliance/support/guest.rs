@@ -168,7 +168,7 @@ impl Guest {
     pub(crate) fn power_off(self) {
         self.press("p", "Press p again to confirm");
         self.press_and_wait("p", || {
-            self.wait_until("the machine powers off", BOOT_TIMEOUT, || !self.is_running())
+            self.wait_until("the machine powers off", BOOT_TIMEOUT, || !self.is_running());
         });
         self.wait_for_power_off(TIMEOUT);
     }
