@@ -4,10 +4,7 @@ use super::machine::{Machine, Observe, Service, TIMEOUT};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-/// Sign-in timeout. Hashing a password takes seconds under emulation.
-const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The password that tests set in place of the initial one.
 pub(crate) const NEW_PASSWORD: &str = "correct-horse-battery";
 
@@ -38,7 +35,7 @@ impl Api<'_> {
 
     /// Adds the agent that `send_report` reports as, because a new appliance holds the reports of unknown agents.
     fn add_test_agent(&self) {
-        self.machine.wait_until("the test agent exists", SIGN_IN_TIMEOUT, || {
+        self.machine.wait_until("the test agent exists", self.machine.sign_in_timeout(), || {
             self.post_once("/api/v1/agents", &json!({ "name": "probe" }));
             self.get("/api/v1/agents")
                 .as_array()
@@ -49,7 +46,7 @@ impl Api<'_> {
     /// Changes the initial password to [`NEW_PASSWORD`].
     pub(crate) fn change_password(&self, current: &str) {
         let body = json!({ "current": current, "new": NEW_PASSWORD });
-        self.machine.wait_until("the initial password is changed", SIGN_IN_TIMEOUT, || {
+        self.machine.wait_until("the initial password is changed", self.machine.sign_in_timeout(), || {
             self.post_once("/api/v1/password", &body);
             self.get("/api/v1/session")["must_change_password"] == false
         });
@@ -66,7 +63,7 @@ impl Api<'_> {
         ];
         let mut api = Api { machine, csrf: String::new() };
         // A console that has just started may ask the client to retry.
-        machine.wait_until("the console grants a session", SIGN_IN_TIMEOUT, || {
+        machine.wait_until("the console grants a session", machine.sign_in_timeout(), || {
             if let Some(csrf) = api.get("/api/v1/session")["csrf"].as_str() {
                 api.csrf = csrf.to_owned();
                 return true;

@@ -252,7 +252,7 @@ impl Machine for Guest {
     }
 
     /// On a slow host, the guest's database responds too slowly for minutes after it has started.
-    fn min_timeout(&self) -> Duration {
+    fn sign_in_timeout(&self) -> Duration {
         BOOT_TIMEOUT
     }
 

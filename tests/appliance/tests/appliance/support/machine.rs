@@ -32,9 +32,9 @@ pub(crate) trait Machine {
     /// Types on the terminal and waits until the screen shows the expected text.
     fn press(&self, keys: &str, expected: &str);
 
-    /// Returns the shortest time for which a test waits for this machine.
-    fn min_timeout(&self) -> Duration {
-        Duration::ZERO
+    /// Returns the timeout for signing in, changing the initial password and adding the first agent.
+    fn sign_in_timeout(&self) -> Duration {
+        Duration::from_secs(120)
     }
 
     fn is_running(&self) -> bool;
@@ -59,7 +59,6 @@ pub(crate) trait Observe: Machine {
 
     #[track_caller]
     fn wait_until(&self, what: &str, timeout: Duration, mut condition: impl FnMut() -> bool) {
-        let timeout = timeout.max(self.min_timeout());
         let is_met = poll_until(timeout, || {
             let (was_running, is_met) = (self.is_running(), condition());
             assert!(is_met || was_running, "the machine stopped before: {what}\n{}", self.diagnostics());
