@@ -67,9 +67,10 @@ async fn authorize(State(guard): State<GuardState>, request: Request, next: Next
         Err(error) => return error_response(uri.path(), error),
     };
     let is_granted = Caller { principal: principal.clone(), operation }.may(operation);
-    if let Err(error) = read_only::restrict(&guard.app, &mut principal).await {
-        return error_response(uri.path(), error);
-    }
+    match read_only::restrict(&guard.app, &mut principal).await {
+        Ok(is_read_only) => request.extensions_mut().insert(is_read_only),
+        Err(error) => return error_response(uri.path(), error),
+    };
     let caller = Caller { principal, operation };
     let is_read = request.method().is_safe();
     if caller.may(operation) {

@@ -45,10 +45,15 @@ pub(crate) async fn follow_read_only_setting(app: &App) {
     app.stop.run_until_cancelled(poll).await;
 }
 
+/// Whether a request was authorized on a read-only console. It is in the request's extensions, so that a page agrees
+/// with its caller's permissions even if the setting changes in between.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IsReadOnly(pub(crate) bool);
+
 /// Removes the permissions that a read-only console withholds.
-pub(super) async fn restrict(app: &App, principal: &mut Principal) -> Result<(), ApiError> {
+pub(super) async fn restrict(app: &App, principal: &mut Principal) -> Result<IsReadOnly, ApiError> {
     if principal.auth_method == "command" {
-        return Ok(());
+        return Ok(IsReadOnly(false));
     }
     let is_on = match app.read_only.get() {
         Some(is_on) => is_on,
@@ -59,5 +64,5 @@ pub(super) async fn restrict(app: &App, principal: &mut Principal) -> Result<(),
             |permission: Permission| !permission.is_read_only() && permission != Permission::ChangeOwn;
         principal.access = Arc::new(principal.access.as_ref().clone().without(is_write));
     }
-    Ok(())
+    Ok(IsReadOnly(is_on))
 }

@@ -3,6 +3,7 @@
 use super::menu::{self, Menu};
 use super::{assets, dismiss, error_page, flash, labelled_badge, outage, time};
 use crate::app::App;
+use crate::auth::read_only::IsReadOnly;
 use crate::auth::sign_in::{cookie, redirect, safe_redirect_path};
 use crate::auth::{Caller, SessionUser};
 use crate::compat;
@@ -74,7 +75,8 @@ impl FromRequestParts<Arc<App>> for View {
             theme: theme(&parts.headers),
             cluster: app.node.get().await.ok(),
             writable: app.db.can_write(),
-            is_read_only: app.read_only.is_on(),
+            // An error page may be rendered before the request is authorized.
+            is_read_only: parts.extensions.get().map_or_else(|| app.read_only.is_on(), |IsReadOnly(on)| *on),
             fault: app.health.fault(),
             other_consoles: outage::other_consoles(app),
             now: app.now(),
