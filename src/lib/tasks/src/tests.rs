@@ -1,0 +1,106 @@
+use crate::pace::{Pace, Pause};
+use crate::{Next, Tasks};
+use std::cell::Cell;
+use std::future::ready;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+const INTERVAL: Duration = Duration::from_millis(5);
+/// Well below the time after which an idle task runs anyway.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn tasks() -> (Tasks, watch::Receiver<String>) {
+    let (sender, health) = watch::channel(String::new());
+    (Tasks::new(move |summary| drop(sender.send_replace(summary))), health)
+}
+
+#[test]
+fn the_backoff_doubles_up_to_its_limit_but_is_never_shorter_than_the_interval() {
+    for (interval_s, expected) in [(1, [1, 2, 4, 4]), (3, [3, 6, 10, 10]), (15, [15; 4])] {
+        let min = Duration::from_secs(interval_s);
+        assert_eq!(
+            [1, 2, 3, u32::MAX].map(|count| Pace::new(min).after_failures(count)),
+            expected.map(|max_s| Pause { min, max: Duration::from_secs(max_s) })
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_idle_task_runs_once_for_the_changes_during_its_step() {
+    let (tasks, _) = tasks();
+    let mut task = tasks.start("work", INTERVAL);
+    tasks.announce_change();
+    tasks.announce_change();
+    let started = Instant::now();
+    timeout(PATIENCE, task.wait(Next::OnChange)).await.unwrap();
+    assert!(started.elapsed() >= INTERVAL);
+    timeout(INTERVAL * 10, task.wait(Next::OnChange)).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn only_repeated_failures_are_published_until_the_task_recovers_or_ends() {
+    let (tasks, health) = tasks();
+    let mut task = tasks.start("write the file", INTERVAL);
+    let (failure, text) = (Err("the disk is full"), "cannot write the file: the disk is full");
+    for (result, expected) in
+        [(failure, ""), (failure, text), (Ok(Next::Interval), ""), (failure, ""), (failure, text)]
+    {
+        task.finish_step(result).await;
+        assert_eq!(*health.borrow(), expected);
+    }
+    assert_eq!(task.finish_step_or_give_up(failure, PATIENCE).await, Ok(()));
+    assert_eq!(task.finish_step_or_give_up(failure, INTERVAL).await, Err("the disk is full"));
+    drop(task);
+    assert_eq!(*health.borrow(), "");
+}
+
+#[test]
+fn many_long_errors_fit_into_a_heartbeat() {
+    let (tasks, health) = tasks();
+    for purpose in ["a", "bb", "c", "d", "e"] {
+        tasks.health.set(purpose, Some("é".repeat(1000)));
+    }
+    let summary = health.borrow().clone();
+    assert!(summary.len() <= 400 && summary.contains("…; cannot c: é"), "{summary}");
+    assert!(summary.ends_with("and 2 more in the log"), "{summary}");
+}
+
+#[tokio::test]
+async fn a_cache_keeps_a_value_until_a_change_and_never_an_error() {
+    let (tasks, _) = tasks();
+    let mut cache = tasks.cached();
+    assert_eq!(cache.get(ready(Ok::<_, &str>(1))).await, Ok(&1));
+    assert_eq!(cache.get(ready(Err("not read"))).await, Ok(&1));
+    tasks.announce_change();
+    assert_eq!(cache.get(ready(Err("failed"))).await, Err("failed"));
+    assert_eq!(cache.get(ready(Ok::<_, &str>(2))).await, Ok(&2));
+}
+
+#[tokio::test]
+async fn only_a_revision_that_is_known_to_be_the_same_is_not_a_change() {
+    let (tasks, _) = tasks();
+    let reads = [
+        (Ok(Some(1)), true),
+        (Ok(Some(1)), false),
+        (Err("unreachable"), true),
+        (Ok(Some(1)), true),
+        (Ok(None), true),
+        (Ok(None), true),
+    ];
+    let (next, count) = (Cell::new(Ok(None)), watch::Sender::new(0));
+    let (mut changes, mut was_read) = (tasks.changes.subscribe(), count.subscribe());
+    let mut follow = Box::pin(tasks.follow_revision(|| {
+        count.send_modify(|count| *count += 1);
+        ready(next.get())
+    }));
+    for (read, is_change) in reads {
+        next.set(read);
+        tokio::select! {
+            biased;
+            _ = was_read.changed() => {}
+            never = &mut follow => match never {},
+        }
+        assert_eq!(changes.borrow_and_update().has_changed(), is_change, "{read:?}");
+    }
+}
