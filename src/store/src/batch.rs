@@ -310,7 +310,16 @@ impl Store {
     /// Begins a transaction and checks the writer's fence.
     #[boxed]
     pub(crate) async fn begin(&self, w: &Writer) -> Result<Conn, TxAbort> {
-        let mut conn = self.acquire().await?;
+        match self.begin_on(self.acquire().await?, w).await {
+            // The pool does not test a connection that was used a moment ago. It tests the next one.
+            Err(TxAbort::Error(error @ StoreError::Sql(_))) if error.is_transient() => {
+                self.begin_on(self.acquire().await?, w).await
+            }
+            result => result,
+        }
+    }
+
+    async fn begin_on(&self, mut conn: Conn, w: &Writer) -> Result<Conn, TxAbort> {
         let is_current = run!(conn, "checking the fence", |c| {
             c.execute(crate::transaction::BEGIN).await?;
             let row = sqlx::query(fence::CHECK_FENCE).bind(&w.name).bind(w.session).bind(w.incarnation);

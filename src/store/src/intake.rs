@@ -132,7 +132,7 @@ impl Store {
         Ok(rows.into_iter().filter_map(crash).collect())
     }
 
-    /// Stores crashes and limit hits, and deletes expired ones. Idempotent.
+    /// Stores crashes and limit hits, and deletes expired ones. Idempotent. Does nothing until the tables exist.
     #[boxed]
     pub async fn record_intake(
         &self,
@@ -185,7 +185,10 @@ async fn record(
     hits: &[LimitHit],
     now: i64,
 ) -> Result<(), TxAbort> {
-    sqlx::query(EXPIRE_CRASHES).bind(now - CRASH_RETENTION_S).execute(&mut *c).await?;
+    match sqlx::query(EXPIRE_CRASHES).bind(now - CRASH_RETENTION_S).execute(&mut *c).await {
+        Err(error) if is_schema_outdated(&error) => return Ok(()),
+        expired => expired?,
+    };
     sqlx::query(EXPIRE_HITS).bind(now).execute(&mut *c).await?;
     let bind_crash = |q: &mut crate::bulk::Binder, crash: &ReportCrash| {
         q.add(crash.report.as_slice());

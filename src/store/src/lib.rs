@@ -81,6 +81,7 @@ pub mod report_schedules;
 pub mod reporting;
 pub mod reports;
 mod retention;
+mod revision;
 mod run_history;
 mod sample_counts;
 mod samples;
@@ -165,6 +166,7 @@ pub use read::{
     Overview, Problem, ProblemPage, ProblemQuery,
 };
 pub use retention::{Retention, SetRetention, SetRetentionPolicy};
+pub use revision::ConfigRevision;
 pub use run_history::{RunHistoryReport, unpack_runs};
 pub use sample_counts::SampleCounts;
 pub use samples::{ModuleHistory, SampleReader, Samples};

@@ -1,20 +1,20 @@
 //! The connection pool: one pool per database epoch, timeouts, and the handling of connections after a
 //! failure.
 
+mod connections;
 mod primary;
 mod work;
 
 pub use primary::Routing;
 pub(crate) use primary::ServerState;
 
-use crate::error::{self, NO_VARIABLE};
 use crate::secrets::{ConversionPosition, KeyCache};
 use crate::{Endpoint, Scope, StoreError, boxed};
+use connections::{Pool, Pooled};
 use parking_lot::{Mutex, RwLock};
 use primary::PrimaryTracker;
-use sqlx::mysql::{MySqlConnection, MySqlPool, MySqlPoolOptions};
-use sqlx::pool::PoolConnection;
-use sqlx::{AssertSqlSafe, Executor, MySql};
+use sqlx::mysql::MySqlConnection;
+use sqlx::{AssertSqlSafe, Executor};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,8 +29,6 @@ pub type LeaseCheck = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// Timeout for one unit of work on a connection.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for acquiring a connection.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     /// Set inside [`Store::cancel_queries_on_drop`].
@@ -42,7 +40,7 @@ tokio::task_local! {
 pub struct Store(pub(crate) Arc<Inner>, Scope);
 
 pub(crate) struct Inner {
-    pool: RwLock<MySqlPool>,
+    pool: RwLock<Pool>,
     epoch: watch::Sender<u64>,
     max_connections: u32,
     routing: Routing,
@@ -70,14 +68,14 @@ impl std::fmt::Debug for Store {
 /// A connection in use. If it is dropped during work (a cancelled future), it is closed rather than reused,
 /// because the next user would read the response meant for the previous one.
 pub(crate) struct Conn {
-    conn: Option<PoolConnection<MySql>>,
+    conn: Option<Pooled>,
     epoch: watch::Receiver<u64>,
     busy: bool,
     key_cache: Arc<KeyCache>,
     /// A permit from a concurrency limit, released together with the connection.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// The pool and this connection's identity, if an abandoned query should be cancelled.
-    cancel: Option<(MySqlPool, ConnectionId)>,
+    cancel: Option<(Pool, ConnectionId)>,
 }
 
 /// The ID of a server, and its ID for a connection.
@@ -102,7 +100,7 @@ impl Store {
         max_connections: u32,
         lease_check: LeaseCheck,
     ) -> Result<Store, StoreError> {
-        let pool = pool_options(max_connections, routing).connect_lazy_with(e.options()?);
+        let pool = Pool::new(e.options()?, max_connections, routing);
         let inner = Inner {
             pool: RwLock::new(pool),
             epoch: watch::Sender::new(e.epoch),
@@ -138,7 +136,7 @@ impl Store {
     /// connections are closed, and new ones use the new address. Does nothing unless the epoch is newer.
     #[boxed]
     pub async fn switch(&self, e: &Endpoint) -> Result<(), StoreError> {
-        let pool = pool_options(self.0.max_connections, self.0.routing).connect_lazy_with(e.options()?);
+        let pool = Pool::new(e.options()?, self.0.max_connections, self.0.routing);
         let old = {
             let mut tracker = self.tracker();
             let mut guard = self.0.pool.write();
@@ -150,9 +148,7 @@ impl Store {
             std::mem::replace(&mut *guard, pool)
         };
         self.set_schema_supports_packing(false);
-        // Closing completes on its own, because each connection in use sees the new epoch and is dropped. A
-        // disconnect that hangs is abandoned.
-        let _ = tokio::time::timeout(Duration::from_secs(1), old.close()).await;
+        old.close();
         self.ping().await
     }
 
@@ -169,7 +165,7 @@ impl Store {
     /// Returns the path of the database's Unix socket, if it is reached through one.
     pub(crate) fn socket(&self) -> Option<PathBuf> {
         let pool = self.0.pool.read();
-        pool.connect_options().get_socket().cloned()
+        pool.options().get_socket().cloned()
     }
 
     /// Returns the epoch of the current endpoint.
@@ -212,24 +208,13 @@ impl Store {
         Ok(conn)
     }
 
-    fn current_pool(&self) -> (MySqlPool, watch::Receiver<u64>) {
+    fn current_pool(&self) -> (Pool, watch::Receiver<u64>) {
         let guard = self.0.pool.read();
         (guard.clone(), self.0.epoch.subscribe())
     }
 
-    async fn take_connection(
-        &self,
-        pool: &MySqlPool,
-        epoch: watch::Receiver<u64>,
-    ) -> Result<Conn, StoreError> {
-        let conn = Box::pin(pool.acquire()).await.map_err(|error| match error {
-            sqlx::Error::PoolTimedOut => StoreError::Timeout {
-                seconds: ACQUIRE_TIMEOUT.as_secs(),
-                doing: "waiting for a free connection",
-            },
-            sqlx::Error::PoolClosed => StoreError::Moved,
-            error => StoreError::Sql(error),
-        })?;
+    async fn take_connection(&self, pool: &Pool, epoch: watch::Receiver<u64>) -> Result<Conn, StoreError> {
+        let conn = pool.acquire().await?;
         let key_cache = self.0.key_cache.clone();
         Ok(Conn { conn: Some(conn), epoch, busy: false, key_cache, permit: None, cancel: None })
     }
@@ -244,7 +229,12 @@ impl Store {
 
 impl Conn {
     async fn id(&mut self) -> Result<ConnectionId, StoreError> {
-        run!(self, "identifying a connection", |c| Ok(connection_id(c).await?))
+        if let Some(id) = self.conn.as_ref().and_then(|conn| conn.id) {
+            return Ok(id);
+        }
+        let id = run!(self, "identifying a connection", |c| Ok(connection_id(c).await?))?;
+        self.conn.as_mut().ok_or(StoreError::Moved)?.id = Some(id);
+        Ok(id)
     }
 
     /// Stops the running query from another connection.
@@ -260,7 +250,7 @@ impl Conn {
     /// Closes the connection. The server rolls back any open transaction.
     pub(crate) fn discard(&mut self) {
         if let Some(conn) = self.conn.take() {
-            drop(conn.detach());
+            connections::discard(conn);
         }
     }
 }
@@ -271,12 +261,13 @@ async fn connection_id(c: &mut MySqlConnection) -> Result<ConnectionId, sqlx::Er
         .await
 }
 
-async fn kill_query(pool: &MySqlPool, (server, connection): ConnectionId) -> Result<(), sqlx::Error> {
-    let mut conn = Box::pin(pool.acquire()).await?;
+async fn kill_query(pool: &Pool, (server, connection): ConnectionId) -> Result<(), StoreError> {
+    let mut conn = pool.acquire().await?;
     // After a failover, the same number identifies an unrelated connection.
-    if connection_id(&mut conn).await?.0 == server {
-        conn.execute(AssertSqlSafe(format!("KILL QUERY {connection}"))).await?;
+    if connection_id(&mut conn.connection).await?.0 == server {
+        conn.connection.execute(AssertSqlSafe(format!("KILL QUERY {connection}"))).await?;
     }
+    connections::release(conn);
     Ok(())
 }
 
@@ -306,49 +297,8 @@ impl Drop for Conn {
         if self.busy {
             self.cancel_query();
             self.discard();
-        } else if let (Some(mut conn), Ok(runtime)) = (self.conn.take(), Handle::try_current()) {
-            // The pool pings a returned connection without a timeout, so a server that has vanished would occupy its
-            // place forever.
-            let returning = conn.return_to_pool();
-            runtime.spawn(async move { tokio::time::timeout(QUERY_TIMEOUT, returning).await });
+        } else if let Some(conn) = self.conn.take() {
+            connections::release(conn);
         }
-    }
-}
-
-/// Closes a pool without waiting for a server that does not respond.
-fn close_in_background(pool: MySqlPool) {
-    tokio::spawn(async move { tokio::time::timeout(QUERY_TIMEOUT, pool.close()).await });
-}
-
-fn pool_options(max_connections: u32, routing: Routing) -> MySqlPoolOptions {
-    let follows_primary = routing != Routing::Any;
-    MySqlPoolOptions::new()
-        .max_connections(max_connections.max(1))
-        .acquire_timeout(ACQUIRE_TIMEOUT)
-        .idle_timeout(Duration::from_secs(600))
-        .max_lifetime(if follows_primary { primary::CONNECTION_LIFETIME } else { Duration::from_secs(1800) })
-        .test_before_acquire(!follows_primary)
-        .after_connect(move |conn, _| {
-            Box::pin(async move {
-                configure_session(conn).await?;
-                if follows_primary { primary::wait_for_backlog_after_failover(conn).await } else { Ok(()) }
-            })
-        })
-}
-
-/// Applies a writer's session settings. A transaction that its client left open must not block a takeover for
-/// long. A long computation within a transaction therefore needs a [`KeepAlive`](crate::keep_alive::KeepAlive).
-async fn configure_session(conn: &mut MySqlConnection) -> Result<(), sqlx::Error> {
-    conn.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await?;
-    // MySQL caches table sizes for a day, and its default sort buffer is too small for rows with long texts.
-    conn.execute(
-        "SET SESSION innodb_lock_wait_timeout=2, group_concat_max_len=67108864 \
-         /*!80000 , information_schema_stats_expiry=0, sort_buffer_size=4194304 */",
-    )
-    .await?;
-    match conn.execute("SET SESSION idle_transaction_timeout=1").await {
-        // MySQL does not have this variable; see `crate::transaction`.
-        Err(error) if error::number(&error) == Some(NO_VARIABLE) => Ok(()),
-        other => other.map(|_| ()),
     }
 }

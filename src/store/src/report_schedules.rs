@@ -42,7 +42,12 @@ pub(crate) const PRIVILEGES: TablePrivileges = &[
 #[cfg(feature = "testdb")]
 pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
     let lists = match role {
-        crate::DbRole::Console => vec![read::STATEMENTS, commands::STATEMENTS, generation::STATEMENTS],
+        crate::DbRole::Console => vec![
+            read::STATEMENTS,
+            commands::STATEMENTS,
+            generation::STATEMENTS,
+            &[("IS_IN_USE", planning::IS_IN_USE)],
+        ],
         crate::DbRole::Worker => vec![planning::STATEMENTS, delivery::STATEMENTS],
         _ => Vec::new(),
     };

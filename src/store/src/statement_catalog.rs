@@ -16,7 +16,7 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
     use crate::{
         agent_info, agent_overrides, alerts, audit, batch::write, certificates, changes, command, create,
         diagnostics, downgrade, downsample, fence, history, intake, jobs, load, module_events, purge, read,
-        retention, run_history, samples, self_monitoring, server_list, storage, users,
+        retention, revision, run_history, samples, self_monitoring, server_list, storage, users,
     };
     // Network servers of version 0.1.0, which still run during an update, write check results. They need none
     // of the statements that only reports require.
@@ -55,6 +55,7 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
             vec![
                 fence::STATEMENTS,
                 jobs::STATEMENTS,
+                revision::STATEMENTS,
                 purge::STATEMENTS,
                 purge::module_ranges::STATEMENTS,
                 purge::deleted_modules::STATEMENTS,
@@ -128,6 +129,7 @@ pub(crate) fn for_role(role: DbRole) -> Vec<(String, String)> {
                     agent_info::STATEMENTS,
                     &[("JOBS", jobs::ALL_JOBS)],
                     retention::STATEMENTS,
+                    revision::STATEMENTS,
                     run_history::STATEMENTS,
                     agent_overrides::STATEMENTS,
                     purge::manual::STATEMENTS,

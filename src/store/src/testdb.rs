@@ -181,6 +181,12 @@ impl TestDb {
         self.execute(&format!("DELETE FROM tconfig WHERE token='schema_complete'; {sql}")).await
     }
 
+    /// Changes the configuration with SQL, and advances its revision as a command would, which wakes background tasks.
+    pub async fn reconfigure(&self, sql: &str) -> Result<(), String> {
+        self.execute(sql).await?;
+        self.execute(crate::alerts::BUMP_REVISION).await
+    }
+
     /// Returns each `table.column` that contains this text in any row.
     #[boxed]
     pub async fn columns_containing(&self, text: &str) -> Result<Vec<String>, String> {

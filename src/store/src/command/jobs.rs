@@ -19,7 +19,7 @@ pub const HOUSEKEEPING_JOBS: [&str; 2] = ["purge", COMPACTION_JOB];
 /// The downsampling job, which a housekeeping run may skip.
 pub const COMPACTION_JOB: &str = "compaction";
 
-/// Requests an immediate run of a job. The worker that owns the job polls for requests every two seconds.
+/// Requests an immediate run of a job. The worker that owns the job notices the request within two seconds.
 #[derive(Clone, Debug)]
 pub struct RunJob(pub String);
 

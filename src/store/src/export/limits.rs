@@ -97,8 +97,9 @@ impl Queue {
 
 impl Store {
     /// Enforces the limits of all queues, deletes those of deleted targets, and records the sizes.
+    /// Returns whether there are any queues.
     #[boxed]
-    pub async fn maintain_export_queues(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
+    pub async fn maintain_export_queues(&self, w: &Writer, now: i64) -> Result<bool, CommitError> {
         let mut queues = self.measure_export_queues(now).await.map_err(CommitError::NotCommitted)?;
         for (target, queue) in &mut queues {
             let mut has_excess =
@@ -111,14 +112,14 @@ impl Store {
             }
         }
         if queues.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let sizes =
             Value::from_iter(queues.iter().map(|(id, queue)| json!([id, queue.samples, queue.bytes])))
                 .to_string();
         Ok(fenced!(self, w, "recording the sizes of the export queues", |c| {
             sqlx::query(SAVE_SIZES).bind(&sizes).bind(now).execute(&mut *c).await?;
-            Ok(())
+            Ok(true)
         })?)
     }
 

@@ -69,6 +69,6 @@ impl Store {
             Ok(sqlx::query(CLAIM_MAINTENANCE).bind(now).bind(overdue).execute(&mut *c).await?.rows_affected()
                 > 0)
         })?;
-        if is_claimed { self.maintain_export_queues(w, now).await } else { Ok(()) }
+        if is_claimed { self.maintain_export_queues(w, now).await.map(drop) } else { Ok(()) }
     }
 }

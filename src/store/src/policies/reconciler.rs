@@ -81,6 +81,11 @@ impl Reconciler {
         }
     }
 
+    /// Returns whether there were any policies at the last step.
+    pub fn has_policies(&self) -> bool {
+        !self.set.policies.is_empty()
+    }
+
     /// Reads what has changed, and applies the policies to one batch of agents. Returns whether there was any work.
     #[boxed]
     pub async fn step(&mut self, now: i64) -> Result<bool, CommitError> {

@@ -4,12 +4,12 @@
 //! been demoted or has vanished, and a new one to a replica. Each connection is tested before use, with a query that takes
 //! the place of the pool's ping.
 
-use super::{Conn, Store, close_in_background, pool_options, run};
+use super::{Conn, Pool, Store, run};
 use crate::StoreError;
 use crate::error::{self, NO_VARIABLE};
 use futures_util::future::BoxFuture;
 use parking_lot::MutexGuard;
-use sqlx::mysql::{MySqlConnection, MySqlPool};
+use sqlx::mysql::MySqlConnection;
 use sqlx::{ConnectOptions, Executor};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -114,7 +114,7 @@ impl PrimaryTracker {
 
 /// The result of one attempt to get a connection to the primary.
 enum Attempt {
-    Connected(Conn, MySqlPool),
+    Connected(Conn, Pool),
     /// A new connection may succeed.
     Retry(StoreError),
 }
@@ -136,7 +136,7 @@ impl Store {
     }
 
     /// Returns a tested connection and its pool. The future is boxed, because every query contains it.
-    pub(super) fn acquire_primary(&self) -> BoxFuture<'_, Result<(Conn, MySqlPool), StoreError>> {
+    pub(super) fn acquire_primary(&self) -> BoxFuture<'_, Result<(Conn, Pool), StoreError>> {
         Box::pin(async {
             let (deadline, mut delay) = (Instant::now() + RECONNECT_TIMEOUT, MIN_RECONNECT_DELAY);
             let changes = self.primary_changes();
@@ -197,9 +197,8 @@ impl Store {
     fn replace_pool(&self, tracker: &mut PrimaryTracker) {
         (tracker.pool_number, tracker.pool_opened_at) = (tracker.pool_number + 1, Instant::now());
         let mut pool = self.0.pool.write();
-        let options = pool.connect_options().as_ref().clone();
-        let new_pool = pool_options(self.0.max_connections, self.0.routing).connect_lazy_with(options);
-        close_in_background(std::mem::replace(&mut *pool, new_pool));
+        let new_pool = Pool::new(pool.options().clone(), self.0.max_connections, self.0.routing);
+        std::mem::replace(&mut *pool, new_pool).close();
     }
 }
 
@@ -210,11 +209,11 @@ impl Conn {
 }
 
 /// Returns why the pool cannot open a connection, or `None` if it is merely busy. The pool itself reports only a timeout.
-async fn connection_failure(pool: &MySqlPool) -> Option<StoreError> {
-    if pool.size() >= pool.options().get_max_connections() {
+async fn connection_failure(pool: &Pool) -> Option<StoreError> {
+    if pool.is_full() {
         return None;
     }
-    match timeout(TEST_TIMEOUT, pool.connect_options().connect()).await {
+    match timeout(TEST_TIMEOUT, pool.options().connect()).await {
         Ok(result) => result.err().map(StoreError::Sql),
         Err(_) => Some(StoreError::Sql(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into()))),
     }

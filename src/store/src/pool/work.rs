@@ -62,7 +62,7 @@ impl Limits<'_> {
 impl Conn {
     /// Marks the connection as busy, and returns it with the limits for its work.
     pub(crate) fn start_work(&mut self) -> Result<(&mut MySqlConnection, Limits<'_>), StoreError> {
-        let conn = self.conn.as_mut().ok_or(StoreError::Moved)?;
+        let conn = &mut self.conn.as_mut().ok_or(StoreError::Moved)?.connection;
         self.busy = true;
         Ok((conn, Limits { epoch: &mut self.epoch, key_cache: self.key_cache.clone() }))
     }

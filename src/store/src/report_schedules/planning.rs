@@ -45,6 +45,8 @@ macro_rules! planned_runs {
 }
 
 statements! {
+    IS_IN_USE = "SELECT EXISTS (SELECT 1 FROM treport_schedule) OR EXISTS (SELECT 1 FROM treport_run) \
+        OR EXISTS (SELECT 1 FROM treport_email)";
     PENDING_WORK = concat!(
         "SELECT EXISTS (SELECT 1 FROM treport_schedule WHERE enabled=1 AND next_run<=? AND cluster=?), \
          EXISTS (SELECT 1 FROM treport_run WHERE ", needs_event!(), "), \
@@ -184,6 +186,15 @@ impl Store {
             }
             Ok(())
         })?)
+    }
+
+    /// Returns whether there is any schedule, or anything left of one. Only a command can make this true.
+    #[boxed]
+    pub async fn has_scheduled_reports(&self) -> Result<bool, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "checking the report schedules", |c| {
+            Ok(or_default_before_migration(sqlx::query_scalar(IS_IN_USE).fetch_one(c).await)?)
+        })
     }
 
     async fn pending_report_work(
