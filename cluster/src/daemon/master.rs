@@ -231,7 +231,9 @@ fn handle_renewal(
 }
 
 fn truncate_health((role, health): (String, ServiceHealth)) -> (String, ServiceHealth) {
-    (truncate(&role), ServiceHealth { error: health.error.chars().take(400).collect(), ..health })
+    let [error, task_error] =
+        [&health.error, &health.task_error].map(|text| text.chars().take(400).collect());
+    (truncate(&role), ServiceHealth { error, task_error, ..health })
 }
 
 fn truncate(text: &str) -> String {

@@ -79,6 +79,7 @@ struct Registration {
     stored_ms: i64,
     stored_revision: u64,
     refused: u64,
+    task_error: String,
     metrics: ServiceMetrics,
 }
 
@@ -202,6 +203,7 @@ impl Registry {
             stored_ms: 0,
             stored_revision: 0,
             refused: 0,
+            task_error: String::new(),
             metrics: ServiceMetrics::default(),
         });
         Ok(incarnation)
@@ -229,6 +231,7 @@ impl Registry {
         current.health_error = heartbeat.unfit.chars().take(MAX_ERROR_CHARS).collect();
         (current.stored_ms, current.stored_revision) = (heartbeat.stored_ms, heartbeat.stored_revision);
         current.refused = heartbeat.refused;
+        current.task_error = heartbeat.task_error.chars().take(MAX_ERROR_CHARS).collect();
         current.metrics = heartbeat.metrics;
         for &(shard, load) in heartbeat.load.iter().take(SHARDS) {
             if usize::from(shard) < SHARDS && load.is_finite() && load >= 0.0 {
@@ -358,7 +361,8 @@ impl Registry {
                 _ => current.health_error.clone(),
             };
             let uptime_s = (now - current.since) / 1000;
-            Some((role.as_str().to_owned(), ServiceHealth { uptime_s, error, metrics: current.metrics }))
+            let (task_error, metrics) = (current.task_error.clone(), current.metrics);
+            Some((role.as_str().to_owned(), ServiceHealth { uptime_s, error, task_error, metrics }))
         };
         self.roles.iter().filter_map(health).collect()
     }

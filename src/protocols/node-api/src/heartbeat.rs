@@ -30,6 +30,7 @@ struct Inner {
     stall_ms: AtomicI64,
     stored: Mutex<(i64, u64)>,
     health_error: Mutex<String>,
+    task_error: Mutex<String>,
     load: Mutex<BTreeMap<u16, f32>>,
     metrics: Mutex<ServiceMetrics>,
 }
@@ -53,11 +54,13 @@ impl Progress {
     /// Sets the reason why the service is unhealthy, such as an unreachable database or a full spool disk. An
     /// empty string marks it as healthy.
     pub fn set_health_error(&self, why: impl Into<String>) {
-        let mut why: String = why.into();
-        if why.len() > MAX_ERROR_BYTES {
-            why = why.chars().take(MAX_ERROR_BYTES / 4).collect();
-        }
-        *self.inner.health_error.lock() = why;
+        *self.inner.health_error.lock() = truncate_error(why.into());
+    }
+
+    /// Sets the errors of the service's failing background tasks. Self-monitoring reports them, but the service keeps its
+    /// work.
+    pub fn set_task_error(&self, why: String) {
+        *self.inner.task_error.lock() = truncate_error(why);
     }
 
     /// Counts values, files or settings that were rejected.
@@ -99,6 +102,7 @@ impl Progress {
             incarnation,
             progress: self.inner.count.load(Ordering::Relaxed),
             unfit: self.inner.health_error.lock().clone(),
+            task_error: self.inner.task_error.lock().clone(),
             stored_ms,
             stored_revision,
             load: self.next_loads(),
@@ -106,6 +110,11 @@ impl Progress {
             metrics: *self.inner.metrics.lock(),
         })
     }
+}
+
+fn truncate_error(mut why: String) -> String {
+    why.truncate(why.floor_char_boundary(MAX_ERROR_BYTES));
+    why
 }
 
 #[cfg(test)]

@@ -96,6 +96,9 @@ pub struct ServiceHealth {
     /// Reason why the running service is unhealthy; empty if it is healthy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
+    /// The errors of the service's failing background tasks; empty if there are none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub task_error: String,
     pub metrics: ServiceMetrics,
 }
 

@@ -321,6 +321,9 @@ pub struct Heartbeat {
     /// Reason why the service is unhealthy, such as an unreachable database or a full spool disk; empty if it
     /// is healthy. After three seconds, the node's shards are moved away.
     pub unfit: String,
+    /// The errors of the failing background tasks; empty if there are none. No work is moved because of them.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub task_error: String,
     /// Cluster time, in Unix milliseconds, of the last transaction that stored results; 0 if there was none.
     /// `stored_revision` is the map revision under which it ran. Both are used for the failover timeline.
     pub stored_ms: i64,

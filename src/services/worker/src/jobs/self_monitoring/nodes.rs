@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, VecDeque};
 const NODE_GRACE_S: i64 = 3;
 /// Long enough for a restart of the service or a database failover.
 const SERVICE_GRACE_S: i64 = 20;
+/// Seconds that a background task may keep failing. After an outage, every task is retried within this time.
+const TASK_GRACE_S: i64 = 30;
 /// Long enough for a replica to restart and catch up.
 const REPLICATION_GRACE_S: i64 = 90;
 /// Long enough to join the cluster and copy the database.
@@ -115,6 +117,7 @@ impl NodeModules<'_, '_> {
             has_failed |= self.service(Role::Console);
         }
         has_failed |= self.replication();
+        self.background_tasks();
         self.disk_space();
         let spool = "Age of the oldest agent report that is not stored yet";
         self.lag(Role::TentacleServer, numeric(self.name("spool backlog"), spool, "s", ("60..", "300..")));
@@ -177,6 +180,23 @@ impl NodeModules<'_, '_> {
         }
         let definition = boolean(self.name(name), "Whether the service is running and able to work");
         self.report.add_check(definition, error, SERVICE_GRACE_S, self.in_maintenance)
+    }
+
+    /// Adds the module only while a task fails, because older nodes and masters do not report tasks.
+    fn background_tasks(&mut self) {
+        // The tasks of a service that cannot work are not a second problem.
+        let failing = self
+            .node
+            .service_health
+            .iter()
+            .filter(|(_, health)| health.error.is_empty() && !health.task_error.is_empty());
+        let errors: Vec<String> =
+            failing.map(|(service, health)| format!("{service} {}", health.task_error)).collect();
+        if !errors.is_empty() {
+            let definition =
+                boolean(self.name("background tasks"), "Whether the services' background tasks succeed");
+            self.report.add_check(definition, Some(errors.join(". ")), TASK_GRACE_S, self.in_maintenance);
+        }
     }
 
     fn replication(&mut self) -> bool {

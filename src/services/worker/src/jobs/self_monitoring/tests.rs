@@ -168,6 +168,20 @@ impl Cluster {
 }
 
 #[test]
+fn a_failing_task_is_its_own_problem_and_hides_no_other() {
+    let mut cluster = Cluster::new(3);
+    cluster.node(2)["service_health"]["worker"]["task_error"] = json!("cannot count: denied");
+    assert_eq!(cluster.run_for(25), NONE);
+    assert_eq!(cluster.run_for(15), ["critical Node n2: background tasks"]);
+    assert_eq!(cluster.state("Node n2: background tasks").last_error, "worker cannot count: denied");
+    cluster.status["can_lose"] = json!(0);
+    assert_eq!(cluster.run_for(130), ["critical Fault tolerance", "critical Node n2: background tasks"]);
+    cluster.status["can_lose"] = json!(1);
+    cluster.node(2)["service_health"]["worker"]["error"] = json!("no database");
+    assert_eq!(cluster.run_for(30), ["critical Node n2: worker"]);
+}
+
+#[test]
 fn overload_is_one_problem_with_demand_capacity_and_remedy() {
     let mut cluster = Cluster::new(3);
     let set = |cluster: &mut Cluster, number, service: &str, metrics: Value| {
