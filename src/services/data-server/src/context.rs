@@ -10,6 +10,7 @@ use elpis_monitor::AgentId;
 use elpis_monitor::alert::CascadeNode;
 use elpis_node_api::{ClusterMap, Database, NodeApiError, NodeClient, Role};
 use elpis_store::{AlertingConfig, Endpoint, Routing, Secret, Store, Writer};
+use elpis_tasks::Tasks;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::Path;
@@ -34,6 +35,8 @@ pub(crate) struct ServerContext {
     pub(crate) link: NodeClient,
     pub(crate) store: Store,
     pub(crate) health: DatabaseHealth,
+    /// The background work whose failure does not prevent storing results.
+    pub(crate) tasks: Tasks,
     pub(crate) spool_metrics: SpoolMetrics,
     /// Notified when the change feed announces an export target.
     pub(crate) export_target_added: tokio::sync::Notify,
@@ -121,10 +124,12 @@ impl ServerContext {
                     }
                     let name = writer_name(&link.welcome().name, role);
                     let database_epoch = AtomicU64::new(database.epoch);
+                    let progress = link.progress();
                     return ServerContext {
                         link,
                         store,
                         health,
+                        tasks: Tasks::new(move |errors| progress.set_task_error(errors)),
                         spool_metrics: SpoolMetrics::default(),
                         export_target_added: tokio::sync::Notify::new(),
                         writer_name: name,

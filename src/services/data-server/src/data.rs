@@ -10,6 +10,7 @@ mod attachments;
 mod auto_create;
 mod bad_files;
 mod built_in;
+mod change_feed;
 mod checks;
 mod compounds;
 mod convert;
@@ -44,6 +45,7 @@ mod writer;
 use crate::context::{ServerContext, SessionEnd};
 use crate::session::run_in_session;
 use crate::{ExitReason, ServerError, thread};
+use change_feed::ChangeFeed;
 pub use convert::ReportHeader;
 use crashes::CrashTracker;
 use elpis_node_api::Role;
@@ -173,8 +175,12 @@ impl Server {
         }
         // Sync before any report is read, so that a report that has crashed a data server twice is not
         // processed again.
-        if tokio::time::timeout(INITIAL_SYNC_TIMEOUT, self.intake.sync(context, &writer)).await.is_err() {
-            tracing::warn!("the database is slow; starting without the crash records of other nodes");
+        match tokio::time::timeout(INITIAL_SYNC_TIMEOUT, self.intake.sync(context, &writer)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "cannot share the crash records with other nodes yet"),
+            Err(_) => {
+                tracing::warn!("the database is slow; starting without the crash records of other nodes");
+            }
         }
         let syncing = self.intake.clone().sync_forever(context.clone(), writer.clone());
         tokio::task::spawn_local(run_in_session(session.clone(), syncing));
@@ -188,6 +194,7 @@ impl Server {
         tokio::task::spawn_local(run_in_session(session.clone(), following));
         let mut lanes = JoinSet::new();
         let (mut progress_counters, mut to_lanes) = (Vec::new(), Vec::new());
+        let mut feed = ChangeFeed { server: context.clone(), lanes: Vec::new() };
         for number in 0..LANES {
             let (to_lane, from_sources) = mpsc::channel(SOURCE_QUEUE_CAPACITY);
             to_lanes.push(to_lane);
@@ -210,9 +217,14 @@ impl Server {
                 number,
                 lanes: LANES,
             });
-            lane.watch_changes(seq);
+            feed.lanes.push(lane.load_results());
             lanes.spawn_local(Budget::per_poll(Box::pin(lane.run())));
         }
+        let (rules, cascade) = alerting;
+        tokio::task::spawn_local(run_in_session(
+            session.clone(),
+            feed.run(seq, rules.revision, !cascade.is_empty()),
+        ));
         let source_server = sources::serve(self.listener.clone(), to_lanes, session.clone());
         tokio::task::spawn_local(run_in_session(session.clone(), source_server));
         let progress = context.link.progress();

@@ -1,4 +1,4 @@
-//! A session's background reads: newly assigned shards, changed agents and configuration.
+//! A session's background reads: newly assigned shards, changed agents and aggregates.
 
 use crate::context::ServerContext;
 use crate::data::alerts::{AggregateRequests, AggregateResult};
@@ -8,11 +8,11 @@ use elpis_monitor::{AgentId, GlobalSettings, ModuleId};
 use elpis_node_api::ClusterMap;
 use elpis_store::{LoadedAgent, MAX_AGGREGATE_MODULES};
 use jiff::tz::TimeZone;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// Number of shards in the first read, and the maximum in any read. A read is one query per table.
@@ -22,10 +22,6 @@ const MAX_SHARDS_PER_READ: usize = 256;
 const MODULES_PER_READ: usize = 5_000;
 /// Number of agents reloaded with one query per table.
 const AGENTS_PER_READ: usize = 500;
-/// Polling interval for changes. It is short because a forced check must complete within two seconds.
-const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The settings are reloaded once per this many change polls.
-const POLLS_PER_SETTINGS_RELOAD: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The result of a background read.
@@ -146,73 +142,6 @@ impl Loader {
             }
             // Sending fails only after the lane has ended.
             let _ = this.results_tx.send(LoadResult::Aggregates(results)).await;
-        });
-    }
-
-    /// Polls for operator changes after `seq`, for the settings, and for alert rules newer than `revision`.
-    pub(crate) fn watch_changes(&self, mut seq: u64, mut revision: u64) {
-        let mut delivered = Vec::new();
-        let this = self.clone();
-        self.spawn(async move {
-            let mut ticks = interval(CHANGE_POLL_INTERVAL);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let (mut round, mut had_cascade) = (0u32, false);
-            loop {
-                ticks.tick().await;
-                this.server.health.begin("changes");
-                match this.server.store.changes_after(seq, &delivered).await {
-                    Ok(changes) => {
-                        this.server.health.succeeded("changes");
-                        if changes.has_new_export_target {
-                            this.server.export_target_added.notify_one();
-                        }
-                        (seq, delivered) = (changes.last_seq.max(seq), changes.delivered);
-                        let agents: BTreeMap<AgentId, u16> =
-                            changes.agents.into_iter().map(|(shard, agent)| (agent, shard)).collect();
-                        let agents: Vec<(u16, AgentId)> =
-                            agents.into_iter().map(|(agent, shard)| (shard, agent)).collect();
-                        if !agents.is_empty()
-                            && this.results_tx.send(LoadResult::Changed(agents)).await.is_err()
-                        {
-                            return;
-                        }
-                    }
-                    Err(error) => this.server.health.failed("changes", &error),
-                }
-                round += 1;
-                if !round.is_multiple_of(POLLS_PER_SETTINGS_RELOAD) {
-                    continue;
-                }
-                let store = &this.server.store;
-                let mut results = Vec::new();
-                results.extend(
-                    store.settings().await.ok().map(|settings| LoadResult::Settings(Box::new(settings))),
-                );
-                match store.alerting(Some(revision)).await {
-                    Ok(Some(alerting)) => {
-                        revision = alerting.revision;
-                        results.push(LoadResult::Alerting(Box::new(alerting)));
-                    }
-                    Ok(None) => {}
-                    Err(error) => tracing::warn!(%error, "cannot read the alert rules; retrying"),
-                }
-                if let Ok(cascade) = store.cascade().await
-                    && (had_cascade || !cascade.is_empty())
-                {
-                    had_cascade = !cascade.is_empty();
-                    results.push(LoadResult::Cascade(cascade));
-                }
-                if let Ok(compounds) = store.compound_states().await
-                    && !compounds.is_empty()
-                {
-                    results.push(LoadResult::Compounds(compounds));
-                }
-                for result in results {
-                    if this.results_tx.send(result).await.is_err() {
-                        return;
-                    }
-                }
-            }
         });
     }
 }

@@ -63,10 +63,6 @@ impl Alerts {
         }
     }
 
-    pub(super) fn revision(&self) -> u64 {
-        self.evaluator.revision()
-    }
-
     /// Applies changed rules, channels or downtimes.
     pub(super) fn configure(&mut self, alerting: AlertingConfig, cache: &AgentCache, ctx: &Context<'_>) {
         let AlertingConfig { revision, rules, downtimes, .. } = &alerting;

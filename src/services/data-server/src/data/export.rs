@@ -4,12 +4,12 @@ use crate::agent_cache::AgentCache;
 use crate::context::ServerContext;
 use elpis_monitor::alert::Scope;
 use elpis_monitor::export::Sample;
-use elpis_store::Writer;
 use elpis_store::export::{ExportRows, MAX_EXPORT_TARGETS};
+use elpis_store::{CommitError, Writer};
+use elpis_tasks::Next;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1500);
 /// The interval while there are no targets. The change feed announces a new one, unless an earlier version added it.
@@ -91,31 +91,28 @@ pub(super) async fn follow_targets(
     writer: Writer,
     lanes: watch::Sender<Targets>,
 ) {
-    let mut interval = POLL_INTERVAL;
+    let mut task = server.tasks.start("follow the export targets", POLL_INTERVAL);
+    // The session has just read the targets.
+    let mut result = Ok(Next::Interval);
     loop {
         tokio::select! {
-            () = sleep(interval) => {}
+            () = task.finish_step(result) => {}
             () = server.export_target_added.notified() => {}
         }
-        interval = POLL_INTERVAL;
-        let selection = match server.store.export_selection().await {
-            Ok(selection) => selection,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the export targets; retrying");
-                continue;
-            }
-        };
-        if selection.targets.is_empty() {
-            interval = IDLE_POLL_INTERVAL;
-        }
-        if *lanes.borrow() != selection.targets {
-            lanes.send_replace(selection.targets.clone());
-        }
-        let now = server.link.cluster_now_ms().div_euclid(1000);
-        if let Err(error) =
-            Box::pin(server.store.maintain_overdue_export_queues(&writer, &selection, now)).await
-        {
-            tracing::warn!(%error, "cannot enforce the limits of the export queues; retrying");
-        }
+        result = refresh_targets(&server, &writer, &lanes).await;
     }
+}
+
+async fn refresh_targets(
+    server: &ServerContext,
+    writer: &Writer,
+    lanes: &watch::Sender<Targets>,
+) -> Result<Next, CommitError> {
+    let selection = server.store.export_selection().await.map_err(CommitError::NotCommitted)?;
+    if *lanes.borrow() != selection.targets {
+        lanes.send_replace(selection.targets.clone());
+    }
+    let now = server.link.cluster_now_ms().div_euclid(1000);
+    server.store.maintain_overdue_export_queues(writer, &selection, now).await?;
+    Ok(if selection.targets.is_empty() { Next::After(IDLE_POLL_INTERVAL) } else { Next::Interval })
 }

@@ -4,8 +4,10 @@ use super::crashes::CrashTracker;
 use crate::context::ServerContext;
 use elpis_monitor::AgentId;
 use elpis_store::{LimitHit, Writer};
+use elpis_tasks::Next;
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,31 +38,26 @@ impl IntakeSync {
 
     /// Writes the pending records and reads the crashes of all nodes. Records that cannot be written stay
     /// pending.
-    pub(super) async fn sync(&self, server: &ServerContext, writer: &Writer) {
+    pub(super) async fn sync(&self, server: &ServerContext, writer: &Writer) -> Result<(), Box<dyn Error>> {
         let now = server.link.cluster_now_ms().div_euclid(1000);
         let crashes = self.crashes.pending();
         let hits: Vec<LimitHit> = self.hits.lock().values().cloned().collect();
+        let mut recorded = Ok(());
         if !crashes.is_empty() || !hits.is_empty() {
-            match server.store.record_intake(writer, &crashes, &hits, now).await {
-                Ok(()) => {
-                    let mut pending = self.hits.lock();
-                    pending.retain(|_, hit| !hits.contains(hit));
-                }
-                // Debug level is enough, because the batch writer reports database failures.
-                Err(error) => tracing::debug!(%error, "cannot record crashes and limit hits; will retry"),
-            }
+            recorded = server.store.record_intake(writer, &crashes, &hits, now).await;
         }
-        match server.store.report_crashes(now).await.map(|stored| self.crashes.update(&stored)) {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot save the crash records"),
-            Err(error) => tracing::debug!(%error, "cannot read the crash records of other nodes; will retry"),
+        if recorded.is_ok() {
+            self.hits.lock().retain(|_, hit| !hits.contains(hit));
         }
+        self.crashes.update(&server.store.report_crashes(now).await?)?;
+        Ok(recorded?)
     }
 
     pub(super) async fn sync_forever(self: Arc<Self>, server: Arc<ServerContext>, writer: Writer) {
+        let mut task = server.tasks.start("share report crashes and limit hits", SYNC_INTERVAL);
+        task.wait(Next::Interval).await;
         loop {
-            tokio::time::sleep(SYNC_INTERVAL).await;
-            self.sync(&server, &writer).await;
+            task.finish_step(self.sync(&server, &writer).await.map(|()| Next::Interval)).await;
         }
     }
 }

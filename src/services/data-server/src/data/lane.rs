@@ -231,9 +231,9 @@ impl Lane {
         }
     }
 
-    /// Starts polling for operator changes after sequence number `seq`.
-    pub(super) fn watch_changes(&self, seq: u64) {
-        self.loader.watch_changes(seq, self.alerts.revision());
+    /// Returns the channel on which the lane receives the results of background reads.
+    pub(super) fn load_results(&self) -> mpsc::Sender<LoadResult> {
+        self.loader.results_tx.clone()
     }
 
     pub(super) async fn run(mut self) -> SessionEnd {

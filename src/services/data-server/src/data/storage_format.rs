@@ -2,6 +2,7 @@
 
 use crate::context::ServerContext;
 use elpis_store::Writer;
+use elpis_tasks::Next;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ const SHARDS_PER_TRANSACTION: usize = 256;
 /// be the next owner of a shard. Runs until the session ends.
 pub(super) async fn follow_compatibility_level(server: Arc<ServerContext>, writer: Writer) {
     let (mut unpacked, mut were_packed) = (BTreeSet::new(), true);
+    let mut task = server.tasks.start("convert last values for older versions", POLL_INTERVAL);
     loop {
         let can_pack = server.link.lease_guard().lease().level >= 1;
         server.store.set_packing_supported(can_pack);
@@ -45,14 +47,16 @@ pub(super) async fn follow_compatibility_level(server: Arc<ServerContext>, write
                     }
                     unpacked.extend(&pending);
                     if !pending.is_empty() {
+                        task.wait(Next::After(Duration::ZERO)).await;
                         continue;
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot convert last values to the storage format of older versions; retrying");
+                    task.finish_step(Err(error)).await;
+                    continue;
                 }
             }
         }
-        sleep(POLL_INTERVAL).await;
+        task.wait(Next::Interval).await;
     }
 }

@@ -28,8 +28,12 @@ async fn create_rule(store: &Store, operator: &Writer, now: i64) {
 impl Fixture {
     /// Spools a report from this agent and waits until it is processed.
     async fn report(&mut self, agent: &str, modules: &str) {
+        self.report_with_interval(agent, 300, modules).await;
+    }
+
+    async fn report_with_interval(&mut self, agent: &str, interval_s: u32, modules: &str) {
         let file = format!(
-            "<agent_data agent_name='{agent}' interval='300' timestamp='AUTO'>{modules}</agent_data>"
+            "<agent_data agent_name='{agent}' interval='{interval_s}' timestamp='AUTO'>{modules}</agent_data>"
         );
         self.now_ms = jiff::Timestamp::now().as_millisecond();
         self.accept(&format!("{agent}.{}.data", self.now_ms), file.as_bytes());
@@ -83,6 +87,38 @@ async fn renotifies_when_acknowledgement_ends_and_resolves_once() {
         ["fired|1|1", "fired|2|1", "fired|3|1", "recovered|3|1"],
         "all notifications of one problem share its reference"
     );
+    stop.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cascade_protection_ends_if_the_parent_recovers_just_after_the_start() {
+    let mut fixture = Fixture::new().await;
+    let (store, operator) =
+        (fixture.db.store().await.unwrap(), Writer { name: "n1/console".into(), session: 1, incarnation: 1 });
+    let now = jiff::Timestamp::now().as_second();
+    create_rule(&store, &operator, now).await;
+    let link = |value: u32| {
+        format!("<module><name>link</name><type>generic_proc</type><data>{value}</data></module>")
+    };
+    let (server, stop) = fixture.start();
+    fixture.report("router", &link(0)).await;
+    // The protection outlasts the parent's problem by the child's interval.
+    fixture.report_with_interval("db-1", 5, &link(1)).await;
+    stop.cancel();
+    server.await.unwrap();
+    let protect = "UPDATE tagent c JOIN tagent p ON p.name='router' SET c.id_parent=p.id_agent, c.cascade_protection=1 \
+        WHERE c.name='db-1'";
+    fixture.db.execute(protect).await.unwrap();
+
+    let (server, stop) = fixture.start();
+    let started = Instant::now();
+    fixture.report("router", &link(1)).await;
+    while query_number(&fixture.db, COUNT_TRIGGERS).await < 2 {
+        assert!(started.elapsed() < Duration::from_secs(40), "the child's alert is still suppressed");
+        fixture.report_with_interval("db-1", 5, &link(0)).await;
+    }
+    assert!(started.elapsed() > Duration::from_secs(4), "the child was never protected");
     stop.cancel();
     server.await.unwrap();
 }

@@ -186,7 +186,7 @@ impl World {
         let ctx = context(self.now, &self.settings);
         let eval = (&ctx, self.now * 1000);
         if reads_changes {
-            if db.alerting.revision != alerts.revision() {
+            if db.alerting.revision != alerts.evaluator.revision() {
                 alerts.configure(db.alerting.clone(), cache, &ctx);
             }
             alerts.set_cascade(db.cascade.clone(), self.now);
