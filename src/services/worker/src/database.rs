@@ -3,12 +3,15 @@
 use crate::health::WorkerHealth;
 use elpis_node_api::NodeClient;
 use elpis_store::{Endpoint, Routing, Secret, Store, StoreError};
+use elpis_tasks::Tasks;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
+/// Database connections of [`follow_revision`].
+pub(crate) const REVISION_CONNECTIONS: u32 = 1;
 /// Delay before reconnecting after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -46,6 +49,18 @@ impl Database {
     /// the same store, which switches to a new primary automatically.
     pub(crate) fn store(&self) -> watch::Receiver<Option<Store>> {
         self.store.clone()
+    }
+}
+
+/// Waits for the first connection. Returns `None` if the worker shuts down first.
+pub(crate) async fn connected(mut stores: watch::Receiver<Option<Store>>) -> Option<Store> {
+    stores.wait_for(Option::is_some).await.ok()?.clone()
+}
+
+/// Wakes the tasks when the configuration changes.
+pub(crate) async fn follow_revision(stores: watch::Receiver<Option<Store>>, tasks: Tasks) {
+    if let Some(store) = connected(stores).await {
+        tasks.follow_revision(|| store.config_revision()).await;
     }
 }
 

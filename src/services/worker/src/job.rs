@@ -3,6 +3,7 @@
 use crate::Schedule;
 use elpis_node_api::NodeClient;
 use elpis_store::{Store, Writer};
+use elpis_tasks::Tasks;
 use futures_util::future::BoxFuture;
 use std::error::Error;
 use std::time::Duration;
@@ -46,6 +47,7 @@ pub trait Job: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct NodeContext {
     pub(crate) link: NodeClient,
+    pub(crate) tasks: Tasks,
     /// The database; `None` until the first connection.
     pub(crate) store: tokio::sync::watch::Receiver<Option<Store>>,
 }
@@ -78,6 +80,7 @@ pub struct RunContext {
     /// Whether an operator requested this run.
     pub requested: bool,
     pub(crate) link: NodeClient,
+    pub(crate) tasks: Tasks,
 }
 
 impl RunContext {

@@ -30,6 +30,7 @@ pub use schedule::Schedule;
 use database::Database;
 use elpis_node_api::{NodeApiError, NodeClient, Role};
 use elpis_store::Writer;
+use elpis_tasks::Tasks;
 use health::WorkerHealth;
 use runner::{JobHandle, JobRunner};
 use std::collections::BTreeMap;
@@ -63,12 +64,16 @@ pub async fn run(
     let health = Arc::new(WorkerHealth::new(progress.clone()));
     // Each job needs one extra connection to record its runs.
     let job_connections: u32 = jobs.iter().map(|job| job.requirements().connections + 1).sum();
-    let connections = job_connections + trap_intake::DATABASE_CONNECTIONS;
+    let connections = job_connections + trap_intake::DATABASE_CONNECTIONS + database::REVISION_CONNECTIONS;
     let database = Database::follow(link.clone(), health.clone(), connections);
+    let task_progress = progress.clone();
+    let tasks = Tasks::new(move |errors| task_progress.set_task_error(errors));
     let mut node_tasks = JoinSet::new();
-    node_tasks.spawn(trap_intake::run(link.clone(), database.store()));
+    node_tasks.spawn(database::follow_revision(database.store(), tasks.clone()));
+    node_tasks.spawn(trap_intake::run(link.clone(), database.store(), tasks.clone()));
     for job in &jobs {
-        let (job, context) = (job.clone(), NodeContext { link: link.clone(), store: database.store() });
+        let (job, context) =
+            (job.clone(), NodeContext { link: link.clone(), tasks: tasks.clone(), store: database.store() });
         node_tasks.spawn(async move { job.on_every_node(context).await });
     }
     let mut running: BTreeMap<String, JobHandle> = BTreeMap::new();
@@ -96,6 +101,7 @@ pub async fn run(
                     link: link.clone(),
                     store: database.store(),
                     health: health.clone(),
+                    tasks: tasks.clone(),
                 };
                 running.insert(job.name().to_owned(), runner.spawn());
             }

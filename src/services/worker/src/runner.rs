@@ -3,10 +3,11 @@
 
 use crate::health::{WorkerHealth, is_slow};
 use crate::schedule::{NextStep, next_step};
-use crate::{Job, RunContext};
+use crate::{Job, RunContext, database};
 use elpis_node_api::NodeClient;
 use elpis_panics::{Panicked, isolate};
 use elpis_store::{CommitError, Store, Writer};
+use elpis_tasks::{Next, Tasks};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-/// Interval between checks for a due or manually requested run.
+/// Interval between looks at the cluster time, which may jump, and the shortest one between reads of the job's row.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before retrying a database operation.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -55,6 +56,7 @@ pub(crate) struct JobRunner {
     pub(crate) link: NodeClient,
     pub(crate) store: watch::Receiver<Option<Store>>,
     pub(crate) health: Arc<WorkerHealth>,
+    pub(crate) tasks: Tasks,
 }
 
 impl JobRunner {
@@ -79,27 +81,33 @@ impl JobRunner {
 
     /// Runs the job on its schedule. Cancel-safe: the future may be dropped at any time.
     async fn run_on_schedule(&self, runs: &TaskTracker) {
-        let mut stores = self.store.clone();
-        // The sender is only dropped when the worker shuts down.
-        let Ok(Some(store)) = stores.wait_for(Option::is_some).await.map(|store| store.clone()) else {
-            return;
-        };
+        let Some(store) = database::connected(self.store.clone()).await else { return };
         let since = self.now();
         let node = &self.link.welcome().name;
         self.with_retries(|| store.acquire_job(&self.writer, self.job.description(), node)).await;
-        let mut planned = 0;
+        let (mut planned, mut task) = (0, self.tasks.start("schedule a job", POLL_INTERVAL));
         loop {
             let row = self
                 .with_retries(async || store.job(&self.writer).await.map_err(CommitError::NotCommitted))
                 .await;
-            match next_step(self.now(), since, &self.job.schedule(), &row) {
+            let step = || next_step(self.now(), since, &self.job.schedule(), &row);
+            match step() {
                 NextStep::Run => self.run_once(&store, row.requested_at != 0, runs).await,
                 NextStep::WaitUntil(due) => {
                     if planned != due {
                         self.with_retries(|| store.schedule_job(&self.writer, due)).await;
                         planned = due;
                     }
-                    sleep(POLL_INTERVAL).await;
+                    let time_passes = async {
+                        while step() == NextStep::WaitUntil(due) {
+                            sleep(POLL_INTERVAL).await;
+                        }
+                    };
+                    tokio::select! {
+                        () = time_passes => {}
+                        // An operator may have requested a run.
+                        () = task.wait(Next::OnChange) => {}
+                    }
                 }
             }
         }
@@ -110,9 +118,10 @@ impl JobRunner {
         let now = self.now();
         self.with_retries(|| store.begin_job(&self.writer, now)).await;
         let started = Instant::now();
-        let (writer, link) = (self.writer.clone(), self.link.clone());
-        let result =
-            self.execute(RunContext { store: store.clone(), writer, now, requested, link }, runs).await;
+        let (writer, link, tasks) = (self.writer.clone(), self.link.clone(), self.tasks.clone());
+        let result = self
+            .execute(RunContext { store: store.clone(), writer, now, requested, link, tasks }, runs)
+            .await;
         let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (job, epoch) = (self.job.name(), self.writer.session);
         match &result {

@@ -2,10 +2,11 @@
 //! and records its statistics. Runs on every node.
 
 use crate::job::JobError;
-use elpis_monitor::trap::{Trap, TrapFilter, engine_id, is_filtered};
+use elpis_monitor::trap::{Trap, TrapFilter, TrapReceiverSettings, engine_id, is_filtered};
 use elpis_node_api::NodeClient;
 use elpis_store::traps::TrapNodeUpdate;
 use elpis_store::{Store, Writer};
+use elpis_tasks::{Cached, Tasks};
 use elpis_trap_server::protocol::{Connection, REQUEST_TIMEOUT, Report, Request, Response, socket_path};
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -23,8 +24,6 @@ pub(crate) const DATABASE_CONNECTIONS: u32 = 2;
 /// Maximum number of clients. A trap server has two, and more for a moment when it reconnects.
 const MAX_CLIENTS: usize = 8;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for which the filters are cached.
-const FILTER_LIFETIME: Duration = Duration::from_secs(1);
 /// Maximum time for filtering a batch. A batch that exceeded the request's timeout would be repeated forever.
 const FILTER_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -33,13 +32,15 @@ struct Intake {
     store: watch::Receiver<Option<Store>>,
     /// The writer that is registered with the fence.
     writer: Mutex<Option<Writer>>,
-    filters: Mutex<Option<(Instant, Arc<Vec<TrapFilter>>)>>,
+    settings: Mutex<Cached<TrapReceiverSettings>>,
+    filters: Mutex<Cached<Arc<Vec<TrapFilter>>>>,
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run(link: NodeClient, store: watch::Receiver<Option<Store>>) {
+pub(crate) async fn run(link: NodeClient, store: watch::Receiver<Option<Store>>, tasks: Tasks) {
     let path = socket_path(link.socket());
-    let intake = Arc::new(Intake { link, store, writer: Mutex::default(), filters: Mutex::default() });
+    let (settings, filters) = (Mutex::new(tasks.cached()), Mutex::new(tasks.cached()));
+    let intake = Arc::new(Intake { link, store, writer: Mutex::default(), settings, filters });
     let mut last_error = String::new();
     loop {
         let Err(error) = listen(&path, &intake).await;
@@ -92,7 +93,7 @@ impl Intake {
         let node = &self.link.welcome().name;
         match request {
             Request::Settings => Ok(Response::Settings {
-                settings: store.trap_receiver_settings().await?,
+                settings: self.settings.lock().await.get(store.trap_receiver_settings()).await?.clone(),
                 engine_id: engine_id(&self.link.welcome().cluster),
                 now_ms: self.link.cluster_now_ms(),
             }),
@@ -126,12 +127,8 @@ impl Intake {
     }
 
     async fn apply_filters(&self, store: &Store, traps: Vec<Trap>) -> Result<Vec<Trap>, JobError> {
-        let mut cache = self.filters.lock().await;
-        let filters = match &*cache {
-            Some((read_at, filters)) if read_at.elapsed() < FILTER_LIFETIME => filters.clone(),
-            _ => cache.insert((Instant::now(), Arc::new(store.trap_filters().await?))).1.clone(),
-        };
-        drop(cache);
+        let read = async { store.trap_filters().await.map(Arc::new) };
+        let filters = self.filters.lock().await.get(read).await?.clone();
         // Slow patterns must not stall the worker's other tasks.
         let deadline = Instant::now() + FILTER_TIMEOUT;
         Ok(tokio::task::spawn_blocking(move || discard_filtered(&filters, traps, deadline)).await?)

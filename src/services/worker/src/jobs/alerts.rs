@@ -5,7 +5,6 @@ mod context;
 mod delivery;
 mod graphs;
 mod grouping;
-mod orphans;
 mod rate_limit;
 mod readable;
 mod retry;
@@ -22,9 +21,11 @@ use delivery::{Progress, Totals, deliver};
 use elpis_command_runner::Runner;
 use elpis_panics::inherit;
 use elpis_store::CommitError;
+use elpis_tasks::Next;
 use futures_util::future::BoxFuture;
 use rate_limit::RateLimiter;
 use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{Id, JoinError, JoinSet};
@@ -65,18 +66,21 @@ impl Job for Alerts {
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
             let dispatcher = Dispatcher::start(run.clone(), self.0.clone()).await?;
-            let mut orphans = None;
-            let result = tokio::select! {
+            tokio::select! {
                 result = Box::pin(dispatcher.run()) => result,
-                never = Box::pin(orphans::resolve_continuously(&run, &mut orphans)) => match never {},
-            };
-            match orphans {
-                Some(error) if result.is_ok() => {
-                    Err(format!("cannot resolve the alerts of deleted objects: {error}").into())
-                }
-                _ => result,
+                never = resolve_orphans(&run) => match never {},
             }
         })
+    }
+}
+
+/// Queues the resolves of alerts whose module, agent or rule was deleted. It polls, because a data server may raise such
+/// an alert just after the deletion.
+async fn resolve_orphans(run: &RunContext) -> Infallible {
+    let mut task = run.tasks.start("resolve the alerts of deleted objects", MAX_POLL_INTERVAL);
+    loop {
+        let result = run.store.resolve_orphaned_alerts(&run.writer, run.now_ms()).await;
+        task.finish_step(result.map(|_| Next::Interval)).await;
     }
 }
 

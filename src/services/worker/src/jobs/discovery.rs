@@ -10,12 +10,13 @@ use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_panics::inherit;
 use elpis_store::CommitError;
 use elpis_store::discovery::{DISCOVERY_JOB, ScanProgress, Task};
+use elpis_tasks::Next;
 use futures_util::future::BoxFuture;
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL_S: i64 = 10;
@@ -56,17 +57,14 @@ impl Job for Discovery {
 
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
-            let (started, mut last_success) = (Instant::now(), Instant::now());
+            let (started, mut task) =
+                (Instant::now(), run.tasks.start("schedule discovery scans", POLL_INTERVAL));
             let mut scheduler = Scheduler { run, tasks: JoinSet::new(), running: HashMap::new(), started: 0 };
             while started.elapsed() < RUN_DURATION || !scheduler.running.is_empty() {
                 match Box::pin(scheduler.poll()).await {
-                    Ok(()) => last_success = Instant::now(),
-                    Err(error) if is_fenced(&error) || last_success.elapsed() > MAX_DATABASE_OUTAGE => {
-                        return Err(error);
-                    }
-                    Err(error) => tracing::debug!(%error, "retrying to read the discovery tasks"),
+                    Err(error) if is_fenced(&error) => return Err(error),
+                    result => task.finish_step_or_give_up(result, MAX_DATABASE_OUTAGE).await?,
                 }
-                sleep(POLL_INTERVAL).await;
             }
             Ok(format!("{} scans started", scheduler.started))
         })
@@ -104,7 +102,7 @@ struct Scheduler {
 
 impl Scheduler {
     /// Stops the scans that are no longer wanted, starts waiting ones, and records the progress.
-    async fn poll(&mut self) -> Result<(), JobError> {
+    async fn poll(&mut self) -> Result<Next, JobError> {
         let (run, now) = (self.run.clone(), now(&self.run));
         // This precedes the read, so a scan that has ended without recording its result is started again.
         self.running.retain(|_, scan| !scan.handle.is_finished());
@@ -115,6 +113,7 @@ impl Scheduler {
         }
         let mut tasks = run.store.discovery_tasks().await?;
         tasks.retain(|task| task.cluster == run.cluster());
+        let next = Next::interval_if(!tasks.is_empty());
         if tasks.iter().any(|task| task.is_due(now)) {
             run.store.queue_due_scans(&run.writer, run.cluster(), now).await?;
         }
@@ -137,7 +136,7 @@ impl Scheduler {
         if !updates.is_empty() {
             run.store.record_scan_progress(&run.writer, &updates, now).await?;
         }
-        Ok(())
+        Ok(next)
     }
 
     fn start_if_possible(&mut self, task: &Task) {

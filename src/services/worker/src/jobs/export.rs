@@ -7,11 +7,13 @@ use super::alerts::sender_settings;
 use crate::job::JobError;
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_store::export::EXPORT_JOB;
+use elpis_tasks::Next;
 use futures_util::future::BoxFuture;
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::time::Duration;
 use target::{SenderSettings, TargetTask};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// Interval at which the settings are read.
 const TICK: Duration = Duration::from_secs(1);
@@ -51,8 +53,8 @@ impl Job for Export {
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
             tokio::select! {
-                error = Box::pin(supervise(&run)) => Err(error),
-                error = Box::pin(maintain_queues(&run)) => Err(error),
+                Err(error) = Box::pin(supervise(&run)) => Err(error),
+                Err(error) = Box::pin(maintain_queues(&run)) => Err(error),
             }
         })
     }
@@ -63,30 +65,23 @@ fn now(run: &RunContext) -> i64 {
 }
 
 /// Keeps one task running for each active target, until the database has been failing for too long.
-async fn supervise(run: &RunContext) -> JobError {
-    let (mut supervisor, mut succeeded_at) = (Supervisor::default(), Instant::now());
+async fn supervise(run: &RunContext) -> Result<Infallible, JobError> {
+    let (mut supervisor, mut task) =
+        (Supervisor::default(), run.tasks.start("supervise the export targets", TICK));
     loop {
-        match supervisor.tick(run).await {
-            Ok(()) => succeeded_at = Instant::now(),
-            Err(error) if succeeded_at.elapsed() > DATABASE_GRACE => return error,
-            Err(error) => tracing::debug!(%error, "retrying to read the export targets"),
-        }
-        sleep(TICK).await;
+        task.finish_step_or_give_up(supervisor.tick(run).await, DATABASE_GRACE).await?;
     }
 }
 
 /// Keeps the queues within their limits, until that has been failing for too long.
-async fn maintain_queues(run: &RunContext) -> JobError {
-    let mut succeeded_at = Instant::now();
+async fn maintain_queues(run: &RunContext) -> Result<Infallible, JobError> {
+    let mut task = run.tasks.start("limit the export queues", STATUS_INTERVAL);
     loop {
         let started = Instant::now();
-        match run.store.maintain_export_queues(&run.writer, now(run)).await {
-            Ok(()) => succeeded_at = Instant::now(),
-            Err(error) if succeeded_at.elapsed() > DATABASE_GRACE => return error.into(),
-            Err(error) => tracing::debug!(%error, "retrying to enforce the limits of the export queues"),
-        }
-        sleep((started.elapsed() * MAINTENANCE_PAUSE_FACTOR).clamp(STATUS_INTERVAL, DATABASE_GRACE / 2))
-            .await;
+        let result = run.store.maintain_export_queues(&run.writer, now(run)).await;
+        let pause = (started.elapsed() * MAINTENANCE_PAUSE_FACTOR).clamp(STATUS_INTERVAL, DATABASE_GRACE / 2);
+        let next = result.map(|has_queues| if has_queues { Next::After(pause) } else { Next::OnChange });
+        task.finish_step_or_give_up(next, DATABASE_GRACE).await?;
     }
 }
 
@@ -97,11 +92,11 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    async fn tick(&mut self, run: &RunContext) -> Result<(), JobError> {
+    async fn tick(&mut self, run: &RunContext) -> Result<Next, JobError> {
         let rows = run.store.export_targets().await?;
         if rows.is_empty() {
             self.tasks.clear();
-            return Ok(());
+            return Ok(Next::OnChange);
         }
         let has_new_target = rows.iter().any(|row| row.status.cluster.is_empty());
         if has_new_target || self.claimed_at.is_none_or(|at| at.elapsed() >= STATUS_INTERVAL) {
@@ -125,6 +120,6 @@ impl Supervisor {
         for (id, settings) in settings {
             self.tasks.entry(id).or_insert_with(|| TargetTask::start(run.clone(), id, settings));
         }
-        Ok(())
+        Ok(Next::Interval)
     }
 }

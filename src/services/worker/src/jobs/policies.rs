@@ -5,12 +5,13 @@ use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_panics::inherit;
 use elpis_probe::{Limits, ProbeRequest, Prober};
 use elpis_store::policies::{DueWalk, POLICIES_JOB, Reconciler};
+use elpis_tasks::Next;
 use elpis_templates::TableRow;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval while walks are running.
@@ -50,6 +51,7 @@ impl Job for Policies {
             let (started, now) = (Instant::now(), || run.now_ms().div_euclid(1000));
             let mut reconciler = Reconciler::new(run.store.clone(), run.writer.clone());
             let (mut walks, mut prober, mut walk_count) = (JoinSet::new(), None, 0);
+            let mut task = run.tasks.start("apply the policies", POLL_INTERVAL);
             while started.elapsed() < RUN_DURATION {
                 let results = std::iter::from_fn(|| walks.try_join_next()).collect::<Result<Vec<_>, _>>()?;
                 walk_count += results.len();
@@ -63,7 +65,8 @@ impl Job for Policies {
                     }));
                 }
                 if !had_work {
-                    sleep(if walks.is_empty() { POLL_INTERVAL } else { BUSY_POLL_INTERVAL }).await;
+                    let idle = Next::interval_if(reconciler.has_policies());
+                    task.wait(if walks.is_empty() { idle } else { Next::After(BUSY_POLL_INTERVAL) }).await;
                 }
             }
             Ok(format!("{walk_count} SNMP tables read"))

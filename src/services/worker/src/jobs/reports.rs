@@ -10,9 +10,10 @@ use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_notify::{Document, Outcome, Sender, Settings};
 use elpis_store::report_schedules::REPORTS_JOB;
 use elpis_store::report_schedules::delivery::{AttemptState, QueuedReport};
+use elpis_tasks::Next;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// After this time a run ends between two emails. The next one starts immediately.
@@ -50,11 +51,17 @@ impl Job for Reports {
             // The job's fence was raised before this run, so the previous worker can no longer record a result.
             store.requeue_interrupted_reports(&run.writer, cluster).await?;
             let (started, mut sender, mut sent) = (Instant::now(), None, 0);
+            let mut task = run.tasks.start("send scheduled reports", POLL_INTERVAL);
+            let mut is_in_use = run.tasks.cached();
             while started.elapsed() < RUN_DURATION {
+                if !*is_in_use.get(store.has_scheduled_reports()).await? {
+                    task.wait(Next::OnChange).await;
+                    continue;
+                }
                 Box::pin(store.plan_report_runs(&run.writer, cluster, now(&run))).await?;
                 match store.next_queued_report(cluster, now(&run)).await? {
                     Some(report) => sent += u32::from(Box::pin(deliver(&run, &report, &mut sender)).await?),
-                    None => sleep(POLL_INTERVAL).await,
+                    None => task.wait(Next::Interval).await,
                 }
             }
             Ok(format!("{sent} reports sent"))

@@ -10,11 +10,12 @@ pub use remote::is_complete_report;
 use crate::job::JobError;
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_store::{SYNC_JOB, SyncRemoteRow, SyncUpdate};
+use elpis_tasks::Next;
 use futures_util::future::BoxFuture;
 use remote::RemoteTask;
 use std::collections::HashMap;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// Interval at which settings are read and changed statuses are stored.
 const TICK: Duration = Duration::from_secs(1);
@@ -50,15 +51,10 @@ impl Job for SyncServer {
 
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
+            let mut task = run.tasks.start("supervise the sync remotes", TICK);
             let mut supervisor = Supervisor { run, tasks: HashMap::new(), purged_at: None };
-            let mut succeeded_at = Instant::now();
             loop {
-                match supervisor.tick().await {
-                    Ok(()) => succeeded_at = Instant::now(),
-                    Err(error) if succeeded_at.elapsed() > DATABASE_GRACE => return Err(error),
-                    Err(error) => tracing::debug!(%error, "retrying to read or update the sync remotes"),
-                }
-                sleep(TICK).await;
+                task.finish_step_or_give_up(supervisor.tick().await, DATABASE_GRACE).await?;
             }
         })
     }
@@ -72,7 +68,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    async fn tick(&mut self) -> Result<(), JobError> {
+    async fn tick(&mut self) -> Result<Next, JobError> {
         let rows = self.run.store.sync_remotes().await?;
         let mut previous = std::mem::take(&mut self.tasks);
         let mut task_for = |row: &SyncRemoteRow| {
@@ -103,6 +99,6 @@ impl Supervisor {
             self.run.store.purge_sync_records(&self.run.writer, now).await?;
             self.purged_at = Some(Instant::now());
         }
-        Ok(())
+        Ok(Next::interval_if(!self.tasks.is_empty()))
     }
 }

@@ -96,7 +96,7 @@ async fn evaluate_continuously(run: &RunContext) -> JobResult {
     let started = Instant::now();
     let mut alerts = TrapAlerts::new(Vec::new(), run.store.trap_alerts().await?);
     let (mut delivery, mut names, mut total) = (Delivery::new(run.link.clone()), None, 0);
-    let mut rules_digest = None;
+    let (mut rules_digest, mut has_requests) = (None, run.tasks.cached());
     // Nothing is evaluated while updates are undelivered, which bounds the outbox.
     delivery.drain(run).await?;
     while started.elapsed() < RUN_DURATION {
@@ -106,9 +106,12 @@ async fn evaluate_continuously(run: &RunContext) -> JobResult {
         let is_caught_up = count < BATCH_SIZE as usize;
         let mut evaluated = EvaluatedTraps::default();
         // Requests are read after the traps and applied before them, so that none clears the alert of a later trap.
-        for (id, request) in run.store.trap_clear_requests(BATCH_SIZE).await? {
-            alerts.clear_manually(request, &mut evaluated.changes);
-            evaluated.clear_requests.push(id);
+        let find_requests = async { run.store.trap_clear_requests(1).await.map(|found| !found.is_empty()) };
+        if count > 0 || alerts.has_open() || *has_requests.get(find_requests).await? {
+            for (id, request) in run.store.trap_clear_requests(BATCH_SIZE).await? {
+                alerts.clear_manually(request, &mut evaluated.changes);
+                evaluated.clear_requests.push(id);
+            }
         }
         // The rules are read after the traps, so that a rule applies to every trap that arrives after it is saved.
         if (count > 0 || alerts.has_open())

@@ -1,20 +1,23 @@
-//! Adds committed records to the chain. While there are none, it costs one indexed query per second.
+//! Adds committed records to the chain. Each new record changes the configuration's revision, which wakes it.
 
 use super::{ACCEPTED, Context, RECOVERED, Restart, TICK, raft_head};
 use crate::job::JobError;
 use elpis_store::audit_chain::Position;
+use elpis_tasks::Next;
 use std::sync::atomic::Ordering::Relaxed;
-use tokio::time::sleep;
 
 /// `known_tip` is the last link that this run has seen.
 pub(super) async fn run(context: &Context, mut known_tip: Position) -> Restart {
+    let mut task = context.run.tasks.start("chain the audit log", TICK);
     loop {
-        match Box::pin(chain_new_records(context, &mut known_tip)).await {
+        // The audit log's own self-monitoring module reports an error.
+        let (error, next) = match Box::pin(chain_new_records(context, &mut known_tip)).await {
             Ok(Some(reason)) => return reason,
-            Ok(None) => context.update(|state| state.chain_error.clear()),
-            Err(error) => context.update(|state| state.chain_error = error.to_string()),
-        }
-        sleep(TICK).await;
+            Ok(None) => (String::new(), Next::OnChange),
+            Err(error) => (error.to_string(), Next::Interval),
+        };
+        context.update(|state| state.chain_error = error);
+        task.wait(next).await;
     }
 }
 

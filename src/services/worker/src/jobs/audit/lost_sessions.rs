@@ -1,6 +1,7 @@
 //! Completes the audit trail of remote sessions whose console has failed.
 
 use super::Context;
+use elpis_tasks::Next;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -8,12 +9,13 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(context: &Context) -> Infallible {
+    let mut task = context.run.tasks.start("close lost remote sessions", INTERVAL);
+    task.wait(Next::Interval).await;
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        match context.run.store.close_lost_remote_sessions(&context.run.writer, context.now()).await {
-            Ok(0) => {}
-            Ok(count) => tracing::info!(count, "closed remote sessions that their console no longer reports"),
-            Err(error) => tracing::warn!(%error, "cannot close lost remote sessions; this will be retried"),
+        let result = context.run.store.close_lost_remote_sessions(&context.run.writer, context.now()).await;
+        if let Ok(count @ 1..) = result {
+            tracing::info!(count, "closed remote sessions that their console no longer reports");
         }
+        task.finish_step(result.map(|_| Next::Interval)).await;
     }
 }

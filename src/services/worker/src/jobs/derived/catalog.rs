@@ -5,12 +5,13 @@ use crate::RunContext;
 use crate::job::JobError;
 use elpis_derived::{Definitions, GroupTree, Selector};
 use elpis_monitor::ModuleId;
+use elpis_tasks::Next;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// How often patterns are matched again, so that they follow new, renamed and moved modules.
 const MATCH_INTERVAL: Duration = Duration::from_secs(30);
@@ -88,6 +89,7 @@ impl CatalogLoader {
 
     pub(super) async fn refresh_continuously(self, run: &RunContext) -> Result<Infallible, JobError> {
         let (mut next_match, none) = (Instant::now(), Matches::new());
+        let mut task = run.tasks.start("load the derived modules", POLL_INTERVAL);
         loop {
             let (revision, current) = (run.store.derived_revision().await?, self.0.borrow().clone());
             let is_due = Instant::now() >= next_match;
@@ -99,7 +101,8 @@ impl CatalogLoader {
             if is_due {
                 next_match = Instant::now() + MATCH_INTERVAL;
             }
-            sleep(POLL_INTERVAL).await;
+            let is_in_use = !self.0.borrow().definitions.is_empty();
+            task.wait(Next::interval_if(is_in_use)).await;
         }
     }
 }

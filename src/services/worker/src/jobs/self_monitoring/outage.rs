@@ -71,7 +71,7 @@ struct Notifier {
 
 /// Runs until it is dropped. `without_quorum_s` receives [`Detector::longest_without_quorum_s`].
 pub(super) async fn run(context: NodeContext, runner: Option<Runner>, without_quorum_s: &AtomicI64) {
-    let NodeContext { link, store } = context;
+    let NodeContext { link, tasks, store } = context;
     let findings = watch::Sender::new(Findings::default());
     let notify = async {
         let mut detector = Detector::new(boottime_ms() / 1000);
@@ -85,7 +85,7 @@ pub(super) async fn run(context: NodeContext, runner: Option<Runner>, without_qu
             sleep(TICK_INTERVAL).await;
         }
     };
-    tokio::join!(probe::run(&link, &store, &findings), Box::pin(notify));
+    tokio::join!(probe::run(&link, &tasks, &store, &findings), Box::pin(notify));
 }
 
 impl Notifier {

@@ -7,12 +7,13 @@ use elpis_monitor::{Agent, Module, ModuleType};
 use elpis_node_api::{NodeClient, SELF_MONITORING_LEVEL, boottime_ms};
 use elpis_notify::Settings;
 use elpis_store::{AlertingConfig, Store, StoreError};
+use elpis_tasks::{Next, Tasks};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
-/// Interval between checks for changed rules and downtimes.
+/// Minimum interval between checks for changed rules and downtimes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between reads of all other data.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
@@ -45,15 +46,17 @@ pub(super) struct Findings {
 /// Publishes findings until it is dropped.
 pub(super) async fn run(
     link: &NodeClient,
+    tasks: &Tasks,
     stores: &watch::Receiver<Option<Store>>,
     findings: &watch::Sender<Findings>,
 ) {
     let (mut alerting, mut refreshed) = (None, None::<Instant>);
+    let mut task = tasks.start("read the recipients of outage notifications", POLL_INTERVAL);
     loop {
-        sleep(POLL_INTERVAL).await;
         // A node without a lease may be reading an outdated copy of the database.
         let Some(store) = stores.borrow().clone().filter(|_| link.lease_guard().session_if_valid().is_some())
         else {
+            sleep(POLL_INTERVAL).await;
             continue;
         };
         let mut reads_routing = false;
@@ -82,6 +85,11 @@ pub(super) async fn run(
             findings.send_modify(|findings| {
                 (findings.error, findings.is_routing_error) = (error.to_string(), reads_routing);
             });
+        }
+        let earliest = Instant::now() + POLL_INTERVAL;
+        tokio::select! {
+            () = task.wait(Next::OnChange) => {}
+            () = sleep_until(refreshed.map_or(earliest, |time| earliest.max(time + REFRESH_INTERVAL))) => {}
         }
     }
 }
