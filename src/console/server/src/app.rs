@@ -12,7 +12,7 @@ use crate::auth::share_links::ShareLinks;
 use crate::auth::sign_in::SignInLog;
 use crate::auth::sql::SqlState;
 use crate::auth::sso::SsoState;
-use crate::auth::{Db, Faults, LevelTracker, RevokedAgents};
+use crate::auth::{Db, RevokedAgents};
 use crate::expiring_cache::ExpiringCache;
 use crate::feature::Feature;
 use crate::health::Health;
@@ -22,10 +22,12 @@ use crate::http::request_body::MAX_LARGE_BODIES;
 use crate::http::throttle::Throttle;
 use crate::metrics::Metrics;
 use crate::node_status::StatusClient;
+use crate::tasks::LevelTracker;
 use elpis_availability::Totals;
 use elpis_monitor::{ModuleId, Status};
 use elpis_node_api::NodeClient;
 use elpis_store::pinning::ClusterNodes;
+use elpis_tasks::Tasks;
 use elpis_tls::CertResolver;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -56,7 +58,10 @@ pub(crate) struct App {
     pub(crate) db: Db,
     pub(crate) node: StatusClient,
     pub(crate) health: Health,
-    pub(crate) faults: Faults,
+    pub(crate) tasks: Tasks,
+    /// The tasks that agents, checks or browsers depend on. The console is unhealthy while one of them fails, but the
+    /// cluster moves no work because of that.
+    pub(crate) essential_tasks: Tasks,
     pub(crate) sessions: SessionCache,
     pub(crate) read_only: ReadOnlyState,
     pub(crate) menu_links: MenuLinkCache,
@@ -121,17 +126,21 @@ impl App {
     pub(crate) fn new(
         features: &'static [&'static Feature],
         link: NodeClient,
+        db: Db,
         config: &ConsoleConfig,
         metrics_token: String,
         cert_resolver: Arc<CertResolver>,
         stop: CancellationToken,
     ) -> App {
+        let (progress, health) = (link.progress(), link.progress());
+        let tasks = Tasks::new(move |errors| progress.set_task_error(errors));
         App {
             features,
-            db: Db::new(link.lease_guard()),
+            db,
             node: StatusClient::new(config.socket.clone()),
             health: Health::default(),
-            faults: Faults::new(link.progress()),
+            essential_tasks: tasks.publishing_to(move |errors| health.set_health_error(errors)),
+            tasks,
             sessions: SessionCache::default(),
             read_only: ReadOnlyState::default(),
             menu_links: MenuLinkCache::default(),

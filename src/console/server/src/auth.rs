@@ -1,22 +1,13 @@
 //! Authentication and authorization. Handlers can reach the database only through a [`Caller`], which is
 //! created after the operation's permission check has passed.
 
-mod agent_credentials;
-mod agent_files;
 pub(crate) mod api_tokens;
-mod audit_secrets;
-mod audit_sync;
-mod certificates;
 mod db;
-mod drill_runs;
-mod encryption;
 mod enrolled_agent;
 pub(crate) mod enrollment;
-mod faults;
 mod guard;
 pub(crate) mod menu_links;
 pub(crate) mod password;
-mod plugin_files;
 pub(crate) mod providers;
 pub(crate) mod rate_limit;
 pub(crate) mod read_only;
@@ -24,7 +15,7 @@ pub(crate) mod recent_commands;
 pub(crate) mod remote_sessions;
 pub(crate) mod report_runs;
 mod revoked_agents;
-mod secret_file;
+pub(crate) mod secret_file;
 pub(crate) mod secrets;
 pub(crate) mod security_log;
 pub(crate) mod sessions;
@@ -33,18 +24,9 @@ pub(crate) mod sign_in;
 pub(crate) mod sql;
 pub(crate) mod sso;
 
-pub(crate) use agent_credentials::copy_agent_credentials;
-pub(crate) use agent_files::exchange_agent_files;
-pub(crate) use audit_secrets::erase_audit_secrets;
-pub(crate) use audit_sync::sync_cluster_audit;
-pub(crate) use certificates::sync_certificate;
-pub(crate) use db::Db;
-pub(crate) use drill_runs::count_drill_runs;
-pub(crate) use encryption::{LevelTracker, ROLLBACK_WINDOW_S, maintain_encryption};
+pub(crate) use db::{Db, SystemDb};
 pub(crate) use enrolled_agent::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest};
-pub(crate) use faults::Faults;
 pub(crate) use guard::{denied_read_throttle, require_permission};
-pub(crate) use plugin_files::mirror_plugins;
 pub(crate) use revoked_agents::RevokedAgents;
 pub(crate) use sessions::SessionUser;
 pub(crate) use sign_in::CsrfForm;
@@ -350,7 +332,7 @@ impl Caller {
 }
 
 /// Returns a new idempotency key for an audit log entry.
-fn random_audit_key() -> Result<[u8; 16], ApiError> {
+pub(crate) fn random_audit_key() -> Result<[u8; 16], ApiError> {
     let mut key = [0; 16];
     rand::fill(&mut key).map_err(|_| {
         ApiError::internal("the system's random number generator failed; restart this machine")

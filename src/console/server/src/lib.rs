@@ -10,6 +10,7 @@
 //! stylesheet and the script are embedded, and the Content-Security-Policy forbids external resources.
 //!
 //! Each feature has its own folder in `features`. The code that they share is in `http`, `auth` and `ui`.
+//! Background work that belongs to no feature is in `tasks`.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -26,6 +27,7 @@ mod link_thread;
 mod metrics;
 mod node_status;
 pub mod operations;
+mod tasks;
 mod ui;
 
 pub use compat::{command_name, released_request};
@@ -233,8 +235,16 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
         watch::channel(Arc::new(cert_resolver.server_config(None, &[b"http/1.1"]).map_err(tls_error)?));
     let token = config.data.join("metrics.token");
     let (token, _) = secrets::read_or_create(&token, secrets::random_hex).map_err(file_error(&token))?;
-    let app =
-        Arc::new(App::new(FEATURES, link.clone(), &config, token, cert_resolver.clone(), shutdown.clone()));
+    let (db, system_db) = auth::Db::new(link.lease_guard());
+    let app = Arc::new(App::new(
+        FEATURES,
+        link.clone(),
+        db,
+        &config,
+        token,
+        cert_resolver.clone(),
+        shutdown.clone(),
+    ));
     let origin = if config.admin_password_is_chosen {
         sign_in::PasswordOrigin::Chosen
     } else {
@@ -256,11 +266,26 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
     };
     tracing::info!(socket = %path.display(), listen = %config.listen, certificate = cert_resolver.info().0.sha256, "console is ready");
     let local_router = router::local(app.clone());
+    let database_tasks = Box::pin(async {
+        let db = system_db.await;
+        tokio::join!(
+            Box::pin(tasks::run(&app, &db, &config)),
+            sign_in::bootstrap_admin(&app, &config.admin_password, origin),
+            auth::api_tokens::track_usage(&app),
+            auth::enrollment::copy_endpoint_certificate(&app, features::enrollment::generate_authority),
+            auth::menu_links::follow(&app),
+            auth::providers::recheck_directories(&app),
+            auth::providers::request_client_certificates(&app, tls_sender),
+            auth::read_only::follow(&app),
+            features::remote_sessions::report_gateway_status(&app),
+            features::report_schedules::generate_due_reports(&app, &db.store),
+            features::sql::serve(&app),
+        );
+    });
     let work = Box::pin(async {
         tokio::join!(
             app.db.clone().follow(link.clone(), shutdown.clone()),
             cert_resolver.watch(shutdown.clone()),
-            sign_in::bootstrap_admin(app.clone(), config.admin_password.clone(), origin),
             serve::local(
                 Some(local),
                 Access::in_all_groups(&Permission::GRANTABLE),
@@ -276,23 +301,9 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             http::redirect::serve(&app, config.redirect_listen, config.listen.port()),
             http::access_log::report_omitted(&app),
             health::monitor(&app),
-            auth::api_tokens::track_usage(&app),
-            auth::sync_cluster_audit(&app),
-            auth::erase_audit_secrets(&app),
-            auth::count_drill_runs(&app),
-            auth::providers::recheck_directories(&app),
-            auth::providers::request_client_certificates(&app, tls_sender),
-            auth::read_only::follow_read_only_setting(&app),
-            auth::menu_links::refresh_periodically(&app),
-            auth::maintain_encryption(&app),
-            auth::enrollment::copy_endpoint_certificate(&app, features::enrollment::generate_authority),
-            auth::copy_agent_credentials(&app, &config.custom_cert_dir),
-            auth::exchange_agent_files(&app, &config.custom_cert_dir),
-            auth::mirror_plugins(&app, config.plugin_dir.clone()),
-            features::report_schedules::generate_due_reports(&app),
-            features::remote_sessions::run_background_tasks(&app),
-            features::sql::serve(&app),
-            auth::sync_certificate(&app, &config.custom_cert_dir),
+            features::remote_sessions::supervise(&app),
+            shutdown.run_until_cancelled(tasks::report_certificate_expiry(&app)),
+            shutdown.run_until_cancelled(database_tasks),
             serve::tls_by_role(
                 &link,
                 (port, config.listen),

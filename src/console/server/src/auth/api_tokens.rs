@@ -15,7 +15,9 @@ use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use elpis_access::Access;
+use elpis_store::Store;
 use elpis_store::api_tokens::{ApiToken, ApiTokenUse, USE_INTERVAL_S};
+use elpis_tasks::Next;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -229,31 +231,27 @@ async fn reject(app: &App, failure_key: &str, address: &str, user: Option<&str>,
     }
 }
 
-/// Stores when tokens were last used, and warns of those that expire soon, until shutdown. Requests do not wait for it.
+/// Stores when tokens were last used, and warns of those that expire soon. Requests do not wait for it.
 pub(crate) async fn track_usage(app: &App) {
-    let tokens = &app.api_tokens;
-    let work = async {
-        loop {
-            tokio::select! {
-                () = tokens.has_pending_uses.notified() => {}
-                () = tokio::time::sleep(EXPIRY_CHECK_INTERVAL) => {}
-            }
-            // Uses stay pending until this node can write.
-            while !app.db.can_write() {
-                tokio::time::sleep(WRITE_INTERVAL).await;
-            }
-            let pending = std::mem::take(&mut *tokens.pending_uses.lock());
-            let (uses, now) = (&Vec::from_iter(pending.into_values()), app.now());
-            let write = app
-                .db
-                .write(|store, writer| async move { store.record_api_token_uses(&writer, uses, now).await });
-            if let Err(error) = write.await {
-                tracing::warn!(why = %error.message, "cannot record the use of API tokens; their next use will be recorded");
-            }
-            tokio::time::sleep(WRITE_INTERVAL).await;
+    let mut task = app.tasks.start("record the use of API tokens", WRITE_INTERVAL);
+    loop {
+        tokio::select! {
+            () = app.api_tokens.has_pending_uses.notified() => {}
+            () = tokio::time::sleep(EXPIRY_CHECK_INTERVAL) => {}
         }
-    };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
+        // Uses stay pending until this node can write.
+        while !app.db.can_write() {
+            task.wait(Next::Interval).await;
+        }
+        let pending = std::mem::take(&mut *app.api_tokens.pending_uses.lock());
+        let (uses, now) = (&Vec::from_iter(pending.into_values()), app.now());
+        let write =
+            |store: Store, writer| async move { store.record_api_token_uses(&writer, uses, now).await };
+        while let Err(error) = app.db.write(write).await {
+            task.finish_step(Err(error)).await;
+        }
+        task.wait(Next::Interval).await;
+    }
 }
 
 #[cfg(test)]

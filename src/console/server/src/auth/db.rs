@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 /// Interval between checks of the session and the endpoint.
@@ -25,6 +26,23 @@ const MAX_CONNECTIONS: u32 = 8;
 pub(crate) struct Db {
     state: Arc<RwLock<DbState>>,
     gate: LeaseGuard,
+    connected: Arc<Notify>,
+}
+
+/// Database access without a caller or a scope, for background tasks. Handlers cannot obtain one.
+pub(crate) struct SystemDb {
+    pub(crate) store: Store,
+    db: Db,
+}
+
+impl SystemDb {
+    /// Runs a write, and retries it if its outcome is unknown.
+    pub(crate) async fn write<T, F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<T, ApiError>
+    where
+        F: Future<Output = Result<T, CommitError>>,
+    {
+        self.db.write(work).await
+    }
 }
 
 #[derive(Default)]
@@ -37,9 +55,19 @@ struct DbState {
 }
 
 impl Db {
-    pub(crate) fn new(gate: LeaseGuard) -> Db {
+    /// Also returns a future that yields the tasks' access once the database is connected.
+    pub(crate) fn new(gate: LeaseGuard) -> (Db, impl Future<Output = SystemDb>) {
         let unavailable_reason = "the database is not set up yet".to_owned();
-        Db { state: Arc::new(RwLock::new(DbState { unavailable_reason, ..DbState::default() })), gate }
+        let state = Arc::new(RwLock::new(DbState { unavailable_reason, ..DbState::default() }));
+        let db = Db { state, gate, connected: Arc::default() };
+        (db.clone(), async move {
+            loop {
+                db.connected.notified().await;
+                if let Ok(store) = db.store() {
+                    return SystemDb { store, db };
+                }
+            }
+        })
     }
 
     fn update_state(&self, update: impl FnOnce(&mut DbState)) {
@@ -196,7 +224,10 @@ impl Db {
                 }
             }
         };
-        self.register(link, &store).await
+        let delay = self.register(link, &store).await;
+        // Notifying after the registration lets the tasks write in their first step.
+        self.connected.notify_one();
+        delay
     }
 
     /// Registers with the fence once per session, which fences off the previous session's writer. Returns the

@@ -10,10 +10,11 @@ use axum::http::StatusCode;
 use elpis_access::{Access, Permission};
 use elpis_store::Secret;
 use elpis_store::enrollment::{Authority, EnrollAgent, Identity, Token, TokenState};
+use elpis_tasks::Next;
 use std::net::IpAddr;
 use std::time::Duration;
 
-const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+const SYNC_INTERVAL: Duration = Duration::from_millis(1500);
 static ENROLL: Operation = Operation::without_api("agent enroll", Permission::EnrollAgents);
 
 /// Explains why a token cannot be used. `None` stands for an unknown token.
@@ -118,27 +119,20 @@ async fn load_or_create_authority(
     }
 }
 
-/// Keeps this node's copy of the certificate in sync with the database until shutdown. The keys are created before any
+/// Keeps this node's copy of the certificate in sync with the database. The keys are created before any
 /// token needs them, so that the first token works on all nodes at once.
 pub(crate) async fn copy_endpoint_certificate(app: &App, generate: fn() -> Result<Authority, ApiError>) {
-    let work = async {
-        loop {
-            tokio::time::sleep(SYNC_INTERVAL).await;
-            // The health check reports a console that has no database yet.
-            if app.db.check_connected().is_err() {
-                continue;
+    let mut task = app.essential_tasks.start("load the certificate for enrolled agents", SYNC_INTERVAL);
+    let mut cache = app.tasks.cached();
+    loop {
+        let result = match cache.get(Box::pin(load_or_create_authority(app, generate))).await {
+            Ok(Some(authority)) => install_endpoint_certificate(app, authority).await,
+            Ok(None) => {
+                cache.clear();
+                Ok(())
             }
-            let result = match Box::pin(load_or_create_authority(app, generate)).await {
-                Ok(Some(authority)) => {
-                    install_endpoint_certificate(app, &authority).await.map_err(|error| error.message)
-                }
-                Ok(None) => Ok(()),
-                Err(error) => {
-                    Err(format!("cannot load the certificate for enrolled agents: {}", error.message))
-                }
-            };
-            app.faults.record("agent certificate", result);
-        }
-    };
-    app.stop.run_until_cancelled(work).await;
+            Err(error) => Err(error),
+        };
+        task.finish_step(result.map(|()| Next::Interval)).await;
+    }
 }

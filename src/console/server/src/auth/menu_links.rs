@@ -3,12 +3,10 @@
 use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_store::menu_links::MenuLink;
+use elpis_tasks::Next;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Interval at which changes from other nodes and from configuration files are picked up.
-const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The valid menu links, as last read.
 #[derive(Default)]
@@ -24,26 +22,25 @@ impl MenuLinkCache {
     }
 }
 
-async fn read(app: &App) -> Result<Arc<[MenuLink]>, ApiError> {
-    Ok(app.db.store()?.menu_links().await?.into_iter().filter(MenuLink::is_valid).collect())
+/// While the database is unavailable, the previous links remain.
+async fn read(app: &App) -> Result<Next, ApiError> {
+    let _refreshing = app.menu_links.refreshing.lock().await;
+    let links = app.db.store()?.menu_links().await?;
+    *app.menu_links.links.lock() = links.into_iter().filter(MenuLink::is_valid).collect();
+    Ok(Next::OnChange)
 }
 
-/// Reads the links again. While the database is unavailable, the previous ones remain.
+/// Reads the links after a change on this node, so that the next page shows it.
 pub(crate) async fn refresh(app: &App) {
-    let _refreshing = app.menu_links.refreshing.lock().await;
-    match Box::pin(read(app)).await {
-        Ok(links) => *app.menu_links.links.lock() = links,
-        Err(error) => tracing::debug!(error = %error.message, "cannot read the menu links"),
+    if let Err(error) = read(app).await {
+        tracing::debug!(%error, "cannot read the changed menu links; their task will retry");
     }
 }
 
-/// Refreshes the links until the console stops.
-pub(crate) async fn refresh_periodically(app: &App) {
-    let poll = async {
-        loop {
-            refresh(app).await;
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    app.stop.run_until_cancelled(poll).await;
+/// Follows the changes from other nodes and from configuration files.
+pub(crate) async fn follow(app: &App) {
+    let mut task = app.tasks.start("read the menu links", Duration::from_secs(1));
+    loop {
+        task.finish_step(read(app).await).await;
+    }
 }

@@ -9,10 +9,11 @@ use elpis_access::{PasswordPolicy, Permission};
 use elpis_node_api::atomic_file;
 use elpis_store::SetPassword;
 use elpis_store::access::ManageUser;
+use elpis_tasks::Next;
 use std::time::Duration;
 
-/// Interval between comparisons of the initial password file with the stored hash.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Minimum interval between comparisons of the initial password file with the stored hash.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The API error for a user who still has a generated password.
 pub(crate) const MUST_CHANGE_MESSAGE: &str = "your password was generated and must be changed first: use POST /api/v1/password with {\"current\": \
@@ -89,23 +90,22 @@ pub(crate) fn given_or_generated(
 
 /// Removes the initial password file once the password has been changed on any node.
 pub(crate) async fn retire_initial_password(app: &App, file: &std::path::Path) {
+    let mut task = app.tasks.start("check the initial password", CHECK_INTERVAL);
     let mut checked_hash = None::<String>;
     loop {
         let Ok(initial) = tokio::fs::read_to_string(file).await else { return };
         match is_current_password(app, initial.trim(), &mut checked_hash).await {
-            Ok(true) => {}
-            Ok(false) => match remove_durably(file.to_owned()).await {
-                Ok(()) => {
-                    tracing::info!(file = %file.display(), "the initial password is no longer valid; removed its file");
-                }
-                Err(error) => {
-                    tracing::warn!(%error, file = %file.display(), "cannot remove the obsolete initial password file");
-                    return;
-                }
-            },
-            Err(error) => tracing::debug!(error = %error.message, "cannot check the initial password"),
+            Ok(false) => break,
+            result => task.finish_step(result.map(|_| Next::OnChange)).await,
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    match remove_durably(file.to_owned()).await {
+        Ok(()) => {
+            tracing::info!(file = %file.display(), "the initial password is no longer valid; removed its file");
+        }
+        Err(error) => {
+            tracing::warn!(%error, file = %file.display(), "cannot remove the obsolete initial password file");
+        }
     }
 }
 

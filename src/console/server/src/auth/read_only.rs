@@ -5,12 +5,10 @@ use super::Principal;
 use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_access::Permission;
+use elpis_tasks::Next;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Interval at which the setting is read. It is polled so that no request waits for it during a database outage.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Whether this node's console is read-only, as last read; `None` until the first read.
 #[derive(Default)]
@@ -32,17 +30,12 @@ async fn refresh(app: &App) -> Result<bool, ApiError> {
     Ok(is_on)
 }
 
-/// Follows the setting until the console stops. While the database is unavailable, the last value applies.
-pub(crate) async fn follow_read_only_setting(app: &App) {
-    let poll = async {
-        loop {
-            if let Err(error) = refresh(app).await {
-                tracing::debug!(error = %error.message, "cannot read which consoles are read-only");
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    app.stop.run_until_cancelled(poll).await;
+/// Follows the setting, so that no request waits for it. While the database is unavailable, the last value applies.
+pub(crate) async fn follow(app: &App) {
+    let mut task = app.tasks.start("read which consoles are read-only", Duration::from_millis(500));
+    loop {
+        task.finish_step(refresh(app).await.map(|_| Next::OnChange)).await;
+    }
 }
 
 /// Whether a request was authorized on a read-only console. It is in the request's extensions, so that a page agrees

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 /// Gives the file this content, or removes it if the content is empty. Returns whether it had to be changed.
-pub(super) fn write_if_changed(file: &Path, content: &str) -> io::Result<bool> {
+pub(crate) fn write_if_changed(file: &Path, content: &str) -> io::Result<bool> {
     // A request and a background task may write the same file.
     static WRITING: Mutex<()> = Mutex::new(());
     let _guard = WRITING.lock();

@@ -24,7 +24,9 @@ mod tickets;
 mod tunnel;
 mod vnc_input;
 
-use crate::app::App;
+pub(crate) use gateway_status::report as report_gateway_status;
+pub(crate) use supervisor::run as supervise;
+
 use crate::auth::remote_sessions::{RELAY_PATH, SOCKET_PATH};
 use crate::feature::Feature;
 use crate::http::operation::{NO_PARAMS, op, operations};
@@ -48,9 +50,4 @@ operations! {
     TEST = op!("remote test", POST "/api/v1/remote/test", OpenRemoteSessions, connection_test::api, NO_PARAMS,
         "Connect to a device from each node and show its greeting, without logging in")
         .body::<RemoteTestRequest>().response::<RemoteTestResult>();
-}
-
-/// Supervises this console's sessions and reports the status of its gateway, until shutdown.
-pub(crate) async fn run_background_tasks(app: &App) {
-    tokio::join!(Box::pin(supervisor::run(app)), Box::pin(gateway_status::report(app)));
 }

@@ -16,8 +16,6 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// The task's name in the console's health report.
-const TASK: &str = "HTTP redirect";
 const MAX_CONNECTIONS: usize = 128;
 const MAX_REQUEST_BYTES: usize = 16 << 10;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,26 +34,21 @@ pub(crate) async fn serve(app: &App, address: Option<SocketAddr>, tls_port: u16)
                 () = listen(app, address, tls_port) => {}
                 _ = map.wait_for(|map| !has_console_role(&app.link, map)) => {}
             }
-            app.faults.record(TASK, Ok(()));
         }
     };
     app.stop.run_until_cancelled(work).await;
 }
 
 async fn listen(app: &App, address: SocketAddr, tls_port: u16) {
+    let mut task = app.essential_tasks.start("redirect HTTP to HTTPS", BIND_RETRY_DELAY);
     let listener = loop {
-        match TcpListener::bind(address).await {
+        let why = match TcpListener::bind(address).await {
             Ok(listener) => break listener,
-            Err(error) => {
-                let text = format!(
-                    "cannot redirect HTTP on {address} to HTTPS: {error}; check that no other process uses the port"
-                );
-                app.faults.record(TASK, Err(text));
-            }
-        }
-        tokio::time::sleep(BIND_RETRY_DELAY).await;
+            Err(error) => format!("{error}; check that no other process uses {address}"),
+        };
+        task.finish_step(Err(why)).await;
     };
-    app.faults.record(TASK, Ok(()));
+    drop(task);
     let mut connections = JoinSet::new();
     loop {
         // Finished connections count until they are joined, so this waits only if all are still open.

@@ -174,7 +174,7 @@ async fn the_console_is_unhealthy_while_it_cannot_install_the_certificate_or_pas
         wait_until_healthy(&world).await;
         assert!(file.is_file());
     }
-    world.db.execute("ALTER TABLE tagent_authority DROP COLUMN pin").await.unwrap();
+    world.db.reconfigure("ALTER TABLE tagent_authority DROP COLUMN pin").await.unwrap();
     wait_for_health_error(&world, "cannot load the certificate").await;
     // A database that is not migrated yet is not a fault.
     world.db.undo_migration("DROP TABLE tagent_authority, tagent_file").await.unwrap();

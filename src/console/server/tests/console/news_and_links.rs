@@ -84,7 +84,7 @@ async fn only_web_links_reach_the_menu_and_pages_do_not_wait_for_them() {
     // These rows simulate a change on another node, and an invalid one made with SQL.
     let rows =
         "INSERT INTO tlink (name, link) VALUES ('Tickets', 'http://t.example'), ('Bad', 'javascript:x')";
-    world.db.execute(rows).await.unwrap();
+    world.db.reconfigure(rows).await.unwrap();
     assert!(!viewer.wait_for("/agents", "http://t.example").await.contains("javascript:x"));
     let delete = "/settings/menu-links/%3Ci%3E%20%2F%20wiki/delete";
     assert_eq!(admin.post(delete, &format!("csrf={csrf}")).await.status, 303);
@@ -94,23 +94,14 @@ async fn only_web_links_reach_the_menu_and_pages_do_not_wait_for_them() {
         .await;
 
     // While the table is locked, every query for the links blocks.
-    let lock = world.db.execute("LOCK TABLES tlink WRITE; DO SLEEP(60)");
+    let _lock = world.db.lock_table("tlink").await.unwrap();
+    world.db.reconfigure("DO 0").await.unwrap();
     let is_blocked = "SELECT 1 FROM information_schema.processlist WHERE db=DATABASE() AND state LIKE 'Waiting for table%'";
-    let page = async {
-        crate::support::console_process::wait_until("a blocked read of the links", async || {
-            !world.db.rows(is_blocked).await.unwrap().is_empty()
-        })
-        .await;
-        viewer.get("/agents").await.text
-    };
-    tokio::select! {
-        result = lock => panic!("the page waited for the table: {result:?}"),
-        page = page => assert_contains(&page, &["http://t.example"]),
-    }
-    let sleeper = "SELECT id FROM information_schema.processlist WHERE db=DATABASE() AND state='User sleep'";
-    for id in world.db.rows(sleeper).await.unwrap() {
-        world.db.execute(&format!("KILL {id}")).await.unwrap();
-    }
+    crate::support::console_process::wait_until("a blocked read of the links", async || {
+        !world.db.rows(is_blocked).await.unwrap().is_empty()
+    })
+    .await;
+    assert_contains(&viewer.get("/agents").await.text, &["http://t.example"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

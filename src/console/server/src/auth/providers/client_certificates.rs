@@ -4,6 +4,7 @@ use super::{ProviderType, enabled};
 use crate::app::App;
 use elpis_identity::client_certificate::Config;
 use elpis_store::identity_providers::ProviderRow;
+use elpis_tasks::Next;
 use elpis_tls::Verifier;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The chain that a client presented, in its requests' extensions. The client has the key, but the chain is unverified.
 #[derive(Clone, Debug, Default)]
@@ -88,26 +89,26 @@ fn build_config(app: &App, plain: &ServerConfig, rows: &[ProviderRow]) -> Result
     Ok(Arc::new(config))
 }
 
-/// Keeps the TLS port's configuration in line with the enabled providers until shutdown. Its initial value is the one
+/// Keeps the TLS port's configuration in line with the enabled providers. Its initial value is the one
 /// that asks for no certificate.
 pub(crate) async fn request_client_certificates(app: &App, tls: watch::Sender<Arc<ServerConfig>>) {
     let (plain, mut applied) = (tls.borrow().clone(), Vec::new());
-    let work = async {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            // While the database is unavailable, the configuration stays as it is.
-            let Ok(mut rows) = enabled(app).await else { continue };
+    let mut task = app.essential_tasks.start("request client certificates", INTERVAL);
+    loop {
+        // While the database is unavailable, the configuration stays as it is.
+        let result = enabled(app).await.map_err(|error| error.message).and_then(|mut rows| {
             rows.retain(|row| row.provider.provider_type == ProviderType::Certificate);
             let settings: Vec<_> = rows.iter().map(|row| row.provider.settings.clone()).collect();
-            if settings == applied {
-                continue;
+            if settings != applied {
+                tls.send_replace(if rows.is_empty() {
+                    plain.clone()
+                } else {
+                    build_config(app, &plain, &rows)?
+                });
+                applied = settings;
             }
-            applied = settings;
-            let config = if rows.is_empty() { Ok(plain.clone()) } else { build_config(app, &plain, &rows) };
-            let result = config.map(|config| drop(tls.send_replace(config)));
-            let result = result.map_err(|why| format!("client certificates cannot be requested: {why}"));
-            app.faults.record("client certificates", result);
-        }
-    };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
+            Ok(Next::OnChange)
+        });
+        task.finish_step(result).await;
+    }
 }

@@ -8,6 +8,7 @@ use crate::http::error::ApiError;
 use elpis_identity::ldap::{Directory, Membership};
 use elpis_store::AuditContext;
 use elpis_store::identity_providers::{Mapping, ProviderRow, ProviderUser, UpdateProviderUser};
+use elpis_tasks::Next;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,27 +21,27 @@ const SUSPICIOUS_LOSS: usize = 5;
 /// Begins the stored error of a failed re-check, which a successful sign-in does not clear.
 pub(super) const RECHECK_FAILED: &str = "users could not be re-checked";
 
-/// Re-checks each directory when it is due, until shutdown. One node claims each re-check.
+/// Re-checks each directory when it is due. One node claims each re-check.
 pub(crate) async fn recheck_directories(app: &App) {
-    let work = async {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if !app.db.can_write() {
-                continue;
-            }
-            match enabled(app).await {
-                Ok(rows) => drop(join_all(rows.iter().map(|row| recheck_if_due(app, row))).await),
-                // Self-monitoring reports a database failure.
-                Err(error) => tracing::debug!(why = error.message, "cannot read the directories to re-check"),
-            }
-        }
-    };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
+    let mut task = app.tasks.start("re-check directory users", POLL_INTERVAL);
+    loop {
+        task.finish_step(recheck_all(app).await).await;
+    }
+}
+
+async fn recheck_all(app: &App) -> Result<Next, ApiError> {
+    if !app.db.can_write() {
+        return Ok(Next::Interval);
+    }
+    let mut rows = enabled(app).await?;
+    rows.retain(|row| row.provider.provider_type == ProviderType::Ldap);
+    join_all(rows.iter().map(|row| recheck_if_due(app, row))).await;
+    Ok(Next::interval_if(!rows.is_empty()))
 }
 
 async fn recheck_if_due(app: &App, row: &ProviderRow) {
     let (provider, previous, now) = (&row.provider, row.last_recheck_time, app.now());
-    if provider.provider_type != ProviderType::Ldap || (now - previous).abs() < RECHECK_INTERVAL_S {
+    if (now - previous).abs() < RECHECK_INTERVAL_S {
         return;
     }
     let claim = app.db.write(|store, writer| async move {

@@ -5,32 +5,23 @@ use crate::app::App;
 use crate::auth::{password, secrets};
 use crate::http::error::ApiError;
 use elpis_store::User;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 
 pub(crate) const ADMIN_USER: &str = "admin";
 
 /// Creates the initial administrator if there are no users, with the password in `file`, which is generated
 /// if it is missing. Then removes the file once the password has been changed.
-pub(crate) async fn bootstrap_admin(app: Arc<App>, file: PathBuf, origin: PasswordOrigin) {
-    loop {
-        match create_initial_admin(&app, &file, origin).await {
-            Ok(()) => break,
-            Err(error) => tracing::debug!(error = %error.message, "cannot create the initial user yet"),
-        }
-        if app.stop.run_until_cancelled(tokio::time::sleep(Duration::from_millis(500))).await.is_none() {
-            return;
-        }
+pub(crate) async fn bootstrap_admin(app: &App, file: &Path, origin: PasswordOrigin) {
+    let mut task = app.tasks.start("create the first administrator", Duration::from_millis(500));
+    while let Err(error) = create_initial_admin(app, file, origin).await {
+        task.finish_step(Err(error)).await;
     }
-    app.stop.clone().run_until_cancelled(password::retire_initial_password(&app, &file)).await;
+    drop(task);
+    password::retire_initial_password(app, file).await;
 }
 
-async fn create_initial_admin(
-    app: &App,
-    file: &std::path::Path,
-    origin: PasswordOrigin,
-) -> Result<(), ApiError> {
+async fn create_initial_admin(app: &App, file: &Path, origin: PasswordOrigin) -> Result<(), ApiError> {
     let store = app.db.store()?;
     if store.has_admin().await? {
         return Ok(());

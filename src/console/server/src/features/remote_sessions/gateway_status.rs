@@ -6,6 +6,7 @@ use crate::auth::remote_sessions::records;
 use crate::http::error::ApiError;
 use elpis_remote_protocol::{GatewayMessage, Request, VERSION};
 use elpis_store::remote::{GATEWAY_STATUS_MAX_AGE_S, GatewayStatus};
+use elpis_tasks::Next;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -13,23 +14,17 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often an unchanged status is saved, in seconds.
 const REFRESH_INTERVAL_S: i64 = GATEWAY_STATUS_MAX_AGE_S / 3;
 
-pub(super) async fn report(app: &App) {
-    let work = async {
-        let mut saved = GatewayStatus::default();
-        loop {
-            // The outage banner reports an unavailable database, and an old status is shown as unknown.
-            if let Err(error) = refresh(app, &mut saved).await {
-                tracing::debug!(error = %error.message, "cannot save the status of the remote gateway");
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    app.stop.run_until_cancelled(work).await;
+pub(crate) async fn report(app: &App) {
+    let mut task = app.tasks.start("save the status of the remote gateway", POLL_INTERVAL);
+    let mut saved = GatewayStatus::default();
+    loop {
+        task.finish_step(refresh(app, &mut saved).await).await;
+    }
 }
 
-async fn refresh(app: &App, saved: &mut GatewayStatus) -> Result<(), ApiError> {
+async fn refresh(app: &App, saved: &mut GatewayStatus) -> Result<Next, ApiError> {
     if !records::settings(app).await?.is_enabled {
-        return Ok(());
+        return Ok(Next::OnChange);
     }
     let node = GatewayNode::local(app);
     let (sessions, error) =
@@ -45,5 +40,5 @@ async fn refresh(app: &App, saved: &mut GatewayStatus) -> Result<(), ApiError> {
         records::save_gateway_status(app, &status).await?;
         *saved = status;
     }
-    Ok(())
+    Ok(Next::Interval)
 }

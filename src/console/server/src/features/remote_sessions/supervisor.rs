@@ -19,7 +19,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often input in a session restarts the idle timeout of the user's sign-in, in seconds.
 const ACTIVITY_INTERVAL_S: i64 = 30;
 
-pub(super) async fn run(app: &App) {
+/// Runs until shutdown, and then waits for the sessions to record their end.
+pub(crate) async fn run(app: &App) {
     let work = async {
         let mut recorded_input = HashMap::new();
         loop {

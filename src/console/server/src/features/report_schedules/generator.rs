@@ -6,8 +6,10 @@ use crate::features::reports::generate::{self, ReportFormat, ReportRef};
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
 use elpis_access::Permission;
+use elpis_store::Store;
 use elpis_store::report_schedules::calendar::format_period;
 use elpis_store::report_schedules::generation::{CLAIM_DURATION_S, ClaimedRun, MAX_FILE_BYTES, ReportEmail};
+use elpis_tasks::{Cached, Next};
 use jiff::tz::TimeZone;
 use std::time::Duration;
 
@@ -19,23 +21,24 @@ const FIRST_RETRY_DELAY_S: i64 = 15;
 /// Covers about an hour. It also ends a run whose generation makes consoles stop.
 const MAX_ATTEMPTS: u32 = 9;
 
-/// Generates the reports of the runs that this console claims, until shutdown.
-pub(crate) async fn generate_due_reports(app: &App) {
-    let work = async {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if !app.db.can_write() {
-                continue;
-            }
-            match report_runs::claim_next(app).await {
-                Ok(Some(run)) => Box::pin(process(app, &run)).await,
-                Ok(None) => {}
-                // Self-monitoring reports a database failure, and runs that become overdue.
-                Err(error) => tracing::debug!(why = error.message, "cannot claim a scheduled report"),
-            }
-        }
-    };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
+/// Generates the reports of the runs that this console claims.
+pub(crate) async fn generate_due_reports(app: &App, store: &Store) {
+    let mut task = app.tasks.start("claim scheduled reports", POLL_INTERVAL);
+    let mut is_in_use = app.tasks.cached();
+    loop {
+        task.finish_step(generate_next(app, store, &mut is_in_use).await).await;
+    }
+}
+
+async fn generate_next(app: &App, store: &Store, is_in_use: &mut Cached<bool>) -> Result<Next, ApiError> {
+    let is_in_use = *is_in_use.get(store.has_scheduled_reports()).await?;
+    if is_in_use
+        && app.db.can_write()
+        && let Some(run) = report_runs::claim_next(app).await?
+    {
+        Box::pin(process(app, &run)).await;
+    }
+    Ok(Next::interval_if(is_in_use))
 }
 
 async fn process(app: &App, run: &ClaimedRun) {

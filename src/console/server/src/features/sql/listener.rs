@@ -7,6 +7,7 @@ use crate::http::connection_limit::ConnectionLimit;
 use crate::http::serve::has_console_role;
 use crate::http::throttle::Throttle;
 use elpis_store::reporting::SqlAccess;
+use elpis_tasks::Next;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-/// Interval at which changed settings are picked up.
+/// Interval at which an enabled port follows the node's roles and the state of the views, and is opened again.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of connections, including those that have not signed in.
 const MAX_SOCKETS: usize = 256;
@@ -22,24 +23,23 @@ const MAX_SOCKETS: usize = 256;
 const AUDIT_BURST: u32 = 10;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Serves the SQL port until the console stops.
+/// Serves the SQL port until it is dropped.
 pub(crate) async fn serve(app: &Arc<App>) {
     let (sender, access) = watch::channel(SqlAccess::default());
-    let work = async { tokio::join!(follow_settings(app, &sender), listen_while_enabled(app, access)) };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
+    tokio::join!(follow_settings(app, &sender), listen_while_enabled(app, access));
 }
 
 /// While the database is unavailable, the previous settings remain.
 async fn follow_settings(app: &App, sender: &watch::Sender<SqlAccess>) {
+    let mut task = app.tasks.start("read the settings of SQL access", POLL_INTERVAL);
     loop {
-        match Box::pin(read_access(app)).await {
-            Ok(mut access) => {
-                access.settings.enabled &= has_console_role(&app.link, &app.link.map().borrow());
-                sender.send_replace(access);
-            }
-            Err(error) => tracing::debug!(error = %error.message, "cannot read the settings of SQL access"),
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let result = read_access(app).await.map(|mut access| {
+            let next = Next::interval_if(access.settings.enabled);
+            access.settings.enabled &= has_console_role(&app.link, &app.link.map().borrow());
+            sender.send_replace(access);
+            next
+        });
+        task.finish_step(result).await;
     }
 }
 

@@ -287,6 +287,7 @@ fn routes(daemon: MockDaemon) -> Router {
         .route("/v1/hello", post(hello))
         .route("/v1/watch", get(watch))
         .route("/v1/heartbeat", post(record_heartbeat))
+        .route("/v1/audit", get(async || Json(json!([]))))
         .route("/v1/event", post(async || Json(json!({}))))
         .route(
             "/v1/status",

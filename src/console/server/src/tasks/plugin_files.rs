@@ -1,38 +1,31 @@
 //! Mirrors the uploaded plugins into a directory for the node's plugin server, which has no database access. The files
 //! stay in place while the database is unavailable.
 
-use super::agent_files::blocking;
+use super::blocking;
 use crate::app::App;
 use elpis_monitor::plugin::{content_file_name, definition_file_name, validate_name};
 use elpis_node_api::atomic_file::{remove, write_atomic};
 use elpis_store::Store;
 use elpis_store::agent_files::{batches, sha256_hex};
 use elpis_store::plugins::{Plugin, PluginFile};
+use elpis_tasks::Next;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-const TASK: &str = "plugins";
 /// The plugin server's group can read the files, and nobody can execute them.
 const FILE_MODE: u32 = 0o640;
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Interval at which files that are missing from the directory are restored.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
-/// How long updates must fail before that is reported. One attempt fails if a file is replaced while it is being read.
-const UPDATE_FAULT_DELAY: Duration = Duration::from_secs(2);
-/// How long reading the list must fail before that is reported. A database failover is shorter.
-const READ_FAULT_DELAY: Duration = Duration::from_secs(30);
-/// Delay after a reported failure.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// How long updates must fail before that raises an event. One attempt fails if a file is replaced while it is being read.
+const EVENT_DELAY: Duration = Duration::from_secs(2);
 
 /// The state of the directory.
 struct Mirror {
     dir: PathBuf,
     /// The plugins of the last successful update.
     plugins: Vec<Plugin>,
-    /// When the directory must be updated even if no plugin has changed.
-    due_at: Instant,
     /// The names of the programs whose hashes this process has verified.
     verified: BTreeSet<String>,
 }
@@ -82,11 +75,8 @@ fn write_if_changed(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
 
 impl Mirror {
     /// Brings the directory up to date. A definition is written after its program.
-    async fn update(&mut self, store: &Store, plugins: Vec<Plugin>) -> io::Result<()> {
+    async fn update(&mut self, store: &Store, plugins: Vec<Plugin>) -> io::Result<Next> {
         let is_changed = plugins != self.plugins;
-        if !is_changed && Instant::now() < self.due_at {
-            return Ok(());
-        }
         let (mut programs_to_write, definitions) = (programs(&plugins), definitions(&plugins)?);
         // A replaced program stays until the next update, for a run that has just read its definition.
         let mut needed: BTreeSet<String> = programs(&self.plugins).into_keys().collect();
@@ -103,8 +93,7 @@ impl Mirror {
         blocking(move || definitions.iter().try_for_each(|(name, json)| write_if_changed(&dir, name, json)))
             .await?;
         self.plugins = plugins;
-        self.due_at = Instant::now() + if is_changed { Duration::ZERO } else { REPAIR_INTERVAL };
-        Ok(())
+        Ok(if is_changed { Next::Interval } else { Next::OnChange })
     }
 
     async fn write_programs(&mut self, store: &Store, files: &[PluginFile]) -> io::Result<()> {
@@ -124,14 +113,10 @@ impl Mirror {
     }
 }
 
-/// Runs until shutdown, whether or not the node has the console role.
-pub(crate) async fn mirror_plugins(app: &App, dir: PathBuf) {
-    app.stop.run_until_cancelled(Box::pin(follow(app, dir))).await;
-}
-
-async fn follow(app: &App, dir: PathBuf) {
-    let mut mirror =
-        Mirror { dir: dir.clone(), plugins: Vec::new(), due_at: Instant::now(), verified: BTreeSet::new() };
+pub(super) async fn run(app: &App, store: &Store, dir: &Path) {
+    let mut task =
+        app.essential_tasks.start("mirror the plugins", INTERVAL).with_max_backoff(MAX_RETRY_DELAY);
+    let mut mirror = Mirror { dir: dir.to_owned(), plugins: Vec::new(), verified: BTreeSet::new() };
     let explain = |error: &dyn std::fmt::Display| {
         format!(
             "plugin checks may fail or run outdated plugins on this node, because {} cannot be updated: {error}; check \
@@ -139,36 +124,24 @@ async fn follow(app: &App, dir: PathBuf) {
             dir.display()
         )
     };
-    let (mut unreadable_since, mut failing_since, mut is_reported) = (None, None, false);
+    let mut has_raised_event = false;
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        // The console's health reports a missing database.
-        let Ok(store) = app.db.store() else { continue };
-        let plugins = match store.uploaded_plugins().await {
-            Ok(plugins) => plugins,
-            Err(error) => {
-                if unreadable_since.get_or_insert_with(Instant::now).elapsed() >= READ_FAULT_DELAY {
-                    app.faults.record(TASK, Err(explain(&error)));
+        let step = async {
+            // Every database failover causes this error briefly, so it raises no event.
+            let plugins = store.uploaded_plugins().await.map_err(|error| explain(&error))?;
+            let Some(plugins) = plugins else { return Ok(Next::Interval) };
+            let updated = mirror.update(store, plugins).await.map_err(|error| explain(&error));
+            match &updated {
+                Ok(_) => has_raised_event = false,
+                Err(text) if !has_raised_event && task.has_failed_for(EVENT_DELAY) => {
+                    has_raised_event =
+                        app.link.report_event("plugin distribution failed", text).await.is_ok();
                 }
-                continue;
+                Err(_) => {}
             }
+            updated
         };
-        unreadable_since = None;
-        let updated = match plugins {
-            Some(plugins) => mirror.update(&store, plugins).await,
-            None => Ok(()),
-        };
-        let Err(error) = updated else {
-            (failing_since, is_reported) = (None, false);
-            app.faults.record(TASK, Ok(()));
-            continue;
-        };
-        if failing_since.get_or_insert_with(Instant::now).elapsed() >= UPDATE_FAULT_DELAY {
-            let text = explain(&error);
-            app.faults.record(TASK, Err(text.clone()));
-            is_reported =
-                is_reported || app.link.report_event("plugin distribution failed", &text).await.is_ok();
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
+        let result = step.await;
+        task.finish_step(result).await;
     }
 }

@@ -3,10 +3,13 @@
 //! duplicates.
 
 use crate::app::App;
+use crate::auth::SystemDb;
+use crate::http::error::ApiError;
 use aws_lc_rs::digest;
 use elpis_node_api::Method;
 use elpis_store::AuditContext;
 use elpis_store::audit_chain::RETENTION_S;
+use elpis_tasks::Next;
 use serde::Deserialize;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -47,39 +50,32 @@ fn pending(
     new
 }
 
-/// Copies new audit entries to the database until shutdown.
-pub(crate) async fn sync_cluster_audit(app: &App) {
+pub(super) async fn run(app: &App, db: &SystemDb) {
+    let mut task = app.tasks.start("copy the cluster's audit log", SYNC_INTERVAL);
     let mut copied = HashSet::new();
-    let work = async {
-        loop {
-            tokio::time::sleep(SYNC_INTERVAL).await;
-            let entries = elpis_node_api::request::<Vec<ClusterAuditEntry>>(
-                &app.node.socket,
-                Method::GET,
-                "/v1/audit",
-                None::<&()>,
-            );
-            let entries = match entries.await {
-                Ok(entries) => entries,
-                Err(error) => {
-                    tracing::debug!(%error, "cannot read the cluster's audit log");
-                    continue;
-                }
-            };
-            for entry in &pending(entries, &mut copied, app.now()) {
-                let (audit, at) = (&entry.audit_context(), entry.at_ms / 1000);
-                let write = app.db.write(|store, writer| async move {
-                    store.record_operation(&writer, audit, &entry.what, at).await
-                });
-                if let Err(error) = write.await {
-                    tracing::debug!(why = %error.message, "cannot copy the cluster's audit log to the database; will retry");
-                    break;
-                }
-                copied.insert(entry.clone());
-            }
-        }
-    };
-    app.stop.run_until_cancelled(work).await;
+    loop {
+        task.finish_step(copy_new_entries(app, db, &mut copied).await).await;
+    }
+}
+
+async fn copy_new_entries(
+    app: &App,
+    db: &SystemDb,
+    copied: &mut HashSet<ClusterAuditEntry>,
+) -> Result<Next, ApiError> {
+    if !app.db.can_write() {
+        return Ok(Next::Interval);
+    }
+    let entries = elpis_node_api::request(&app.node.socket, Method::GET, "/v1/audit", None::<&()>).await?;
+    for entry in &pending(entries, copied, app.now()) {
+        let (audit, at) = (&entry.audit_context(), entry.at_ms / 1000);
+        db.write(
+            |store, writer| async move { store.record_operation(&writer, audit, &entry.what, at).await },
+        )
+        .await?;
+        copied.insert(entry.clone());
+    }
+    Ok(Next::Interval)
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! Counts the check runs during a failover drill for the node daemon, which cannot read the run history.
 
-use super::{node_error, node_request};
 use crate::app::App;
+use crate::auth::{node_error, node_request};
 use crate::http::error::ApiError;
 use elpis_node_api::Method;
+use elpis_store::Store;
+use elpis_tasks::Next;
 use serde::Deserialize;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -19,28 +21,24 @@ struct RunQuery {
     to: i64,
 }
 
-/// Answers the node daemon's queries until shutdown.
-pub(crate) async fn count_drill_runs(app: &App) {
-    let work = async {
-        let mut pause = POLL_INTERVAL;
-        loop {
-            tokio::time::sleep(pause).await;
-            let started = Instant::now();
-            if let Err(error) = answer_query(app).await {
-                tracing::debug!(why = %error.message, "cannot count the check runs of a drill; will retry");
-            }
-            // A large installation takes a while to count, so leave the database idle for at least as long.
-            pause = POLL_INTERVAL.max(started.elapsed());
+pub(super) async fn run(app: &App, store: &Store) {
+    let mut task = app.tasks.start("count the check runs of a drill", POLL_INTERVAL);
+    loop {
+        let started = Instant::now();
+        if let Err(error) = answer_query(app, store).await {
+            // The drill's result says that its runs were not counted.
+            tracing::debug!(%error, "cannot count the check runs of a drill; will retry");
         }
-    };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
+        // A large installation takes a while to count, so leave the database idle for at least as long.
+        task.wait(Next::After(POLL_INTERVAL.max(started.elapsed()))).await;
+    }
 }
 
-async fn answer_query(app: &App) -> Result<(), ApiError> {
+async fn answer_query(app: &App, store: &Store) -> Result<(), ApiError> {
     let query = elpis_node_api::request::<Option<RunQuery>>(&app.node.socket, Method::GET, PATH, None::<&()>);
     let Some(query) = query.await.map_err(node_error)? else { return Ok(()) };
     let at_ms = app.now_ms();
-    let runs = app.db.store()?.check_run_history(query.from, query.to).await?;
+    let runs = store.check_run_history(query.from, query.to).await?;
     let counts = json!({
         "id": query.id, "at_ms": at_ms, "recorded": runs.recorded, "missed": runs.missed, "duplicated": runs.recorded_twice,
     });

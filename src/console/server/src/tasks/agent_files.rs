@@ -1,34 +1,30 @@
 //! Exchanges files with the node's Tentacle server, which has no database access: mirrors the published files into a
 //! directory that it serves, and stores the configurations that agents have uploaded to it.
 
+use super::blocking;
 use crate::app::App;
+use crate::auth::SystemDb;
+use crate::http::error::ApiError;
 use elpis_node_api::atomic_file::{remove, write_atomic};
 use elpis_store::Store;
 use elpis_store::agent_files::{
     MAX_UPLOADS_PER_BATCH, NewUpload, PublishedFile, UploadOutcome, batches, sha256_hex,
 };
+use elpis_tasks::Next;
 use elpis_tentacle::agent_files::{DIRECTORY, classify, md5_hex};
 use elpis_tentacle::server::{take_uploads, uploads_socket_path};
 use elpis_tls::custom_cert::FILE_MODE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-const MIRROR_TASK: &str = "agent files";
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Delay after the directory could not be updated.
-const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Minimum interval between two events about the same kind of failure.
 const EVENT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum number of batches of uploads in each interval, which limits the load that senders can put on the database.
 const MAX_UPLOAD_BATCHES: usize = 4;
-
-/// Runs until shutdown. `dir` is the certificate directory, which the Tentacle server's group can read.
-pub(crate) async fn exchange_agent_files(app: &App, dir: &Path) {
-    let work = async { tokio::join!(mirror_files(app, dir.join(DIRECTORY)), store_uploads(app)) };
-    app.stop.run_until_cancelled(Box::pin(work)).await;
-}
 
 /// Logs a failure and raises a cluster event, unless that has been done recently.
 async fn report(app: &App, reported_at: &mut Option<Instant>, text: &str) {
@@ -37,12 +33,6 @@ async fn report(app: &App, reported_at: &mut Option<Instant>, text: &str) {
         *reported_at =
             app.link.report_event("remote configuration failed", text).await.ok().map(|()| Instant::now());
     }
-}
-
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
 }
 
 /// The SHA-256 of each file in the directory, by name.
@@ -117,8 +107,10 @@ async fn update(store: &Store, dir: &Path, revision: String, mirror: Option<Mirr
     Ok(Mirror { revision, hashes })
 }
 
-async fn mirror_files(app: &App, dir: PathBuf) {
-    let (mut mirror, mut reported_at) = (None, None);
+pub(super) async fn mirror_files(app: &App, store: &Store, shared_dir: &Path) {
+    let mut task =
+        app.essential_tasks.start("mirror the agent files", INTERVAL).with_max_backoff(MAX_RETRY_DELAY);
+    let (dir, mut mirror, mut reported_at) = (shared_dir.join(DIRECTORY), None, None);
     let explain = |error: &dyn std::fmt::Display| {
         format!(
             "this node's Tentacle server may offer outdated configurations, because {} cannot be updated: {error}; \
@@ -127,83 +119,73 @@ async fn mirror_files(app: &App, dir: PathBuf) {
         )
     };
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        let Ok(store) = app.db.store() else { continue };
-        let revision = match store.agent_files_revision().await {
-            Ok(revision) => revision,
-            // Every database failover causes this briefly, so it raises no event.
-            Err(error) => {
-                app.faults.record(MIRROR_TASK, Err(explain(&error)));
-                continue;
+        let step = async {
+            // Every database failover causes this error briefly, so it raises no event.
+            let revision = store.agent_files_revision().await.map_err(|error| explain(&error))?;
+            let updated = update(store, &dir, revision, mirror.take()).await.map_err(|error| explain(&error));
+            if let Err(text) = &updated {
+                report(app, &mut reported_at, text).await;
             }
+            mirror = Some(updated?);
+            Ok::<_, String>(Next::OnChange)
         };
-        match update(&store, &dir, revision, mirror.take()).await {
-            Ok(updated) => {
-                mirror = Some(updated);
-                app.faults.record(MIRROR_TASK, Ok(()));
-            }
-            Err(error) => {
-                let text = explain(&error);
-                app.faults.record(MIRROR_TASK, Err(text.clone()));
-                report(app, &mut reported_at, &text).await;
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-        }
+        task.finish_step(step.await).await;
     }
 }
 
 /// An upload that is not confirmed to the Tentacle server is not lost: the agent repeats it in its next cycle.
-async fn store_uploads(app: &App) {
-    let socket = uploads_socket_path(app.link.socket());
+pub(super) async fn store_uploads(app: &App, db: &SystemDb) {
+    let mut task = app.tasks.start("store uploaded configurations", INTERVAL);
     let (mut stored, mut reported_at) = (Vec::new(), None);
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        for _ in (0..MAX_UPLOAD_BATCHES).take_while(|_| app.db.can_write()) {
-            let uploads =
-                match take_uploads(&socket, std::mem::take(&mut stored), MAX_UPLOADS_PER_BATCH).await {
-                    Ok(uploads) if uploads.is_empty() => break,
-                    Ok(uploads) => uploads,
-                    Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                        let text = format!(
-                            "cannot receive uploaded configurations; check the permissions of {}",
-                            socket.display()
-                        );
-                        report(app, &mut reported_at, &text).await;
-                        break;
-                    }
-                    // The node daemon reports a Tentacle server that is not running.
-                    Err(error) => {
-                        tracing::debug!(%error, "cannot ask the Tentacle server for uploaded configurations");
-                        break;
-                    }
-                };
-            let uploads: &[NewUpload] = &Vec::from_iter(uploads.into_iter().map(|upload| NewUpload {
-                name_hash: upload.name_hash,
-                content: upload.content,
-                source: upload.source.to_string(),
-            }));
-            let now = app.now();
-            match app
-                .db
-                .write(|store, w| async move { store.save_agent_uploads(&w, uploads, now).await })
-                .await
-            {
-                Ok(outcomes) => {
-                    let saved = uploads
-                        .iter()
-                        .zip(&outcomes)
-                        .filter(|(_, outcome)| **outcome == UploadOutcome::Stored);
-                    stored = saved
-                        .map(|(upload, _)| (upload.name_hash.clone(), md5_hex(&upload.content)))
-                        .collect();
-                    if outcomes.contains(&UploadOutcome::OverLimit) {
-                        let text = "uploaded configurations are discarded, because the stored ones have reached their \
-                            size limit; delete agents that no longer exist";
-                        report(app, &mut reported_at, text).await;
-                    }
-                }
-                Err(error) => tracing::warn!(error = error.message, "cannot store uploaded configurations"),
+        task.finish_step(store_batches(app, db, &mut stored, &mut reported_at).await).await;
+    }
+}
+
+/// `stored` holds the name and content hashes of the uploads that the next request confirms.
+async fn store_batches(
+    app: &App,
+    db: &SystemDb,
+    stored: &mut Vec<(String, String)>,
+    reported_at: &mut Option<Instant>,
+) -> Result<Next, ApiError> {
+    let socket = uploads_socket_path(app.link.socket());
+    for _ in (0..MAX_UPLOAD_BATCHES).take_while(|_| app.db.can_write()) {
+        let uploads = match take_uploads(&socket, std::mem::take(stored), MAX_UPLOADS_PER_BATCH).await {
+            Ok(uploads) if uploads.is_empty() => break,
+            Ok(uploads) => uploads,
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                let text = format!(
+                    "cannot receive uploaded configurations; check the permissions of {}",
+                    socket.display()
+                );
+                report(app, reported_at, &text).await;
+                break;
             }
+            // The node daemon reports a Tentacle server that is not running.
+            Err(error) => {
+                tracing::debug!(%error, "cannot ask the Tentacle server for uploaded configurations");
+                break;
+            }
+        };
+        let uploads: &[NewUpload] = &Vec::from_iter(uploads.into_iter().map(|upload| NewUpload {
+            name_hash: upload.name_hash,
+            content: upload.content,
+            source: upload.source.to_string(),
+        }));
+        let now = app.now();
+        let write = db.write(|store, w| async move { store.save_agent_uploads(&w, uploads, now).await });
+        // The next step may find no uploads, so a lasting error would not count as a failing task.
+        let outcomes = write
+            .await
+            .inspect_err(|error| tracing::warn!(%error, "cannot store uploaded configurations"))?;
+        let saved = uploads.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == UploadOutcome::Stored);
+        *stored = saved.map(|(upload, _)| (upload.name_hash.clone(), md5_hex(&upload.content))).collect();
+        if outcomes.contains(&UploadOutcome::OverLimit) {
+            let text = "uploaded configurations are discarded, because the stored ones have reached their size limit; \
+                delete agents that no longer exist";
+            report(app, reported_at, text).await;
         }
     }
+    Ok(Next::Interval)
 }
