@@ -8,19 +8,13 @@ use elpis_node_api::Role;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs SQL as the database's root user and returns the output lines.
 fn sql(dev: &DevCluster, sql: &str) -> BTreeSet<String> {
-    let socket = dev.dir().join("mariadb/s");
-    let mut client = Command::new("mariadb");
-    client.args(["--no-defaults", "-N", "-B", "-e", sql]).arg("-S").arg(socket);
-    let output = client.output().unwrap();
-    assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect()
+    dev.sql(sql).into_iter().collect()
 }
 
 /// Waits until the cluster status meets the condition.

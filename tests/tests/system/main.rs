@@ -6,6 +6,7 @@ mod advisories;
 mod agent_delivery;
 mod alerts;
 mod architecture;
+mod background_tasks;
 mod browser;
 mod bundle;
 mod database;

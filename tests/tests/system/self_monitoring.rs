@@ -109,15 +109,6 @@ fn has_stored_channels(dev: &DevCluster, node: &str) -> bool {
     get(dev, &format!("{node}/run/node.sock"), "/v1/worker-state").contains("secret-path")
 }
 
-fn execute_sql(dev: &DevCluster, statement: &str) {
-    let socket = format!("--socket={}", dev.env("ELPIS_DATABASE_SOCKET"));
-    let output = std::process::Command::new("mariadb")
-        .args(["--no-defaults", &socket, "-e", statement])
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
 fn assert_problems_are_unknown(dev: &DevCluster) {
     let (succeeded, output) = dev.try_run(&PROBLEMS);
     assert!(!succeeded || output.contains("may be out of date"), "{output}");
@@ -282,7 +273,7 @@ fn maintenance_notifies_only_if_it_lasts_too_long() {
 fn each_node_notifies_when_the_database_rejects_writes() {
     let dev = DevCluster::up(&[]);
     let webhook = set_up(&dev);
-    execute_sql(&dev, "SET GLOBAL read_only=1");
+    dev.sql("SET GLOBAL read_only=1");
     dev.wait_until("/healthz fails", TIMEOUT, || {
         ["n1", "n2", "n3"].iter().all(|node| healthz(&dev, node).starts_with("HTTP/1.1 503"))
     });
@@ -295,7 +286,7 @@ fn each_node_notifies_when_the_database_rejects_writes() {
         let stored = module(&modules, "Node n1").unwrap()["timestamp"].as_i64().unwrap();
         std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64() - stored as f64 > 50.0
     });
-    execute_sql(&dev, "SET GLOBAL read_only=0");
+    dev.sql("SET GLOBAL read_only=0");
     dev.wait_until("each node resolves", LONG_TIMEOUT, || {
         count(&webhook, true, "can write to the database again") == 3
     });
@@ -311,13 +302,13 @@ fn each_node_notifies_when_a_missing_table_stops_the_alerts() {
     dev.wait_until("each node knows the channel", TIMEOUT, || {
         ["n1", "n2", "n3"].iter().all(|node| has_stored_channels(&dev, node))
     });
-    execute_sql(&dev, "RENAME TABLE elpis.talert_action_limits TO elpis.misplaced");
+    dev.sql("RENAME TABLE elpis.talert_action_limits TO elpis.misplaced");
     dev.wait_until("each node notifies", LONG_TIMEOUT, || {
         count(&webhook, false, "monitoring may have stopped") == 3
     });
     for body in webhook.received() {
         assert!(body.contains("No alerts can be sent") && body.contains("talert_action_limits"), "{body}");
     }
-    execute_sql(&dev, "RENAME TABLE elpis.misplaced TO elpis.talert_action_limits");
+    dev.sql("RENAME TABLE elpis.misplaced TO elpis.talert_action_limits");
     dev.wait_until("each node resolves", LONG_TIMEOUT, || count(&webhook, true, "the database again") == 3);
 }

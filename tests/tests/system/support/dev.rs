@@ -152,6 +152,15 @@ impl DevCluster {
         line.unwrap_or_else(|| panic!("no {name} in {text}")).trim_matches('\'').to_owned()
     }
 
+    /// Runs SQL as the administrator of a cluster from [`DevCluster::up`], and returns the rows, with tabs between columns.
+    pub(crate) fn sql(&self, sql: &str) -> Vec<String> {
+        let mut client = Command::new("mariadb");
+        client.args(["--no-defaults", "-N", "-B", "-e", sql, "-S"]).arg(self.dir().join("mariadb/s"));
+        let output = client.output().unwrap();
+        assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
+    }
+
     /// Returns the address of a node's `CONSOLE`, `TENTACLE` or `TRAP` port.
     pub(crate) fn address(&self, port: &str, node: &str) -> String {
         self.env(&format!("ELPIS_{port}_{}", node.trim_start_matches('n')))
