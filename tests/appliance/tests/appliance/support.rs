@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod api;
+pub(crate) mod boot_partition;
 pub(crate) mod checks;
 pub(crate) mod cluster;
 pub(crate) mod command;

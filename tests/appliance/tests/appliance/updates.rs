@@ -1,6 +1,7 @@
 //! Updating and rolling back a single machine.
 
 use crate::support::api::{Api, NEW_PASSWORD};
+use crate::support::boot_partition::with_intact_kernel_images;
 use crate::support::disk::Disk;
 use crate::support::guest::{Firmware, Guest, print_boot_time};
 use crate::support::machine::{BOOT_TIMEOUT, Machine, Observe, RUNNING_ALONE, TIMEOUT};
@@ -27,8 +28,11 @@ fn check_update(firmware: Firmware) {
     let started = Instant::now();
     Guest::with_options("elpis.name=north elpis.install=auto", &disk).wait_for_power_off(BOOT_TIMEOUT);
     println!("unattended installation finished {:.0} s after power-on", started.elapsed().as_secs_f64());
+    with_intact_kernel_images(&disk, || update_and_roll_back(firmware, &disk));
+}
 
-    let guest = Guest::with_next_image(firmware, &disk);
+fn update_and_roll_back(firmware: Firmware, disk: &Disk) {
+    let guest = Guest::with_next_image(firmware, disk);
     guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
     Api::first_sign_in(&guest, &guest);
     let old = guest.wait_for_word("Elpis ", TIMEOUT);
@@ -43,7 +47,7 @@ fn check_update(firmware: Firmware) {
     let broken = disk.copy();
     broken.corrupt_slot(1);
 
-    let guest = Guest::from_disk(firmware, &disk);
+    let guest = Guest::from_disk(firmware, disk);
     guest.wait_for_text(&format!("Elpis {old}.1"), BOOT_TIMEOUT);
     let elapsed = guest.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
     print_boot_time(&guest, &format!("{firmware:?}, the new version"), elapsed);
@@ -53,7 +57,7 @@ fn check_update(firmware: Firmware) {
     guest.wait_until("the new version is marked as good", TIMEOUT, || {
         disk.kernel_images().contains(&good_image)
     });
-    check_rollback(guest, firmware, &disk, &old);
+    check_rollback(guest, firmware, disk, &old);
 
     let guest = Guest::from_disk(firmware, &broken);
     let elapsed = guest

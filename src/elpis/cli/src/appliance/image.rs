@@ -128,7 +128,12 @@ impl Image {
         let options = self.kernel_options()?;
         let text =
             format!("linux /{letter}/vmlinuz {options} elpis.from=disk\ninitrd /{letter}/initrd.img\nboot\n");
-        fs::write(folder.join("start.cfg"), text).context("cannot write start.cfg")
+        let start = folder.join("start.cfg");
+        fs::write(&start, text).context("cannot write start.cfg")?;
+        // The files must be on the disk before GRUB is told to try them.
+        [&*start, &*folder, boot].into_iter().try_for_each(|path| {
+            File::open(path)?.sync_all().with_context(|| format!("cannot sync {}", path.display()))
+        })
     }
 
     fn copy_from(&self, name: &str, to: &mut impl Write, at: impl FnMut(u64) -> Result<()>) -> Result<()> {

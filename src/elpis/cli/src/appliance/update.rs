@@ -118,9 +118,8 @@ fn write_slot(disk: &str, slot: Slot, image: &Image, reporter: &mut ProgressRepo
     image.write_root(&partition_device(disk, slot.number()), reporter)?;
     reporter.step(&format!("configuring boot loaders for version {new}"))?;
     image.write_bios(&boot.0.path, slot.letter())?;
-    let temp_file = boot.0.path.join("EFI/Linux/new");
-    image.copy_uefi(&temp_file)?;
-    fs::rename(&temp_file, boot.0.path.join("EFI/Linux").join(entry_name(&new, true)))?;
+    image.copy_uefi(&boot.0.path.join("EFI/Linux/new"))?;
+    boot.rename("new", &entry_name(&new, true))?;
     boot.write_grub_env(&grub_env(slot.other(), Some(slot)))?;
     boot.0.unmount()?;
     // Clear the result of an earlier attempt: the outcome of this one is not known yet.
@@ -199,6 +198,9 @@ impl BootPartition {
     fn rename(&self, from: &str, to: &str) -> Result<()> {
         let folder = self.0.path.join("EFI/Linux");
         fs::rename(folder.join(from), folder.join(to)).with_context(|| format!("cannot rename {from}"))?;
+        // On FAT, the new directory entry describes an empty file until the file itself is synced. Syncing the directory
+        // first would let a power cut destroy the kernel image.
+        File::open(folder.join(to))?.sync_all().with_context(|| format!("cannot sync {to}"))?;
         Ok(File::open(folder)?.sync_all()?)
     }
 
