@@ -177,6 +177,8 @@ struct Daemon {
     eviction_reason: Option<String>,
     /// The first fatal error; set when the daemon has to stop on its own.
     fatal_error: Mutex<Option<DaemonError>>,
+    /// Read-locked by the requests that a restart for another timing profile must wait for.
+    profile_restart: Arc<tokio::sync::RwLock<()>>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -214,6 +216,7 @@ pub async fn run(config: DaemonConfig, stop: CancellationToken) -> Result<(), Da
         drills: drill::Drills::open(&config.raft.data_dir),
         eviction_reason,
         fatal_error: Mutex::default(),
+        profile_restart: Arc::default(),
         tasks: TaskTracker::new(),
         stop: stop.child_token(),
         config,

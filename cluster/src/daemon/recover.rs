@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Delay before the daemon exits, so that the response is sent first.
-const EXIT_DELAY: Duration = Duration::from_millis(300);
+pub(super) const EXIT_DELAY: Duration = Duration::from_millis(300);
 
 /// Body of `POST /v1/cluster/recover`. Without `confirm`, the request is a dry run.
 #[derive(Debug, Deserialize)]

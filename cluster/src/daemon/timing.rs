@@ -183,10 +183,11 @@ pub(super) async fn persist_profile(daemon: Arc<Daemon>, member: Arc<Member>) {
 }
 
 /// Stops the daemon so that it restarts with the saved profile, if that differs from the running one. Called
-/// when the master says that it is this node's turn.
+/// whenever the master says that it is this node's turn, which it repeats until the node has restarted.
 pub(super) fn restart_for_profile(daemon: &Daemon, member: &Member) {
     if let Some(saved) =
         member.saved_profile().filter(|saved| saved.election_delay != member.node.election_profile())
+        && daemon.profile_restart.try_write().is_ok()
     {
         daemon.fail(DaemonError::ProfileRestart(saved.election_delay));
     }
@@ -224,8 +225,14 @@ pub(super) async fn set_profile(
             offline.join(", ")
         )));
     }
+    // The restart could otherwise precede the audit record and the response.
+    let postponed_restart = Arc::clone(&daemon.profile_restart).read_owned().await;
     member.node.propose(Command::Profile(ProfileChange::Requested(profile))).await?;
     super::audit::record(member, &format!("profile {profile} requested")).await;
+    daemon.tasks.spawn(async move {
+        tokio::time::sleep(super::recover::EXIT_DELAY).await;
+        drop(postponed_restart);
+    });
     Ok(())
 }
 
