@@ -182,6 +182,7 @@ impl TestDb {
     }
 
     /// Changes the configuration with SQL, and advances its revision as a command would, which wakes background tasks.
+    #[boxed]
     pub async fn reconfigure(&self, sql: &str) -> Result<(), String> {
         self.execute(sql).await?;
         self.execute(crate::alerts::BUMP_REVISION).await

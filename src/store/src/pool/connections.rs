@@ -120,7 +120,7 @@ pub(super) fn release(mut pooled: Pooled) {
     let mut drain = Box::pin(async move {
         match timeout(QUERY_TIMEOUT, pooled.connection.flush()).await {
             Ok(Ok(())) if Object::pool(&pooled).is_none_or(|pool| pool.is_closed()) => {
-                close(Object::take(pooled))
+                close(Object::take(pooled));
             }
             Ok(Ok(())) => pooled.idle_since = Some(Instant::now()),
             _ => discard(pooled),

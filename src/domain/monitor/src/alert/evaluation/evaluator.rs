@@ -102,11 +102,6 @@ impl Wakeup {
 }
 
 impl Evaluator {
-    /// Returns the revision of the configuration.
-    pub fn revision(&self) -> u64 {
-        self.alerting.revision
-    }
-
     /// Replaces the configuration. Returns `true` if any module may be affected: the caller must then call
     /// [`Evaluator::rules_for`] again and evaluate all modules. A changed downtime affects only waiting
     /// modules.

@@ -74,6 +74,8 @@ pub(super) struct World {
     pub(super) cache: AgentCache,
     settings: GlobalSettings,
     alerts: Alerts,
+    /// The revision of the rules in `alerts`.
+    revision: u64,
     detector: UnknownDetector,
     builder: BatchBuilder,
     /// The samples in the open batch.
@@ -128,7 +130,8 @@ impl World {
         let settings = GlobalSettings { timezone: "UTC".to_owned(), ..GlobalSettings::default() };
         let alerts = Alerts::new(Default::default(), &context(START, &settings));
         let (cache, detector, builder, samples) = Default::default();
-        let mut world = World { now: START, db, cache, settings, alerts, detector, builder, samples };
+        let mut world =
+            World { now: START, db, cache, settings, alerts, revision: 0, detector, builder, samples };
         world.fail_over();
         world
     }
@@ -137,6 +140,7 @@ impl World {
     pub(super) fn fail_over(&mut self) {
         let ctx = context(self.now, &self.settings);
         (self.cache, self.detector, self.builder, self.samples) = Default::default();
+        self.revision = self.db.alerting.revision;
         self.alerts = Alerts::new((self.db.alerting.clone(), self.db.cascade.clone()), &ctx);
         for agent in &self.db.agents {
             self.alerts.load_agent(
@@ -186,7 +190,8 @@ impl World {
         let ctx = context(self.now, &self.settings);
         let eval = (&ctx, self.now * 1000);
         if reads_changes {
-            if db.alerting.revision != alerts.evaluator.revision() {
+            if db.alerting.revision != self.revision {
+                self.revision = db.alerting.revision;
                 alerts.configure(db.alerting.clone(), cache, &ctx);
             }
             alerts.set_cascade(db.cascade.clone(), self.now);
