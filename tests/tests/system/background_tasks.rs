@@ -28,8 +28,8 @@ fn unused_features_are_not_polled_and_a_failing_task_is_a_problem() {
     let dev = DevCluster::up(&["--nodes", "1"]);
     wait_for_module(&dev, "Node n1", |module| module["status"] == "normal");
 
-    // Each service has a task that needs one of these, and that nothing else depends on.
     dev.sql("SET GLOBAL log_output='TABLE', general_log=ON");
+    // Each service has a task that needs one of these, and that nothing else depends on.
     dev.sql("USE elpis; RENAME TABLE tlink TO lost_1, treport_crash TO lost_2, tremote_session TO lost_3");
     dev.run(&["group", "add", "Shop"]);
     let errors = [
@@ -52,5 +52,5 @@ fn unused_features_are_not_polled_and_a_failing_task_is_a_problem() {
     }
 
     dev.sql("USE elpis; RENAME TABLE lost_1 TO tlink, lost_2 TO treport_crash, lost_3 TO tremote_session");
-    wait_for_module(&dev, MODULE, |module| module["status"] != "critical");
+    wait_for_module(&dev, MODULE, |module| module["status"] == "normal");
 }

@@ -104,6 +104,7 @@ impl NodeModules<'_, '_> {
     fn measure(&mut self, errors: &mut ErrorCounters) -> bool {
         let mut has_failed = self.availability();
         self.maintenance();
+        self.background_tasks();
         if !self.node.is_online() {
             return has_failed;
         }
@@ -117,7 +118,6 @@ impl NodeModules<'_, '_> {
             has_failed |= self.service(Role::Console);
         }
         has_failed |= self.replication();
-        self.background_tasks();
         self.disk_space();
         let spool = "Age of the oldest agent report that is not stored yet";
         self.lag(Role::TentacleServer, numeric(self.name("spool backlog"), spool, "s", ("60..", "300..")));
@@ -182,20 +182,27 @@ impl NodeModules<'_, '_> {
         self.report.add_check(definition, error, SERVICE_GRACE_S, self.in_maintenance)
     }
 
-    /// Adds the module only while a task fails, because older nodes and masters do not report tasks.
+    /// Adds the module from the first lasting failure on, because older nodes and masters do not report tasks.
     fn background_tasks(&mut self) {
+        let definition =
+            boolean(self.name("background tasks"), "Whether the services' background tasks succeed");
+        let has_failed_once = format!("{} failed once", definition.name);
+        self.report.keep_timer(&has_failed_once);
         // The tasks of a service that cannot work are not a second problem.
-        let failing = self
-            .node
-            .service_health
-            .iter()
-            .filter(|(_, health)| health.error.is_empty() && !health.task_error.is_empty());
-        let errors: Vec<String> =
-            failing.map(|(service, health)| format!("{service} {}", health.task_error)).collect();
-        if !errors.is_empty() {
-            let definition =
-                boolean(self.name("background tasks"), "Whether the services' background tasks succeed");
-            self.report.add_check(definition, Some(errors.join(". ")), TASK_GRACE_S, self.in_maintenance);
+        let failing = self.node.service_health.iter().filter(|(_, health)| !health.task_error.is_empty());
+        let (of_working, of_broken): (Vec<_>, Vec<_>) =
+            failing.partition(|(_, health)| health.error.is_empty());
+        if !self.node.is_online() || (of_working.is_empty() && !of_broken.is_empty()) {
+            return;
+        }
+        let errors = of_working.iter().map(|(service, health)| format!("{service} {}", health.task_error));
+        let error = errors.reduce(|all, next| format!("{all}. {next}"));
+        if error.is_some() && !self.in_maintenance && self.report.duration_s(&definition.name) >= TASK_GRACE_S
+        {
+            self.report.duration_s(&has_failed_once);
+        }
+        if self.report.timers.contains_key(&has_failed_once) {
+            self.report.add_check(definition, error, TASK_GRACE_S, self.in_maintenance);
         }
     }
 

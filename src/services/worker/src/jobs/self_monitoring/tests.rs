@@ -172,6 +172,7 @@ fn a_failing_task_is_its_own_problem_and_hides_no_other() {
     let mut cluster = Cluster::new(3);
     cluster.node(2)["service_health"]["worker"]["task_error"] = json!("cannot count: denied");
     assert_eq!(cluster.run_for(25), NONE);
+    assert!(!cluster.modules.contains_key("Node n2: background tasks"));
     assert_eq!(cluster.run_for(15), ["critical Node n2: background tasks"]);
     assert_eq!(cluster.state("Node n2: background tasks").last_error, "worker cannot count: denied");
     cluster.status["can_lose"] = json!(0);
@@ -179,6 +180,12 @@ fn a_failing_task_is_its_own_problem_and_hides_no_other() {
     cluster.status["can_lose"] = json!(1);
     cluster.node(2)["service_health"]["worker"]["error"] = json!("no database");
     assert_eq!(cluster.run_for(30), ["critical Node n2: worker"]);
+    cluster.stop(2);
+    cluster.run_for(30);
+    assert_eq!(cluster.state("Node n2: background tasks").status, Status::NotInit);
+    *cluster.node(2) = node(2);
+    cluster.run_for(5);
+    assert_eq!(cluster.state("Node n2: background tasks").status, Status::Normal);
 }
 
 #[test]
