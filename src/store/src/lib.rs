@@ -16,169 +16,144 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-pub mod access;
-pub mod admission;
-pub mod agent_config;
-pub mod agent_contacts;
-pub mod agent_files;
-mod agent_graphs;
-mod agent_info;
-mod agent_overrides;
-pub mod agent_review;
-mod alerts;
-pub mod api_tokens;
-mod audit;
-pub mod availability;
-mod batch;
-mod bulk;
-mod certificates;
-mod changes;
-mod check_parameters;
-mod columns;
-mod command;
-mod create;
-pub mod credentials;
-pub mod custom_fields;
-pub mod dashboards;
-mod db_accounts;
-pub mod derived;
-mod diagnostics;
-mod dialect;
-pub mod discovery;
-mod downgrade;
-mod downsample;
-mod encryption_report;
-mod endpoint;
-pub mod enrollment;
-mod error;
-pub mod export;
-mod external;
-mod fence;
-mod history;
-pub mod identity_providers;
-pub mod incidents;
-mod intake;
-mod jobs;
-mod keep_alive;
-mod late_samples;
-mod load;
-pub mod maps;
-pub mod menu_links;
-pub mod mibs;
-mod migrate;
-mod module_events;
-mod named_object;
-pub mod news;
-mod owner;
-pub mod pinning;
-pub mod plugins;
-pub mod policies;
-mod pool;
-mod purge;
-mod read;
+mod admin;
+mod collection;
+pub(crate) mod config;
+mod db;
+mod ingest;
+mod monitoring;
+mod recovery;
 pub mod remote;
-pub mod report_schedules;
-pub mod reporting;
-pub mod reports;
-mod retention;
-mod revision;
-mod run_history;
-mod sample_counts;
-mod samples;
-pub mod saved_graphs;
-mod schema_state;
-mod scoped;
-pub mod secrets;
-mod self_monitoring;
-mod server_list;
-pub mod share_links;
-pub mod sign_in;
-mod sso_requests;
-#[cfg(feature = "testdb")]
-mod statement_catalog;
-mod statements;
-mod states;
-mod storage;
-mod sync;
-pub mod templates;
+mod reporting;
 #[cfg(feature = "testdb")]
 pub mod testdb;
-mod timezone;
-mod transaction;
-pub mod traps;
-mod unknown_periods;
-mod users;
-pub mod widgets;
 
 use async_recursion::async_recursion as boxed;
 
-pub use alerts::NotificationLogQuery;
-pub use alerts::channel_access::limiting_group;
-pub use alerts::scope_coverage::ScopeCoverage;
-pub use alerts::{
-    AlertChanges, AlertingConfig, CompoundAlert, DeliveryResult, DeliveryState, MAX_AGGREGATE_MODULES,
-    NewNotification, NotificationChannel, NotificationFilter, NotificationKind, NotificationRow, OnCallShift,
-    QueuedNotification, UndeliveredSummary, without_command_output,
+pub use admin::audit_integrity::stream_settings::{
+    AUDIT_STREAM_SETTINGS, AuditStreamSettings, SetAuditStream,
 };
-pub use alerts::{OnCallOverride, OnCallPeriod};
-pub use audit::chain as audit_chain;
-pub use audit::erase::{AuditSearch, ErasedAuditEntry};
-pub use audit::{AuditContext, AuditFilter, AuditRow};
-pub use batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
-pub use changes::Changes;
-pub use command::*;
-pub use create::{CreateRequest, Created};
-pub use db_accounts::{
+pub use admin::database::accounts::{
     DbAccount, DbAccountError, DbRole, count_agents, provision_accounts, upgrade_accounts,
 };
-pub use diagnostics::{DatabaseDiagnostics, TableSize};
-pub use dialect::Dialect;
-pub use downsample::{CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction};
-pub use encryption_report::{EncryptionSummary, WithEvent};
-pub use endpoint::{Endpoint, NormalizedUrl, Secret, normalize_url};
-pub use error::{CommitError, StoreError};
-pub use external::{
+pub use admin::database::diagnostics::{DatabaseDiagnostics, TableSize};
+pub use admin::database::external::{
     ExternalInspection, claim_external, inspect_external, release_external, test_account_management,
 };
-pub use fence::Writer;
-pub use history::{
+pub use admin::database::migrate::{Migrated, migrate};
+pub use admin::groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, GroupSettings, SetGroup};
+pub use admin::history::settings::{
+    HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, HistoryRetention, HistorySettings, ReleaseRetentionHold,
+    RetentionHold, SetHistory,
+};
+pub use admin::history::{
     ArchiveState, ArchiveStats, HistoryInspection, Progress as HistoryProgress, claim_history,
     create_history_schema, inspect_history, set_history_retention,
 };
-pub use intake::{LimitHit, LimitKind, ReportCrash};
-pub use jobs::{INTERRUPTED, JobRow, JobState};
-pub use late_samples::StoredRows;
-pub use migrate::{Migrated, migrate};
-pub use module_events::ModuleEvent;
-pub use owner::Owner;
-pub use pool::{LeaseCheck, Routing, Store};
-pub use purge::PurgeOutcome;
-pub use purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
-pub use read::agent_list::{AgentSummary, MAX_SEARCH_WORDS, WordMatches};
-pub use read::module_list::{ModuleOrder, ModuleSearch, NameMatches, severity_rank};
-pub use read::problems::{
-    Coverage, DeliveryStatus, PROBLEM_SEVERITIES, ProblemDelivery, ProblemFilter, ProblemTotals,
+pub use admin::jobs::commands::{COMPACTION_JOB, HOUSEKEEPING_JOBS, RunHousekeeping, RunJob};
+pub use admin::jobs::{INTERRUPTED, JobRow, JobState};
+pub use admin::retention::downsample::{
+    CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction,
 };
-pub use read::setup::DataSources;
-pub use read::{
-    Acknowledgement, AgentFilter, AgentRow, Attention, EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList,
-    EventNote, EventRow, FiredAlert, Group, GroupRow, ModuleAlert, ModuleFilter, ModulePattern, ModuleRow,
-    Overview, Problem, ProblemPage, ProblemQuery,
+pub use admin::retention::purge::PurgeOutcome;
+pub use admin::retention::purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
+pub use admin::retention::{Retention, SetRetention, SetRetentionPolicy};
+pub use admin::secrets::report::{EncryptionSummary, WithEvent};
+pub use admin::servers::ServerRow;
+pub use admin::settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral, split_node_names};
+pub use admin::storage::sample_counts::SampleCounts;
+pub use admin::storage::{DailyGrowth, GrowthModel, PartitionSize, SampleSizes};
+pub use admin::users::commands::{AddUser, DeleteUser, SetPassword, SetUserTimeZone};
+pub use admin::users::{User, UserAccess, UserTimeZones};
+pub use admin::{
+    access, api_tokens, audit_integrity as audit_chain, credentials, identity_providers, menu_links, news,
+    pinning, plugins, secrets, sign_in, sql,
 };
-pub use retention::{Retention, SetRetention, SetRetentionPolicy};
-pub use revision::ConfigRevision;
-pub use run_history::{RunHistoryReport, unpack_runs};
-pub use sample_counts::SampleCounts;
-pub use samples::{ModuleHistory, SampleReader, Samples};
-pub use schema_state::record_schema_complete;
-pub use scoped::{Scope, ScopedStore};
-pub use self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
-pub use server_list::ServerRow;
-pub use states::{LastSamples, States};
-pub use storage::{DailyGrowth, GrowthModel, PartitionSize, SampleSizes};
-pub use sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
-pub use timezone::{local_offset_s, zone};
-pub use users::{User, UserAccess, UserTimeZones};
+pub use collection::checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
+pub use collection::export::commands::{
+    DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget, find_export_target,
+};
+pub use collection::run_history::{RunHistoryReport, unpack_runs};
+pub use collection::sync::commands::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote, find_sync_remote};
+pub use collection::sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
+pub use collection::{
+    admission, agent_config, agent_files, agent_review, discovery, enrollment, export, mibs, policies,
+    templates,
+};
+pub use config::{
+    ApplyConfig, ApplySteps, Config, ConfigAgent, ConfigAlertMode, ConfigCompound, ConfigFullName,
+    ConfigGroup, ConfigModule, ConfigStep,
+};
+pub use db::audit::erase::{AuditSearch, ErasedAuditEntry};
+pub use db::audit::{AuditContext, AuditFilter, AuditRow};
+pub use db::changes::Changes;
+pub use db::command::*;
+pub use db::dialect::Dialect;
+pub use db::endpoint::{Endpoint, NormalizedUrl, Secret, normalize_url};
+pub use db::error::{CommitError, StoreError};
+pub use db::fence::Writer;
+pub use db::owner::Owner;
+pub use db::pool::{LeaseCheck, Routing, Store};
+pub use db::revision::ConfigRevision;
+pub use db::schema_state::record_schema_complete;
+pub use db::scoped::{Scope, ScopedStore};
+pub use db::states::{LastSamples, States};
+pub use db::timezone::{local_offset_s, zone};
+pub use ingest::batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
+pub use ingest::intake::{LimitHit, LimitKind, ReportCrash};
+pub use ingest::late_samples::StoredRows;
+pub use monitoring::agents::commands::{AddAgent, SetAgents};
+pub use monitoring::agents::create::{CreateRequest, Created};
+pub use monitoring::agents::delete::{DeleteAgent, DeleteModule};
+pub use monitoring::agents::list::{AgentSummary, MAX_SEARCH_WORDS, WordMatches};
+pub use monitoring::alerts::channel_access::limiting_group;
+pub use monitoring::alerts::channels::{
+    CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, PutChannel, TestChannels,
+};
+pub use monitoring::alerts::compound::commands::{COMPOUND_SETTINGS, DeleteCompound, PutCompound};
+pub use monitoring::alerts::create_only::{CreateOnly, Upsert};
+pub use monitoring::alerts::delivery::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
+pub use monitoring::alerts::rules::commands::{
+    DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, SetUpAlerts,
+};
+pub use monitoring::alerts::scope_coverage::ScopeCoverage;
+pub use monitoring::alerts::{
+    AlertChanges, AlertingConfig, CompoundAlert, DeliveryResult, DeliveryState, MAX_AGGREGATE_MODULES,
+    NewNotification, NotificationChannel, NotificationKind, QueuedNotification,
+};
+pub use monitoring::checklist::DataSources;
+pub use monitoring::downtimes::{AddDowntime, EndDowntime, EndOccurrence, ExtendDowntime, SetDowntime};
+pub use monitoring::events::commands::{EventStatus, UpdateEvents};
+pub use monitoring::events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
+pub use monitoring::graphs::module_events::ModuleEvent;
+pub use monitoring::graphs::samples::{ModuleHistory, SampleReader, Samples};
+pub use monitoring::module_alerts::ModuleAlert;
+pub use monitoring::module_alerts::commands::{AlertMode, ForceAlert, SetAlertMode};
+pub use monitoring::modules::commands::{HIDDEN_VALUE, SetModules, displayed_value};
+pub use monitoring::modules::list::{ModuleOrder, ModuleSearch, NameMatches, severity_rank};
+pub use monitoring::notifications::commands::ReviewNotification;
+pub use monitoring::notifications::log::NotificationLogQuery;
+pub use monitoring::notifications::{
+    NotificationFilter, NotificationRow, UndeliveredSummary, without_command_output,
+};
+pub use monitoring::on_call::commands::{AddOverride, DeleteOverride, SaveRotation};
+pub use monitoring::on_call::overrides::OnCallOverride;
+pub use monitoring::on_call::{OnCallPeriod, OnCallShift};
+pub use monitoring::problems::ack_link::{AcknowledgeByLink, LinkedProblem};
+pub use monitoring::problems::commands::{Acknowledge, Unacknowledge};
+pub use monitoring::problems::{
+    Acknowledgement, Attention, Coverage, DeliveryStatus, FiredAlert, PROBLEM_SEVERITIES, Problem,
+    ProblemDelivery, ProblemFilter, ProblemPage, ProblemQuery, ProblemTotals,
+};
+pub use monitoring::queries::{
+    AgentFilter, AgentRow, Group, GroupRow, ModuleFilter, ModulePattern, ModuleRow, Overview,
+};
+pub use monitoring::self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
+pub use monitoring::undo::Undo;
+pub use monitoring::{agent_contacts, availability, custom_fields, derived, incidents, saved_graphs, traps};
+pub use recovery::discard_secrets::DiscardUnreadable;
+pub use recovery::restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
+pub use reporting::{dashboards, maps, report_schedules, reports, share_links, widgets};
 
 use elpis_monitor::{Agent, AgentInfo, AgentOverrides, Module, ModuleState};
 
@@ -221,7 +196,7 @@ pub struct LoadedAgent {
     /// The stored alert states of the agent's modules.
     pub alerts: elpis_monitor::alert::StoredAlerts,
     /// The named credentials that the agent's checks refer to.
-    pub credentials: credentials::CredentialSet,
+    pub credentials: admin::credentials::CredentialSet,
     /// The only nodes that may run the agent's checks, by its own pin or a group's; empty = any node.
     pub pinned_nodes: Vec<String>,
 }

@@ -11,7 +11,6 @@ mod housekeeping;
 mod lifecycle;
 mod recordings;
 mod session_list;
-pub(crate) mod settings;
 mod target;
 mod target_commands;
 mod target_read;
@@ -23,17 +22,17 @@ pub use lifecycle::{EndReason, SESSION_STALE_AFTER_S, SessionProgress, SessionSt
 pub(crate) use recordings::forget_group;
 pub use recordings::{GroupRecording, SetRecording};
 pub use session_list::{EndSession, RemoteSession, SessionFilter, SessionState};
-pub use settings::RemoteSettings;
 pub use target::{ConnectionMethod, RemoteTarget, TARGET_SETTINGS};
 pub use target_commands::{DeleteTarget, SaveTarget};
 pub(crate) use target_commands::{end_sessions_of_credential, forget_agent};
 pub(crate) use target_read::credential_uses;
 pub use tickets::{IssueTicket, Redemption, StartedSession, TICKET_LIFETIME_S, TicketRefusal};
 
-use crate::batch::TxAbort;
-use crate::db_accounts::TablePrivileges;
-use crate::schema_state::or_default_before_migration;
-use crate::scoped::{scoped_reads, ungrouped_reads};
+pub use crate::admin::settings::remote::RemoteSettings;
+use crate::db::grants::TablePrivileges;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::{scoped_reads, ungrouped_reads};
+use crate::ingest::batch::TxAbort;
 use crate::{ScopedStore, Store, StoreError, boxed};
 use elpis_access::Permission;
 use elpis_monitor::AgentId;
@@ -61,14 +60,14 @@ pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
             recordings::STATEMENTS,
             &[("INSERT_CHUNKS", &insert_chunks)],
             session_list::STATEMENTS,
-            settings::STATEMENTS,
+            crate::admin::settings::remote::STATEMENTS,
             target_commands::STATEMENTS,
             target_read::STATEMENTS,
             tickets::STATEMENTS,
         ],
         crate::DbRole::Worker => &[
             housekeeping::STATEMENTS,
-            settings::STATEMENTS,
+            crate::admin::settings::remote::STATEMENTS,
             &[("GATEWAYS", gateways::GATEWAYS), ("INSERT_AUDIT_ENTRIES", lifecycle::INSERT_AUDIT_ENTRIES)],
         ],
         crate::DbRole::Data | crate::DbRole::Network => &[],

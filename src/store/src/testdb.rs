@@ -3,6 +3,8 @@
 
 mod sequences;
 mod server;
+#[cfg(feature = "testdb")]
+pub(crate) mod statement_catalog;
 mod template;
 
 pub use server::{DURABLE_SETTINGS, TestServer, mysql_installation};
@@ -94,10 +96,10 @@ impl TestDb {
     async fn encrypt(self) -> Result<TestDb, String> {
         let (key, wrapping_key) = (DataKey::from_bytes([0x44; 32]), WrappingKey::from_bytes(WRAPPING_KEY));
         let mut conn = self.connection().await?;
-        crate::secrets::insert_key(&mut conn, &key, &wrapping_key, false, 1)
+        crate::db::encryption::keys::insert(&mut conn, &key, &wrapping_key, false, 1)
             .await
             .map_err(|e| e.to_string())?;
-        crate::endpoint::disconnect(conn).await;
+        crate::db::endpoint::disconnect(conn).await;
         Ok(self)
     }
 
@@ -171,7 +173,7 @@ impl TestDb {
         let mut conn = self.connection().await?;
         sequences::provide(&mut conn, sql).await?;
         conn.execute(AssertSqlSafe(sql)).await.map_err(|e| format!("{sql}: {e}"))?;
-        crate::endpoint::disconnect(conn).await;
+        crate::db::endpoint::disconnect(conn).await;
         Ok(())
     }
 
@@ -185,7 +187,7 @@ impl TestDb {
     #[boxed]
     pub async fn reconfigure(&self, sql: &str) -> Result<(), String> {
         self.execute(sql).await?;
-        self.execute(crate::alerts::BUMP_REVISION).await
+        self.execute(crate::monitoring::alerts::BUMP_REVISION).await
     }
 
     /// Returns each `table.column` that contains this text in any row.
@@ -207,7 +209,7 @@ impl TestDb {
     /// Returns the clear text of every stored credential that can be decrypted, sorted.
     #[boxed]
     pub async fn credentials(&self) -> Result<Vec<String>, String> {
-        crate::secrets::all_clear_texts(&self.store().await?).await.map_err(|e| e.to_string())
+        crate::admin::secrets::all_clear_texts(&self.store().await?).await.map_err(|e| e.to_string())
     }
 
     /// Returns the rows of a query as text, with columns separated by `|` and NULL as `-`.
@@ -222,13 +224,13 @@ impl TestDb {
 
 /// Returns the name and SQL text of every statement in the crate, for the test that prepares them.
 pub fn statements() -> Vec<(String, String)> {
-    crate::statement_catalog::all()
+    crate::testdb::statement_catalog::all()
 }
 
 /// Returns a role's statements, and its privileges as (table, privilege).
 #[allow(clippy::type_complexity)] // two plain lists
 pub fn role(role: DbRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
-    (crate::statement_catalog::for_role(role), crate::db_accounts::privileges(role))
+    (crate::testdb::statement_catalog::for_role(role), crate::db::grants::privileges(role))
 }
 
 fn unique_name() -> String {

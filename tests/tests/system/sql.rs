@@ -3,7 +3,7 @@
 use crate::support::dev::{DevCluster, program};
 use crate::support::root;
 use crate::support::snmptrap::net_snmp;
-use elpis_store::reporting::views;
+use elpis_store::sql::views;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

@@ -62,7 +62,7 @@ fn new_provisioner(holds_new_agents: bool) -> Provisioner {
 async fn install_views(admin: Endpoint, created: Vec<DbAccount>, existing: Vec<DbAccount>) {
     static INSTALLING: Mutex<()> = Mutex::const_new(());
     let _guard = INSTALLING.lock().await;
-    if let Err(why) = Box::pin(elpis_store::reporting::install(&admin, &created, &existing)).await {
+    if let Err(why) = Box::pin(elpis_store::sql::install(&admin, &created, &existing)).await {
         tracing::warn!(why, "cannot update the views for SQL reports");
     }
 }

@@ -1,10 +1,10 @@
 //! The status of each node's gateway, as its console last saw it.
 
-use crate::batch::fenced;
-use crate::bulk::truncate;
-use crate::pool::run;
-use crate::schema_state::or_default_before_migration;
-use crate::statements::statements;
+use crate::db::bulk::truncate;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 
 /// The age in seconds beyond which a status says nothing about the gateway. Consoles must save it more often.

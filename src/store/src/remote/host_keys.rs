@@ -2,12 +2,11 @@
 
 use super::lifecycle::{audit, lock_session};
 use super::target_commands::{CLEAR_HOST_KEY, audit_change, lock_existing, require_managed};
-use crate::batch::{TxAbort, fenced};
-use crate::command::denied;
-use crate::statements::statements;
-use crate::{
-    Applied, AuditAction, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed, credentials,
-};
+use crate::admin::credentials;
+use crate::db::command::denied;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
+use crate::{Applied, AuditAction, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed};
 use async_trait::async_trait;
 use elpis_monitor::setting::SettingChange;
 use elpis_remote_protocol::{HostKey, Protocol};

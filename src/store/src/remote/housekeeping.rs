@@ -3,10 +3,10 @@
 use super::SESSION_STALE_AFTER_S;
 use super::lifecycle::audit;
 use super::session_list::{decode, session_columns};
-use crate::batch::{TxAbort, fenced};
-use crate::pool::run;
-use crate::schema_state::or_default_before_migration;
-use crate::statements::statements;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
 use crate::{CommitError, PurgeOutcome, Store, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 

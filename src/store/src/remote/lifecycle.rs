@@ -1,10 +1,10 @@
 //! Tracks open sessions until they end, and writes their audit records.
 
+use super::RemoteSession;
 use super::session_list::{decode, not_found, session_columns};
-use super::{RemoteSession, settings};
-use crate::batch::{TxAbort, fenced};
-use crate::bulk::truncate;
-use crate::statements::statements;
+use crate::db::bulk::truncate;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
 use crate::{AuditAction, AuditChange, CommitError, Store, Writer, boxed};
 use elpis_monitor::GroupId;
 use elpis_monitor::time::format_duration;
@@ -203,7 +203,7 @@ impl Store {
         progress.sort_unstable();
         Ok(fenced!(self, w, "updating remote sessions", |c| {
             sqlx::query(UPDATE_PROGRESS).bind(json!(progress).to_string()).bind(now).execute(&mut *c).await?;
-            let is_enabled = settings::read(c).await?.is_enabled;
+            let is_enabled = crate::admin::settings::remote::read(c).await?.is_enabled;
             let query = sqlx::query_as(SESSION_STATUSES).bind(now).bind(json!(ids).to_string());
             let rows: Vec<StatusRow> = query.fetch_all(&mut *c).await?;
             Ok(ids.iter().zip(rows).map(|(id, row)| to_status(*id, row, is_enabled)).collect())

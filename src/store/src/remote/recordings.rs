@@ -1,12 +1,12 @@
 //! Stores the recordings of terminal sessions, and the groups in which sessions are recorded.
 
 use super::{require_migrated, session_list};
-use crate::batch::{TxAbort, fenced};
-use crate::bulk::{Binder, Bulk};
-use crate::command::writable_group;
-use crate::pool::run;
-use crate::schema_state::or_default_before_migration;
-use crate::statements::statements;
+use crate::db::bulk::{Binder, Bulk};
+use crate::db::command::writable_group;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed,
 };

@@ -2,15 +2,15 @@
 //! to the group in which it began.
 
 use super::{SESSION_STALE_AFTER_S, decode_protocol};
-use crate::batch::TxAbort;
-use crate::bulk::truncate;
-use crate::columns::Reader;
-use crate::command::CommandScope;
-use crate::pool::run;
-use crate::read::contains_pattern;
-use crate::schema_state::or_default_before_migration;
-use crate::scoped::{BindScope, in_scope};
-use crate::statements::statements;
+use crate::db::bulk::truncate;
+use crate::db::columns::Reader;
+use crate::db::command::CommandScope;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::{BindScope, in_scope};
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::monitoring::queries::contains_pattern;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, GroupId};

@@ -1,12 +1,13 @@
 //! Commands that save and delete remote targets.
 
 use super::{RemoteTarget, TARGET_SETTINGS, require_migrated, target_read};
-use crate::batch::TxAbort;
-use crate::command::{CommandScope, denied, writable_agent};
-use crate::credentials::Credential;
-use crate::schema_state::or_default_before_migration;
-use crate::statements::statements;
-use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError, credentials};
+use crate::admin::credentials;
+use crate::admin::credentials::Credential;
+use crate::db::command::{CommandScope, denied, writable_agent};
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, SettingValues};
 use elpis_remote_protocol::Protocol;
@@ -178,7 +179,7 @@ impl Command for DeleteTarget {
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let target = lock_existing(c, &self.agent, self.protocol).await?;
         sqlx::query(DELETE_TARGET).bind(target.id).execute(&mut *c).await?;
-        let values = crate::audit::values::of(TARGET_SETTINGS, &target);
+        let values = crate::db::audit::values::of(TARGET_SETTINGS, &target);
         Ok(Applied::single((), audit_change(AuditAction::Deleted, &target).with_values(values)))
     }
 }

@@ -1,12 +1,12 @@
 //! Reads remote targets.
 
 use super::{ConnectionMethod, RemoteTarget, decode_protocol};
-use crate::columns::Reader;
-use crate::command::json_ids;
-use crate::pool::run;
-use crate::schema_state::or_default_before_migration;
-use crate::scoped::{BindScope, in_scope};
-use crate::statements::statements;
+use crate::db::columns::Reader;
+use crate::db::command::json_ids;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::{BindScope, in_scope};
+use crate::db::statements::statements;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::{AgentId, GroupId};
 use elpis_remote_protocol::{HostKey, Protocol};
@@ -90,7 +90,7 @@ pub(crate) async fn credential_uses(
     c: &mut MySqlConnection,
     only: Option<u32>,
     scope: &Scope,
-) -> Result<HashMap<u32, (u64, Vec<crate::credentials::TargetUse>)>, sqlx::Error> {
+) -> Result<HashMap<u32, (u64, Vec<crate::admin::credentials::TargetUse>)>, sqlx::Error> {
     let query = sqlx::query_as(TARGETS_OF_CREDENTIALS).bind(only.unwrap_or(1)).bind(only.unwrap_or(u32::MAX));
     let rows: Vec<(u32, i64, u32, String, String)> =
         or_default_before_migration(query.bind_scope(scope).bind(MAX_LISTED_TARGETS).fetch_all(c).await)?;
@@ -98,7 +98,7 @@ pub(crate) async fn credential_uses(
     for (credential, count, agent, alias, protocol) in rows {
         let (_, targets) = uses.entry(credential).or_insert((count.unsigned_abs(), Vec::new()));
         let protocol = decode_protocol(&protocol)?;
-        targets.push(crate::credentials::TargetUse { agent: AgentId(agent), alias, protocol });
+        targets.push(crate::admin::credentials::TargetUse { agent: AgentId(agent), alias, protocol });
     }
     Ok(uses)
 }

@@ -1,12 +1,13 @@
 //! Issues single-use tickets, and redeems them to start sessions.
 
 use super::target_commands::lock_existing;
-use super::{RemoteSettings, RemoteTarget, SESSION_STALE_AFTER_S, recordings, settings, target_read};
-use crate::batch::{TxAbort, fenced};
-use crate::bulk::truncate;
-use crate::credentials::{self, Credential};
-use crate::schema_state::or_default_before_migration;
-use crate::statements::statements;
+use super::{RemoteTarget, SESSION_STALE_AFTER_S, recordings, target_read};
+use crate::admin::credentials::{self, Credential};
+use crate::admin::settings::remote::RemoteSettings;
+use crate::db::bulk::truncate;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Scope, Store, StoreError, Writer,
     boxed,
@@ -65,7 +66,7 @@ impl Command for IssueTicket {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<RemoteTarget>, TxAbort> {
-        if !settings::read(c).await?.is_enabled {
+        if !crate::admin::settings::remote::read(c).await?.is_enabled {
             return Err(StoreError::Conflict(TicketRefusal::RemoteAccessOff.to_string()).into());
         }
         let target = lock_existing(c, &self.agent, self.protocol).await?;
@@ -215,7 +216,7 @@ async fn redeem(
     let query = sqlx::query_scalar(SESSION_OF_REQUEST).bind(request.key.as_slice());
     let retried: Option<u64> = query.fetch_optional(&mut *c).await?;
     sqlx::query(USE_TICKET).bind(request.ticket.as_slice()).execute(&mut *c).await?;
-    let settings = settings::read(c).await?;
+    let settings = crate::admin::settings::remote::read(c).await?;
     let target = match target_read::by_id(c, target).await?.filter(|target| target.revision == revision) {
         _ if is_used != 0 && retried.is_none() => return Ok(Err(TicketRefusal::Used)),
         _ if expires < now => return Ok(Err(TicketRefusal::Expired)),

@@ -1,6 +1,6 @@
 //! The installation of the reporting schema, and its reference page.
 
-use elpis_store::reporting::{install, schema_name, views};
+use elpis_store::sql::{install, schema_name, views};
 use elpis_store::testdb::TestDb;
 use elpis_store::{DbAccount, DbRole, Endpoint, Secret, provision_accounts};
 

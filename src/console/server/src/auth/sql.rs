@@ -4,7 +4,7 @@ use super::db::endpoint;
 use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_store::Endpoint;
-use elpis_store::reporting::{self, Query, SqlAccess, SqlError, SqlRequest, SqlResult};
+use elpis_store::sql::{self, Query, SqlAccess, SqlError, SqlRequest, SqlResult};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ pub(crate) async fn run_query(
         now: app.now(),
     };
     // The statement continues in the database when its client leaves, so it must keep its permit.
-    let task = tokio::spawn(async move { Ok((Box::pin(reporting::run(request)).await?, permit)) });
+    let task = tokio::spawn(async move { Ok((Box::pin(sql::run(request)).await?, permit)) });
     match (task.await.map_err(|error| SqlError::Unavailable(error.to_string()))?, &access.schema_problem) {
         (Err(SqlError::Unavailable(_)), Some(problem)) => Err(SqlError::Unavailable(problem.clone())),
         (result, _) => result,

@@ -17,7 +17,7 @@ use crate::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_access::Permission::{ManageCluster, ManageSecurity, ViewSystem};
 use elpis_api::common::Changes;
 use elpis_api::sql::{SqlAccess, SqlPassword, SqlQueryRequest, SqlQueryResponse};
-use elpis_store::reporting::SQL_ACCESS_SETTINGS;
+use elpis_store::sql::SQL_ACCESS_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,

@@ -11,7 +11,7 @@ pub(crate) async fn install_views(world: &World) {
     let admin = world.db.endpoint();
     let login = world.db.endpoint_for(DbRole::Console);
     let console = DbAccount { user: login.user, role: DbRole::Console, password: login.password };
-    elpis_store::reporting::install(&admin, &[console], &[]).await.unwrap();
+    elpis_store::sql::install(&admin, &[console], &[]).await.unwrap();
 }
 
 async fn call(world: &World, method: &str, path: &str, body: Value) -> (u16, Value) {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use elpis_api::sql::{SqlAccess, SqlColumn, SqlPassword, SqlQueryRequest, SqlQueryResponse};
 use elpis_monitor::format::count_of;
 use elpis_node_api::Method;
-use elpis_store::reporting::{MAX_STATEMENT_BYTES, split_statements};
+use elpis_store::sql::{MAX_STATEMENT_BYTES, split_statements};
 use serde_json::{Map, Number, Value, json};
 use std::io::{BufRead, IsTerminal, Read};
 

@@ -11,10 +11,8 @@ use axum::http::StatusCode;
 use elpis_api::SecretString;
 use elpis_api::secrets::{DiscardRequest, EncryptionStatus, RecoverKeysRequest, RotateKeyRequest};
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
-use elpis_store::Command;
-use elpis_store::secrets::{
-    DisableEncryption, DiscardUnreadable, EnableEncryption, RecoverDataKeys, RotateDataKey,
-};
+use elpis_store::secrets::{DisableEncryption, EnableEncryption, RecoverDataKeys, RotateDataKey};
+use elpis_store::{Command, DiscardUnreadable};
 
 pub(super) async fn load_status(
     caller: &Caller,

@@ -8,7 +8,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use elpis_api::sql::SqlQueryRequest;
 use elpis_store::SettingsUpdate;
-use elpis_store::reporting::SetSqlAccess;
+use elpis_store::sql::SetSqlAccess;
 use std::sync::Arc;
 
 pub(crate) async fn query(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {

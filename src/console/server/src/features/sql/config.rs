@@ -4,7 +4,7 @@ use super::SET;
 use crate::config::{Exporter, Plan, Section, schema};
 use crate::http::error::ApiError;
 use elpis_store::SettingsUpdate;
-use elpis_store::reporting::{SQL_ACCESS_SETTINGS, SetSqlAccess};
+use elpis_store::sql::{SQL_ACCESS_SETTINGS, SetSqlAccess};
 use serde_json::Value;
 
 const KEY: &str = "sql_access";

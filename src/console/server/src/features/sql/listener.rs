@@ -6,7 +6,7 @@ use crate::auth::sql::read_access;
 use crate::http::connection_limit::ConnectionLimit;
 use crate::http::serve::has_console_role;
 use crate::http::throttle::Throttle;
-use elpis_store::reporting::SqlAccess;
+use elpis_store::sql::SqlAccess;
 use elpis_tasks::Next;
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,7 +15,7 @@ use elpis_api::sql::{SqlAccess, SqlQueryResponse};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::count_of;
 use elpis_store::SettingsUpdate;
-use elpis_store::reporting::{SQL_ACCESS_SETTINGS, SetSqlAccess};
+use elpis_store::sql::{SQL_ACCESS_SETTINGS, SetSqlAccess};
 use maud::{Markup, html};
 use std::sync::Arc;
 

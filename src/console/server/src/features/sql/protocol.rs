@@ -1,6 +1,6 @@
 //! The server's side of the MySQL client/server protocol, as far as text queries need it. Performs no I/O.
 
-use elpis_store::reporting::{AuthMethod, SqlColumn, SqlError, SqlResult};
+use elpis_store::sql::{AuthMethod, SqlColumn, SqlError, SqlResult};
 
 /// The largest payload of one packet. A message of this size or more continues in the next packet.
 const MAX_PACKET_LEN: usize = 0xff_ffff;

@@ -6,7 +6,7 @@ use crate::auth::{Caller, secrets};
 use crate::http::error::ApiError;
 use elpis_api::sql::{SqlAccess, SqlColumn, SqlPassword, SqlQueryResponse};
 use elpis_store::Secret;
-use elpis_store::reporting::{self, SQL_USER, SetSqlPassword, SqlError, Statement, classify, mask_strings};
+use elpis_store::sql::{self, SQL_USER, SetSqlPassword, SqlError, Statement, classify, mask_strings};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -63,11 +63,11 @@ pub(super) async fn new_password(caller: &Caller, app: &App) -> Result<SqlPasswo
     Ok(SqlPassword { user: SQL_USER.to_owned(), password })
 }
 
-pub(super) async fn status(app: &App, access: &reporting::SqlAccess) -> SqlAccess {
+pub(super) async fn status(app: &App, access: &sql::SqlAccess) -> SqlAccess {
     let (settings, endpoint) = (&access.settings, database_endpoint(app));
     let replica_problem = match &endpoint {
         Some(endpoint) => {
-            tokio::time::timeout(REPLICA_TIMEOUT, reporting::replica_problem(endpoint, settings, app.now()))
+            tokio::time::timeout(REPLICA_TIMEOUT, sql::replica_problem(endpoint, settings, app.now()))
                 .await
                 .unwrap_or_else(|_| Some("it did not respond".to_owned()))
         }
@@ -92,7 +92,7 @@ pub(super) async fn status(app: &App, access: &reporting::SqlAccess) -> SqlAcces
         replica: settings.replica.clone(),
         user: SQL_USER.to_owned(),
         port: app.sql.address.port(),
-        schema: endpoint.and_then(|endpoint| reporting::schema_name(&endpoint).ok()).unwrap_or_default(),
+        schema: endpoint.and_then(|endpoint| sql::schema_name(&endpoint).ok()).unwrap_or_default(),
         password_changed: access.password.as_ref().map(|password| password.created),
         connections: app.sql.connections.load(Ordering::Relaxed),
         uses_replica: replica_problem.is_none(),

@@ -6,7 +6,7 @@ use crate::app::App;
 use crate::auth::security_log::{self, SecurityEvent};
 use crate::auth::sql::{database_endpoint, run_query};
 use crate::http::throttle::Throttle;
-use elpis_store::reporting::{
+use elpis_store::sql::{
     AuthMethod, MAX_STATEMENT_BYTES, PasswordVerifier, Query, SQL_USER, SqlAccess, SqlError, Statement,
     classify, schema_name,
 };

@@ -3,7 +3,7 @@
 use super::report::{Report, boolean, capped};
 use elpis_monitor::Status;
 use elpis_store::StoreError;
-use elpis_store::reporting::SqlAccess;
+use elpis_store::sql::SqlAccess;
 
 /// Seconds for which the views may be missing or outdated. The master retries every five minutes.
 const GRACE_S: i64 = 900;
@@ -39,7 +39,7 @@ mod tests {
     use super::super::report::Timers;
     use super::*;
     use elpis_monitor::self_monitoring::Observation;
-    use elpis_store::reporting::SqlSettings;
+    use elpis_store::sql::SqlSettings;
 
     #[test]
     fn lasting_failure_is_critical_if_the_port_is_enabled() {

@@ -1,0 +1,71 @@
+//! Roles, their grants to users, and the password policy.
+//!
+//! Older versions know only `tuser.is_admin`, and accept only users with `disabled=0`. A user to whom they would show
+//! too much, or whose second factor they would skip, is therefore stored with `disabled=2`. A plain viewer or
+//! administrator has no rows in `tuser_profile`, so that either version can manage that user.
+
+mod account;
+mod catalog;
+mod checks;
+mod grants;
+mod load;
+pub(crate) mod passwords;
+mod roles;
+mod write;
+
+pub use account::{Account, RoleGrant};
+pub use catalog::{Catalog, NamedGrant, Role};
+pub(crate) use checks::{check_manageable, manageable_users};
+pub use grants::{ChangeGrants, GrantChange, ManageUser};
+pub(crate) use grants::{assign_initial_grants, delete_for_group, delete_for_user};
+pub use load::Directory;
+pub(crate) use load::{ROLES, ROLES_SHARED, catalog as load_catalog, find_role, user_access};
+pub use passwords::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
+pub use roles::{DeleteRole, RoleUpdate, SaveRole};
+pub(crate) use write::{replace_provider_grants, update_legacy_flags};
+
+use crate::db::grants::TablePrivileges;
+use crate::db::schema_state::is_schema_outdated;
+use crate::db::scoped::ungrouped_reads;
+use crate::ingest::batch::TxAbort;
+use crate::{ScopedStore, StoreError};
+use elpis_access::PasswordPolicy;
+
+pub(crate) const PRIVILEGES: TablePrivileges = &[
+    ("tprofile", ["", "", "", "SIUD"]),
+    ("tuser_password", ["", "", "", "SID"]),
+    ("tuser_profile", ["", "", "", "SID"]),
+];
+
+/// Returns the name and SQL text of each statement that a database role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let lists: &[&[(&str, &str)]] = match role {
+        crate::DbRole::Console => &[
+            grants::STATEMENTS,
+            load::STATEMENTS,
+            passwords::STATEMENTS,
+            roles::STATEMENTS,
+            write::STATEMENTS,
+        ],
+        _ => &[],
+    };
+    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
+}
+
+impl ScopedStore {
+    ungrouped_reads! {
+        Store, |store| store;
+        password_policy() -> Result<PasswordPolicy, StoreError>;
+        roles() -> Result<Vec<Role>, StoreError>;
+    }
+}
+
+fn explain_outdated_schema(error: sqlx::Error) -> TxAbort {
+    const TEXT: &str = "until the update has finished and the database is migrated, the only roles are viewer and \
+        administrator in all groups";
+    match is_schema_outdated(&error) {
+        true => StoreError::Conflict(TEXT.to_owned()).into(),
+        false => error.into(),
+    }
+}

@@ -1,0 +1,170 @@
+//! The settings for streaming the audit log to a syslog server. They are rows of `tdelivery`.
+
+use crate::collection::sync::commands::{normalize_pem, parse_address, parse_certificates};
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, setting};
+use crate::db::encryption::codec::Codec;
+use crate::db::encryption::columns::DELIVERY;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::{Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
+use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes};
+use sqlx::mysql::MySqlConnection;
+
+/// The port that RFC 5425 assigns to syslog over TLS.
+const DEFAULT_PORT: u16 = 6514;
+const KEY_TOKEN: &str = "audit_stream_key";
+
+statements! {
+    READ_AUDIT_STREAM = "SELECT token, value FROM tdelivery WHERE token IN ('audit_stream_server', 'audit_stream_ca', \
+        'audit_stream_cert', 'audit_stream_key')";
+    SET_AUDIT_STREAM = "INSERT INTO tdelivery (token, value) VALUES ('audit_stream_server', ?), ('audit_stream_ca', ?), \
+        ('audit_stream_cert', ?), ('audit_stream_key', ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+}
+
+/// Where the audit log is streamed to. An empty field is not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AuditStreamSettings {
+    /// The syslog server, as `HOST:PORT`.
+    pub server: String,
+    /// The authorities that may have issued the server's certificate, as PEM.
+    pub ca: String,
+    /// The client certificate, as PEM.
+    pub cert: String,
+    /// The client certificate's private key, as PEM.
+    pub key: Secret,
+}
+
+impl AuditStreamSettings {
+    /// Returns the server's host and port.
+    ///
+    /// # Errors
+    /// If no valid server is set, or the private key cannot be decrypted.
+    pub fn address(&self) -> Result<(String, u16), String> {
+        if self.server.is_empty() {
+            return Err("no server is set; set one with `elpis audit stream set --server HOST`".to_owned());
+        }
+        if crate::db::encryption::codec::is_unreadable(self.key.expose()) {
+            return Err(
+                "key: the private key cannot be decrypted; see `elpis secret status`, or enter it again"
+                    .to_owned(),
+            );
+        }
+        parse_address(&self.server).map(|(host, port)| (host, port.unwrap_or(DEFAULT_PORT)))
+    }
+}
+
+fn parse_server(input: &str) -> Result<String, String> {
+    if input.trim().is_empty() {
+        return Ok(String::new());
+    }
+    let invalid = |_| "enter one host name or IP address, optionally followed by :PORT".to_owned();
+    let (host, port) = parse_address(input).map_err(invalid)?;
+    let port = port.unwrap_or(DEFAULT_PORT);
+    Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+/// The settings of the audit log's stream.
+pub static AUDIT_STREAM_SETTINGS: &[Setting<AuditStreamSettings>] = &[
+    setting!(
+        "server",
+        "Syslog server",
+        FieldType::Text,
+        "Host name or IP address of a server for syslog over TLS, followed by :PORT unless it is 6514; empty = no streaming",
+        |s| s.server.clone(),
+        |s, input| s.server = parse_server(input)?
+    ),
+    setting!(
+        "ca",
+        "CA certificate",
+        FieldType::Multiline,
+        "The authority that issued the server's certificate, in PEM format; empty = the public authorities",
+        |s| s.ca.clone(),
+        |s, input| s.ca = parse_certificates(input)?
+    ),
+    setting!(
+        "cert",
+        "Client certificate",
+        FieldType::Multiline,
+        "The certificate to present to a server that requires one, in PEM format",
+        |s| s.cert.clone(),
+        |s, input| s.cert = parse_certificates(input)?
+    ),
+    setting!(
+        "key",
+        "Private key",
+        FieldType::Secret,
+        "The private key of the client certificate, in PEM format and without a passphrase",
+        |s| s.key.expose().to_owned(),
+        |s, input| s.key = Secret::new(normalize_pem(input)?)
+    ),
+];
+
+async fn read(c: &mut MySqlConnection) -> Result<AuditStreamSettings, sqlx::Error> {
+    let rows: Vec<(String, String)> =
+        or_default_before_migration(sqlx::query_as(READ_AUDIT_STREAM).fetch_all(&mut *c).await)?;
+    let [server, ca, cert, key] = ["audit_stream_server", "audit_stream_ca", "audit_stream_cert", KEY_TOKEN]
+        .map(|name| {
+            rows.iter().find(|(token, _)| token == name).map(|(_, value)| value.clone()).unwrap_or_default()
+        });
+    let key = Secret::new(Codec::default().decrypt(c, &DELIVERY, KEY_TOKEN, key).await?);
+    Ok(AuditStreamSettings { server, ca, cert, key })
+}
+
+impl Store {
+    /// Returns the settings of the audit log's stream.
+    #[boxed]
+    pub async fn audit_stream_settings(&self) -> Result<AuditStreamSettings, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the audit stream's settings", |c| Ok(read(c).await?))
+    }
+}
+
+/// Changes the settings of the audit log's stream.
+#[derive(Clone, Debug)]
+pub struct SetAuditStream(pub SettingsUpdate<()>);
+
+impl SetAuditStream {
+    /// Returns the settings as they would be saved, and those that change. Performs no I/O.
+    ///
+    /// # Errors
+    /// If a value is invalid, or was changed concurrently.
+    pub fn preview(
+        &self,
+        stored: &AuditStreamSettings,
+    ) -> Result<(AuditStreamSettings, Vec<SettingChange>), StoreError> {
+        let current = |name: &str| {
+            AUDIT_STREAM_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(stored))
+        };
+        self.0.ensure_unchanged("the audit stream's settings", current)?;
+        let mut settings = stored.clone();
+        let changes = apply_changes(AUDIT_STREAM_SETTINGS, &mut settings, &self.0.values)
+            .map_err(StoreError::Invalid)?;
+        // A form cannot clear a secret, so removing the certificate removes its key.
+        if settings.cert.is_empty() && !stored.cert.is_empty() {
+            settings.key = Secret::default();
+        }
+        Ok((settings, changes))
+    }
+}
+
+#[async_trait]
+impl Command for SetAuditStream {
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing the audit stream's settings";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let (settings, changes) = self.preview(&read(c).await?)?;
+        if changes.is_empty() {
+            return Ok(Applied { output: (), affected: Vec::new() });
+        }
+        let key = Codec::default().encrypt(c, &DELIVERY, KEY_TOKEN, settings.key.expose()).await?;
+        let query =
+            sqlx::query(SET_AUDIT_STREAM).bind(&settings.server).bind(&settings.ca).bind(&settings.cert);
+        query.bind(key).execute(&mut *c).await?;
+        let change = AuditChange::new(AuditAction::Changed, "settings", 0, "of the audit stream");
+        Ok(Applied::single((), change.with_changes(changes)))
+    }
+}

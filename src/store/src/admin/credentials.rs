@@ -1,0 +1,109 @@
+//! Named credentials: secrets for checks (as `${credential:NAME}`) and remote targets, sent only to allowed targets.
+
+mod commands;
+mod private_key;
+mod read;
+mod references;
+mod targets;
+pub(crate) mod usage;
+
+pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential, SaveMode};
+pub use private_key::is_private_key;
+#[cfg(feature = "testdb")]
+pub(crate) use read::SHARE_CREDENTIALS;
+pub use read::{CredentialRow, CredentialUse, TargetUse, find_credential};
+pub(crate) use read::{load, load_for_agents, lock_for_use, lock_shared, read_one};
+pub use references::{CredentialSet, is_only_references, referenced_names};
+pub use targets::AllowedTargets;
+
+use crate::db::grants::TablePrivileges;
+use crate::db::schema_state::is_schema_outdated;
+use crate::db::scoped::scoped_reads;
+use crate::ingest::batch::TxAbort;
+use crate::{Owner, ScopedStore, Secret, StoreError, boxed};
+
+const MAX_NAME_BYTES: usize = 64;
+
+/// A named credential.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Credential {
+    /// ID; 0 = not stored yet.
+    pub id: u32,
+    /// Unique name, which never changes.
+    pub name: String,
+    /// What the credential is for.
+    pub description: String,
+    /// The user name; empty = none.
+    pub user: String,
+    /// The targets to which it may be sent.
+    pub targets: AllowedTargets,
+    /// The group that owns it. Checks do not need it at run time, so the services do not read it.
+    pub owner: Owner,
+    /// `None` = it cannot be decrypted.
+    secret: Option<Secret>,
+}
+
+impl Credential {
+    /// Returns whether the stored secret could be decrypted.
+    pub fn is_decryptable(&self) -> bool {
+        self.secret.is_some()
+    }
+
+    /// Returns whether the secret is a private key, which only SSH targets can use.
+    pub fn is_private_key(&self) -> bool {
+        self.secret.as_ref().is_some_and(|secret| is_private_key(secret.expose()))
+    }
+
+    /// Returns the secret, unless it cannot be decrypted.
+    pub(crate) fn secret(&self) -> Option<&Secret> {
+        self.secret.as_ref()
+    }
+}
+
+/// Returns whether a name fits into a reference, a URL and a word of a check definition.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+pub(crate) const PRIVILEGES: TablePrivileges =
+    &[("tcredential", ["S", "", "", "SIUD"]), ("tcredential_use", ["", "", "", "SID"])];
+
+/// Returns the name and SQL text of each statement that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let insert_uses = usage::INSERT_USES.sql(2);
+    let lists: &[&[(&str, &str)]] = match role {
+        crate::DbRole::Console => {
+            &[commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS, &[("INSERT_USES", &insert_uses)]]
+        }
+        crate::DbRole::Data => &[&[("CREDENTIALS_BY_NAME", read::CREDENTIALS_BY_NAME)]],
+        crate::DbRole::Network | crate::DbRole::Worker => &[],
+    };
+    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
+}
+
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        credentials() -> Result<Vec<CredentialRow>, StoreError>;
+    }
+
+    /// Returns the credentials that a check refers to, as far as the caller may use them.
+    #[boxed]
+    pub async fn credentials_of(&self, check: &elpis_monitor::Check) -> Result<CredentialSet, StoreError> {
+        let store = self.store.with_scope(self.write_scope.intersection(&self.scope));
+        store.credentials_of(check).await
+    }
+}
+
+fn explain_outdated_schema(error: StoreError) -> TxAbort {
+    const TEXT: &str =
+        "credentials are unavailable until the update has finished and the database is migrated";
+    match error {
+        StoreError::Sql(error) if is_schema_outdated(&error) => StoreError::Conflict(TEXT.to_owned()).into(),
+        StoreError::Sql(error) => error.into(),
+        other => other.into(),
+    }
+}

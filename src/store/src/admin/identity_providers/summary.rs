@@ -1,0 +1,34 @@
+//! The state of the enabled providers, for self-monitoring.
+
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::{Store, StoreError, boxed};
+
+statements! {
+    PROVIDER_STATES = "SELECT name, last_error FROM tidentity_provider WHERE enabled<>0 ORDER BY name";
+}
+
+/// The state of an enabled provider.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProviderState {
+    /// The provider's name.
+    pub name: String,
+    /// Whether its last sign-in or re-check failed because of the provider or its settings.
+    pub is_failing: bool,
+}
+
+impl Store {
+    /// Returns the state of each enabled provider, by name. Before the migration, there are none.
+    #[boxed]
+    pub async fn provider_states(&self) -> Result<Vec<ProviderState>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the state of identity providers", |c| {
+            let rows: Vec<(String, String)> =
+                or_default_before_migration(sqlx::query_as(PROVIDER_STATES).fetch_all(&mut *c).await)?;
+            let state =
+                |(name, error): (String, String)| ProviderState { name, is_failing: !error.is_empty() };
+            Ok(rows.into_iter().map(state).collect::<Vec<_>>())
+        })
+    }
+}

@@ -1,0 +1,220 @@
+//! Pins, which limit the checks of an agent or a group to a set of nodes. A group's pin is a row of `tgroup_pin`, and an
+//! agent's own pin is part of its overrides.
+
+use crate::admin::settings::split_node_names;
+use crate::db::agent_overrides;
+use crate::db::command::{CommandScope, json_ids};
+use crate::db::grants::TablePrivileges;
+use crate::db::pool::run;
+use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
+use crate::db::scoped::{BindScope, in_scope, scoped_reads};
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::monitoring::agents::create::record_change;
+use crate::{LoadedAgent, ScopedStore, Store, StoreError, boxed};
+use elpis_monitor::pinning::{GroupPin, GroupPins};
+use elpis_monitor::{Agent, AgentId, AgentOverrides, GroupId};
+use sqlx::mysql::MySqlConnection;
+
+const UPDATE_IN_PROGRESS: &str = "checks cannot be pinned while the cluster is being updated; try again when all nodes run the new version";
+
+pub(crate) const PRIVILEGES: TablePrivileges = &[("tgroup_pin", ["S", "", "", "SID"])];
+
+statements! {
+    HIERARCHY = "SELECT g.id_group, g.parent, g.name, COALESCE(p.nodes, '') FROM tgroup g \
+        LEFT JOIN tgroup_pin p ON p.id_group=g.id_group WHERE EXISTS (SELECT 1 FROM tgroup_pin)";
+    GROUP_NODES = "SELECT nodes FROM tgroup_pin WHERE id_group=?";
+    INSERT_PIN = "INSERT INTO tgroup_pin (id_group, nodes) VALUES (?,?)";
+    DELETE_PIN = "DELETE FROM tgroup_pin WHERE id_group=?";
+    AGENTS_OF_GROUPS = "SELECT a.id_agent, a.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        JOIN tagent a ON a.id_group=v.id";
+    AGENT_GROUP = concat!("SELECT id_group FROM tagent WHERE id_agent=? AND ", in_scope!("id_group"));
+    PINNED_AGENTS = concat!("SELECT a.name, o.own FROM tagent_own o JOIN tagent a ON a.id_agent=o.id_agent \
+        WHERE o.own LIKE '%pinned_nodes%' AND ", in_scope!("a.id_group"), " ORDER BY a.name LIMIT 100000");
+}
+
+/// Returns the statements that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let statements = match role {
+        crate::DbRole::Data => &[("HIERARCHY", HIERARCHY)][..],
+        crate::DbRole::Console => STATEMENTS,
+        crate::DbRole::Network | crate::DbRole::Worker => &[],
+    };
+    statements.iter().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
+}
+
+/// The nodes to which a command may pin checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterNodes {
+    /// The names of the cluster's members.
+    pub names: Vec<String>,
+    /// Whether all members respect pins. Nodes of earlier versions would run pinned checks themselves.
+    pub supports_pins: bool,
+}
+
+impl ClusterNodes {
+    /// Checks the nodes that a change adds to a pin. The others may have left the cluster since they were added.
+    fn validate(&self, before: &[String], after: &[String]) -> Result<(), String> {
+        let added: Vec<&String> = after.iter().filter(|name| !before.contains(name)).collect();
+        if !added.is_empty() && !self.supports_pins {
+            return Err(UPDATE_IN_PROGRESS.to_owned());
+        }
+        match added.into_iter().find(|name| !self.names.contains(name)) {
+            None => Ok(()),
+            Some(name) => Err(format!("the cluster has no node {name:?}; use {}", self.names.join(", "))),
+        }
+    }
+}
+
+/// A set of nodes to which checks are limited.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pin {
+    /// The names of the nodes.
+    pub nodes: Vec<String>,
+    /// Where the pin is set.
+    pub origin: PinOrigin,
+}
+
+/// The agent or group on which a pin is set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PinOrigin {
+    /// The agent with this name, or the agent in question if the name is empty.
+    Agent(String),
+    /// The group with this name.
+    Group(String),
+    /// An ancestor group that the caller may not see.
+    HiddenGroup,
+}
+
+/// Reads the group hierarchy with its pins. It is empty if no group has one.
+pub(crate) async fn group_pins(c: &mut MySqlConnection) -> Result<GroupPins, sqlx::Error> {
+    let rows: Vec<(u32, u32, String, String)> =
+        or_default_before_migration(sqlx::query_as(HIERARCHY).fetch_all(c).await)?;
+    let entry = |(id, parent, name, nodes): (u32, u32, String, String)| {
+        let (id, parent) = (GroupId(id), GroupId(parent));
+        (id, GroupPin { id, parent, name, nodes: split_node_names(&nodes) })
+    };
+    Ok(GroupPins(rows.into_iter().map(entry).collect()))
+}
+
+/// Returns the nodes of a group's own pin.
+pub(crate) async fn group_nodes(c: &mut MySqlConnection, group: GroupId) -> Result<Vec<String>, sqlx::Error> {
+    let nodes: Option<String> =
+        or_default_before_migration(sqlx::query_scalar(GROUP_NODES).bind(group.0).fetch_optional(c).await)?;
+    Ok(split_node_names(&nodes.unwrap_or_default()))
+}
+
+/// Sets the effective pin of each agent that has checks.
+pub(crate) async fn load_for_agents(
+    c: &mut MySqlConnection,
+    agents: &mut [LoadedAgent],
+) -> Result<(), sqlx::Error> {
+    let has_checks = |loaded: &LoadedAgent| loaded.modules.iter().any(|(module, _)| module.is_check());
+    if !agents.iter().any(has_checks) {
+        return Ok(());
+    }
+    let groups = group_pins(c).await?;
+    for loaded in agents.iter_mut().filter(|loaded| has_checks(loaded)) {
+        loaded.pinned_nodes = groups.effective(&loaded.overrides.pinned_nodes, loaded.agent.group).to_vec();
+    }
+    Ok(())
+}
+
+/// Fails if the running command may not change the pin of `subject` from `before` to `after`.
+pub(crate) fn validate_change(subject: &str, before: &[String], after: &[String]) -> Result<(), StoreError> {
+    let Some(cluster) = CommandScope::current().cluster else { return Ok(()) };
+    cluster
+        .validate(before, after)
+        .map_err(|why| StoreError::Invalid(format!("{subject}: pinned_nodes: {why}")))
+}
+
+/// Replaces a group's own pin. An empty list removes it.
+pub(crate) async fn write_group_nodes(
+    c: &mut MySqlConnection,
+    group: GroupId,
+    nodes: &[String],
+) -> Result<(), TxAbort> {
+    or_default_before_migration(sqlx::query(DELETE_PIN).bind(group.0).execute(&mut *c).await)?;
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    match sqlx::query(INSERT_PIN).bind(group.0).bind(nodes.join(",")).execute(&mut *c).await {
+        Ok(_) => Ok(()),
+        Err(error) if is_schema_outdated(&error) => {
+            Err(StoreError::Invalid(UPDATE_IN_PROGRESS.to_owned()).into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Makes the data servers reload the agents of every group whose effective pin differs from that in `before`.
+pub(crate) async fn record_affected_agents(
+    c: &mut MySqlConnection,
+    before: &GroupPins,
+) -> Result<(), sqlx::Error> {
+    let after = group_pins(c).await?;
+    let groups = before.0.keys().chain(after.0.keys());
+    let changed = groups.filter(|id| before.effective(&[], **id) != after.effective(&[], **id));
+    let changed = json_ids(changed.map(|id| id.0));
+    let rows: Vec<(u32, String)> = sqlx::query_as(AGENTS_OF_GROUPS).bind(changed).fetch_all(&mut *c).await?;
+    let agents: Vec<Agent> =
+        rows.into_iter().map(|(id, name)| Agent { id: AgentId(id), name, ..Agent::default() }).collect();
+    record_change(c, agents.iter()).await
+}
+
+impl Store {
+    /// Returns the pin that applies to an agent, or `None` if any node may run its checks.
+    #[boxed]
+    pub async fn effective_pin(&self, agent: AgentId) -> Result<Option<Pin>, StoreError> {
+        let (mut conn, ids) = (self.acquire().await?, format!("[{agent}]"));
+        let (group, mut overrides, groups) = run!(conn, "reading pins", |c| {
+            let query = sqlx::query_scalar(AGENT_GROUP).bind(agent.0).bind_scope(self.scope());
+            let group: Option<u32> = query.fetch_optional(&mut *c).await?;
+            Ok((group, agent_overrides::load_by_ids(c, &ids).await?, group_pins(c).await?))
+        })?;
+        let group = GroupId(group.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?);
+        let nodes = overrides.remove(&agent).unwrap_or_default().pinned_nodes;
+        if !nodes.is_empty() {
+            return Ok(Some(Pin { nodes, origin: PinOrigin::Agent(String::new()) }));
+        }
+        Ok(groups.nearest(group).map(|group| self.to_pin(group)))
+    }
+
+    /// Returns the pins that are set on groups, followed by those on agents, each sorted by name.
+    #[boxed]
+    pub async fn pins(&self) -> Result<Vec<Pin>, StoreError> {
+        let mut conn = self.acquire().await?;
+        let (groups, agents) = run!(conn, "reading pins", |c| {
+            let query = sqlx::query_as(PINNED_AGENTS).bind_scope(self.scope());
+            let agents: Vec<(String, String)> = or_default_before_migration(query.fetch_all(&mut *c).await)?;
+            Ok((group_pins(c).await?, agents))
+        })?;
+        let mut groups: Vec<&GroupPin> =
+            groups.0.values().filter(|one| self.scope().contains(one.id.0)).collect();
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        let agents = agents.into_iter().map(|(name, json)| {
+            // As everywhere else, overrides that cannot be parsed count as empty.
+            let overrides: AgentOverrides = serde_json::from_str(&json).unwrap_or_default();
+            Pin { nodes: overrides.pinned_nodes, origin: PinOrigin::Agent(name) }
+        });
+        let pins = groups.into_iter().map(|group| self.to_pin(group)).chain(agents);
+        Ok(pins.filter(|pin| !pin.nodes.is_empty()).collect())
+    }
+
+    fn to_pin(&self, group: &GroupPin) -> Pin {
+        let origin = match self.scope().contains(group.id.0) {
+            true => PinOrigin::Group(group.name.clone()),
+            false => PinOrigin::HiddenGroup,
+        };
+        Pin { nodes: group.nodes.clone(), origin }
+    }
+}
+
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        effective_pin(agent: AgentId) -> Result<Option<Pin>, StoreError>;
+        pins() -> Result<Vec<Pin>, StoreError>;
+    }
+}

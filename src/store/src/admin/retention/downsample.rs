@@ -1,0 +1,313 @@
+//! Downsamples old numeric samples in place, so that years of data fit on a small disk.
+//! [`elpis_monitor::downsample`] decides which rows remain.
+//!
+//! A *pass* visits every module once and processes the samples that have become old enough since the previous
+//! pass. It works in batches: one transaction reads and locks rows, replaces them, and saves the progress.
+//! Nothing is therefore processed twice after an interruption, and a late sample is written either before or
+//! after the batch.
+
+mod settings;
+
+pub use settings::{CompactionSettings, CompactionSkipReason, SetCompaction};
+
+use crate::admin::jobs::SAVE_JOB_STATE;
+use crate::db::bulk::{Bulk, finite};
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
+use crate::ingest::late_samples::delete_samples_sql;
+use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, downsample_rows};
+use elpis_monitor::{Module, ModuleId, ModuleType};
+use serde::{Deserialize, Serialize};
+use sqlx::AssertSqlSafe;
+use sqlx::mysql::MySqlConnection;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+#[cfg(feature = "testdb")]
+pub(crate) use settings::{READ_SETTINGS, STATEMENTS as SETTINGS_STATEMENTS};
+
+const DAY: i64 = 86_400;
+/// Number of modules fetched per query.
+const MODULES_PER_QUERY: u32 = 200;
+/// Number of rows fetched per query.
+const ROWS_PER_QUERY: usize = 1000;
+/// Approximate number of rows that one batch replaces, and the maximum time it spends reading. Other writers
+/// may be waiting for its locks.
+const ROWS_PER_BATCH: usize = 500;
+const MAX_LOCK_TIME: Duration = Duration::from_millis(30);
+
+statements! {
+    /// Without the hint, MariaDB may read the index on `delete_pending` from its start.
+    NEXT_MODULES = "SELECT id_agent_module, id_type_module FROM tagent_module FORCE INDEX (PRIMARY) \
+        WHERE id_agent_module>=? AND delete_pending=0 ORDER BY id_agent_module LIMIT ?";
+    OLD_NUMBERS = "SELECT utimestamp, n, data FROM tagent_data WHERE id_agent_module=? AND utimestamp>=? AND utimestamp<? \
+        ORDER BY utimestamp, n LIMIT ? FOR UPDATE";
+}
+
+/// Lets readers find out which samples have been downsampled.
+pub(crate) const READ_PROGRESS: &str = "SELECT value FROM tjob_memory WHERE name='compaction'";
+
+const INSERT_DOWNSAMPLED: Bulk = Bulk {
+    head: "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES ",
+    row: "(?,?,?,?)",
+    tail: "",
+    idempotent: false,
+};
+
+#[cfg(feature = "testdb")]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![INSERT_DOWNSAMPLED.sql(2), delete_samples_sql("tagent_data")]
+}
+
+/// The progress of downsampling. Stored as JSON: fields may be added, but never changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Progress {
+    /// Samples older than this time have been downsampled.
+    #[serde(rename = "done")]
+    downsampled_before: i64,
+    /// The current pass, if any.
+    pass: Option<Pass>,
+}
+
+/// A pass in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Pass {
+    /// The pass processes samples older than this time.
+    #[serde(rename = "cut")]
+    cutoff: i64,
+    /// The current module. Modules with lower ids are finished.
+    module: u32,
+    /// The current module's samples older than this time are finished.
+    at: i64,
+}
+
+impl Progress {
+    /// Returns the time before which a module's samples may have been downsampled.
+    fn reach(&self, module: ModuleId) -> i64 {
+        let current = self.pass.as_ref().filter(|pass| module.0 <= pass.module);
+        current.map_or(0, |pass| pass.cutoff).max(self.downsampled_before)
+    }
+
+    /// Starts a pass once another day of samples is old enough, or resumes an interrupted one. Performs no
+    /// I/O.
+    fn start_or_resume(self, config: &CompactionSettings, now: i64) -> Progress {
+        let step_s = config.step_s();
+        let cutoff = (now - i64::from(config.days) * DAY).div_euclid(step_s) * step_s;
+        let due = self.pass.is_none() && cutoff - self.downsampled_before >= DAY;
+        let pass = if due { Some(Pass { cutoff, ..Pass::default() }) } else { self.pass };
+        Progress { pass, ..self }
+    }
+}
+
+/// The result of one downsampling run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CompactionOutcome {
+    /// The reason why the run did not start or stopped early.
+    pub skip_reason: Option<CompactionSkipReason>,
+    /// The number of rows deleted.
+    pub deleted: u64,
+    /// The number of rows inserted to replace them.
+    pub inserted: u64,
+    /// Whether the time ran out before the pass finished.
+    pub has_more: bool,
+    /// Whether no pass was due, because too few samples have aged since the last one.
+    pub is_idle: bool,
+    /// The duration of the longest transaction, which other writers may have waited for.
+    pub longest_transaction: Duration,
+}
+
+/// The result of one transaction.
+struct BatchOutcome {
+    progress: Progress,
+    deleted: usize,
+    inserted: usize,
+}
+
+impl Store {
+    /// Downsamples the samples that are old enough, running for about `time` at most.
+    #[boxed]
+    pub async fn compact(
+        &self,
+        w: &Writer,
+        now: i64,
+        time: Duration,
+    ) -> Result<CompactionOutcome, CommitError> {
+        let deadline = Instant::now() + time;
+        let config = self.compaction().await.map_err(CommitError::NotCommitted)?;
+        let mut outcome =
+            CompactionOutcome { skip_reason: config.skip_reason(), ..CompactionOutcome::default() };
+        if outcome.skip_reason.is_some() {
+            return Ok(outcome);
+        }
+        let mut progress = self.saved_state::<Progress>(w).await?.start_or_resume(&config, now);
+        outcome.is_idle = progress.pass.is_none();
+        while let Some(pass) = &progress.pass {
+            if Instant::now() >= deadline {
+                outcome.has_more = true;
+                break;
+            }
+            let modules = self.next_modules(pass.module).await.map_err(CommitError::NotCommitted)?;
+            let started = Instant::now();
+            let block: Result<Result<BatchOutcome, CompactionSkipReason>, TxAbort> =
+                fenced!(self, w, "downsampling old samples", |c| compact_batch(c, w, &progress, &modules)
+                    .await);
+            match block? {
+                Ok(block) => {
+                    progress = block.progress;
+                    outcome.deleted += block.deleted as u64;
+                    outcome.inserted += block.inserted as u64;
+                }
+                Err(skip_reason) => {
+                    outcome.skip_reason = Some(skip_reason);
+                    break;
+                }
+            }
+            let elapsed = started.elapsed();
+            outcome.longest_transaction = outcome.longest_transaction.max(elapsed);
+            // Leave half of the time to other writers.
+            sleep(elapsed).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Returns whether the module's samples since `from` may include downsampled ones.
+    pub(crate) async fn is_downsampled(&self, module: &Module, from: i64) -> Result<bool, StoreError> {
+        if !can_downsample(module.module_type) {
+            return Ok(false);
+        }
+        let mut conn = self.acquire().await?;
+        let json: Option<String> = run!(conn, "reading the downsampling progress", |c| {
+            Ok(or_default_before_migration(sqlx::query_scalar(READ_PROGRESS).fetch_optional(&mut *c).await)?)
+        })?;
+        let Some(json) = json.filter(|json| !json.is_empty()) else { return Ok(false) };
+        // The job reports unreadable progress. Until it is repaired, any sample may be affected.
+        Ok(serde_json::from_str::<Progress>(&json).map_or(true, |progress| from < progress.reach(module.id)))
+    }
+
+    async fn next_modules(&self, from: u32) -> Result<Vec<(u32, u16)>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading modules", |c| {
+            Ok(sqlx::query_as(NEXT_MODULES).bind(from).bind(MODULES_PER_QUERY).fetch_all(&mut *c).await?)
+        })
+    }
+}
+
+/// Continues the pass through some of `modules`, starting at the saved position. An empty list ends the pass.
+async fn compact_batch(
+    c: &mut MySqlConnection,
+    w: &Writer,
+    progress: &Progress,
+    modules: &[(u32, u16)],
+) -> Result<Result<BatchOutcome, CompactionSkipReason>, TxAbort> {
+    // Re-read the settings for each batch: once archiving is enabled, samples must stay unchanged.
+    let config = settings::read(c).await?;
+    if let Some(skip_reason) = config.skip_reason() {
+        return Ok(Err(skip_reason));
+    }
+    let mut progress = progress.clone();
+    let mut deleted: Vec<(u32, i64, u16)> = Vec::new();
+    let mut inserted: Vec<(u32, NumericRow)> = Vec::new();
+    let Some(pass) = &mut progress.pass else {
+        return Ok(Ok(BatchOutcome { progress, deleted: 0, inserted: 0 }));
+    };
+    let started = Instant::now();
+    'block: for (module, id_type) in modules {
+        if *module != pass.module {
+            (pass.module, pass.at) = (*module, 0);
+        }
+        while ModuleType::from_id(*id_type).is_some_and(can_downsample) {
+            if deleted.len() >= ROWS_PER_BATCH || started.elapsed() >= MAX_LOCK_TIME {
+                break 'block;
+            }
+            let from = pass.at.max(progress.downsampled_before).max(config.held_before);
+            let query = sqlx::query_as(OLD_NUMBERS).bind(module).bind(from).bind(pass.cutoff);
+            let rows: Vec<(i64, u16, f64)> = query.bind(ROWS_PER_QUERY as u64).fetch_all(&mut *c).await?;
+            let mut rows: Vec<NumericRow> = rows.into_iter().map(|(at, n, data)| ((at, n), data)).collect();
+            let resume_at = resume_point(&mut rows, config.step_s());
+            let DownsampleChanges { deleted: old, inserted: replacements } =
+                downsample_rows(&rows, config.step_s());
+            deleted.extend(old.into_iter().map(|(at, n)| (*module, at, n)));
+            inserted.extend(replacements.into_iter().map(|row| (*module, row)));
+            match resume_at {
+                Some(at) => pass.at = at,
+                None => break,
+            }
+        }
+        (pass.module, pass.at) = (module.saturating_add(1), 0);
+    }
+    if modules.is_empty() {
+        progress = Progress { downsampled_before: pass.cutoff, pass: None };
+    }
+    if !deleted.is_empty() {
+        let json = serde_json::to_string(&deleted).unwrap_or_default();
+        sqlx::query(AssertSqlSafe(delete_samples_sql("tagent_data"))).bind(json).execute(&mut *c).await?;
+    }
+    let bind = |q: &mut crate::db::bulk::Binder, (module, ((at, n), value)): &(u32, NumericRow)| {
+        q.add(*module);
+        q.add(*at);
+        q.add(*n);
+        q.add(finite(*value));
+    };
+    INSERT_DOWNSAMPLED.run(c, &inserted, |_| 32, bind).await?;
+    let memory = serde_json::to_string(&progress).unwrap_or_default();
+    sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(memory).execute(&mut *c).await?;
+    Ok(Ok(BatchOutcome { progress, deleted: deleted.len(), inserted: inserted.len() }))
+}
+
+/// Returns the time at which to resume if the module may have more rows. The rows of the last step are left
+/// for the next query, unless all rows belong to that step. Performs no I/O.
+fn resume_point(rows: &mut Vec<NumericRow>, step_s: i64) -> Option<i64> {
+    let last = rows.last().filter(|_| rows.len() >= ROWS_PER_QUERY)?.0.0;
+    let step_start = last.div_euclid(step_s) * step_s;
+    let complete_rows = rows.partition_point(|row| row.0.0 < step_start);
+    if complete_rows == 0 {
+        return Some(last + 1);
+    }
+    rows.truncate(complete_rows);
+    Some(step_start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_795_000_000;
+
+    #[test]
+    fn pass_covers_samples_aged_since_previous_pass() {
+        let config = CompactionSettings { days: 30, step_h: 1, ..CompactionSettings::default() };
+        let first = Progress::default().start_or_resume(&config, NOW);
+        let cutoff = first.pass.as_ref().unwrap().cutoff;
+        assert!(cutoff % 3600 == 0 && (NOW - 30 * DAY - 3600..=NOW - 30 * DAY).contains(&cutoff));
+        assert_eq!(
+            first.clone().start_or_resume(&config, NOW + 9999),
+            first,
+            "an interrupted pass must keep its cutoff"
+        );
+        let ended = Progress { downsampled_before: cutoff, pass: None };
+        assert_eq!(ended.clone().start_or_resume(&config, NOW + DAY - 3600), ended);
+        assert_eq!(ended.clone().start_or_resume(&config, NOW + DAY).pass.unwrap().cutoff, cutoff + DAY);
+        let later = CompactionSettings { days: 60, ..config };
+        assert_eq!(
+            ended.clone().start_or_resume(&later, NOW + DAY),
+            ended,
+            "a longer delay must not reset the progress"
+        );
+    }
+
+    #[test]
+    fn full_result_resumes_at_its_last_step() {
+        let every =
+            |s: i64| (0..ROWS_PER_QUERY as i64).map(|at| ((at * s, 0), 1.0)).collect::<Vec<NumericRow>>();
+        let mut rows = every(60);
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(16 * 3600), 960));
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (None, 960));
+        let mut rows = every(1);
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(1000), ROWS_PER_QUERY));
+    }
+}

@@ -1,0 +1,78 @@
+//! Signing in to the console: its settings, sessions, lockouts and second factors.
+
+mod factor_commands;
+mod factors;
+mod lockout_list;
+mod lockouts;
+mod session_list;
+mod sessions;
+mod settings;
+
+pub use factor_commands::{AddFactor, NewFactor, RemoveFactor, ReplaceRecoveryCodes, ResetFactors};
+pub use factors::{Factor, FactorProof, FactorType, FactorTypesByUser, UserFactors};
+pub use lockout_list::{Lockout, Unlock};
+pub use lockouts::{Admission, FailureCounter, UNKNOWN_USER_PREFIX};
+pub use session_list::{EndSessions, SessionOwner, SessionRow};
+pub use sessions::{ActiveSession, NewSession, OpenedSession, SessionTimes};
+pub use settings::{SIGN_IN_SETTINGS, SetSignIn, SignInSettings};
+
+use crate::StoreError;
+use crate::db::grants::TablePrivileges;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use sqlx::mysql::MySqlConnection;
+
+statements! {
+    DELETE_SOURCES = "DELETE FROM tsign_in_source WHERE id_user=?";
+}
+
+pub(crate) const PRIVILEGES: TablePrivileges = &[
+    ("tsign_in_failure", ["", "", "", "SIUD"]),
+    ("tsign_in_source", ["", "", "", "SIUD"]),
+    ("tuser_factor", ["", "", "", "SIUD"]),
+    ("tuser_recovery_code", ["", "", "", "SID"]),
+];
+
+/// Returns the name and SQL text of each statement that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let lists: &[&[(&str, &str)]] = match role {
+        crate::DbRole::Console => &[
+            STATEMENTS,
+            factor_commands::STATEMENTS,
+            factors::STATEMENTS,
+            lockout_list::STATEMENTS,
+            lockouts::STATEMENTS,
+            session_list::STATEMENTS,
+            sessions::STATEMENTS,
+            settings::STATEMENTS,
+        ],
+        _ => &[],
+    };
+    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
+}
+
+/// Deletes a user's second factors, lockouts and known sources, so that a new user of the same name inherits none.
+pub(crate) async fn delete_for_user(c: &mut MySqlConnection, user: &str) -> Result<(), sqlx::Error> {
+    for sql in [
+        factor_commands::DELETE_FACTORS,
+        factor_commands::DELETE_RECOVERY_CODES,
+        lockout_list::UNLOCK_USER,
+        DELETE_SOURCES,
+    ] {
+        or_default_before_migration(sqlx::query(sql).bind(user).execute(&mut *c).await)?;
+    }
+    Ok(())
+}
+
+/// Returns the result of a statement, or `None` if the schema has not been migrated for it yet.
+fn if_migrated<T>(result: Result<T, sqlx::Error>) -> Result<Option<T>, sqlx::Error> {
+    or_default_before_migration(result.map(Some))
+}
+
+/// Returns the result of a statement that cannot do without the migrated schema.
+fn require_migrated<T>(result: Result<T, sqlx::Error>) -> Result<T, TxAbort> {
+    let text = "this is unavailable until the update has finished and the database is migrated";
+    if_migrated(result)?.ok_or_else(|| StoreError::Conflict(text.to_owned()).into())
+}

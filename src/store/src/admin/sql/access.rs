@@ -1,0 +1,254 @@
+//! The settings of SQL access and the account's password, which are stored in `tconfig`.
+
+use super::install::{STATUS_TOKEN, Status};
+use crate::db::pool::run;
+use crate::db::scoped::reads;
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::{
+    Applied, AuditAction, AuditChange, Command, ScopedStore, Secret, SettingsUpdate, Store, StoreError, boxed,
+};
+use async_trait::async_trait;
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
+use elpis_monitor::check::definition::parse_host_port;
+use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_u32};
+use elpis_monitor::time::{Unit, parse_duration_in};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sqlx::mysql::MySqlConnection;
+
+/// The user name with which clients connect to the SQL port.
+pub const SQL_USER: &str = "report";
+pub(super) const SETTINGS_TOKEN: &str = "sql_access";
+const PASSWORD_TOKEN: &str = "sql_password";
+const AUDIT_KIND: &str = "settings";
+const AUDIT_NAME: &str = "SQL access";
+
+statements! {
+    READ = "SELECT token, value FROM tconfig WHERE token IN ('sql_access', 'sql_password', 'reporting_schema')";
+    LOCK_SETTINGS = "SELECT value FROM tconfig WHERE token='sql_access' FOR UPDATE";
+    SAVE = "INSERT INTO tconfig (token, value) VALUES (?, ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+}
+
+/// Returns the name and SQL text of each statement that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    use crate::DbRole::{Console, Worker};
+    let own = STATEMENTS.iter().filter(|(name, _)| role == Console || (role == Worker && *name == "READ"));
+    own.map(|(name, sql)| (format!("SQL_ACCESS_{name}"), (*sql).to_owned())).collect()
+}
+
+/// The settings of SQL access.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SqlSettings {
+    /// Whether the SQL port is open.
+    pub enabled: bool,
+    /// The maximum number of connections to each node's port.
+    pub max_connections: u32,
+    /// The time limit of a statement, in seconds.
+    pub time_limit_s: u32,
+    /// The replica of an external database, as `HOST` or `HOST:PORT`; empty = none.
+    pub replica: String,
+}
+
+impl Default for SqlSettings {
+    fn default() -> SqlSettings {
+        SqlSettings { enabled: false, max_connections: 20, time_limit_s: 30, replica: String::new() }
+    }
+}
+
+/// The definitions of the [`SqlSettings`].
+pub static SQL_ACCESS_SETTINGS: &[Setting<SqlSettings>] = &[
+    Setting {
+        name: "enabled",
+        label: "Enabled",
+        help: "Accept the read-only account on the SQL port of every console. Disabling it ends all sessions",
+        field_type: FieldType::Boolean,
+        applies_to: |_| true,
+        get: |settings| format_bool(settings.enabled),
+        set: |settings, input| parse_bool(input).map(|enabled| settings.enabled = enabled),
+    },
+    Setting {
+        name: "max_connections",
+        label: "Maximum connections",
+        help: "Connections that each node accepts at a time, from 1 to 100",
+        field_type: FieldType::Number,
+        applies_to: |_| true,
+        get: |settings| settings.max_connections.to_string(),
+        set: |settings, input| parse_u32(input, 1, 100).map(|count| settings.max_connections = count),
+    },
+    Setting {
+        name: "time_limit",
+        label: "Statement time limit (seconds)",
+        help: "How long a statement may run, from 1 s to 5 min",
+        field_type: FieldType::Duration,
+        applies_to: |_| true,
+        get: |settings| settings.time_limit_s.to_string(),
+        set: |settings, input| {
+            parse_duration_in(input, Unit::Seconds, 1..=300).map(|limit| settings.time_limit_s = limit)
+        },
+    },
+    Setting {
+        name: "replica",
+        label: "External replica",
+        help: "With an external database, the HOST:PORT of the replica that runs the statements; empty = the primary",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |settings| settings.replica.clone(),
+        set: |settings, input| {
+            if !input.trim().is_empty() {
+                parse_host_port(input.trim())?;
+            }
+            input.trim().clone_into(&mut settings.replica);
+            Ok(())
+        },
+    },
+];
+
+/// A challenge-response method of the MySQL protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuthMethod {
+    /// `mysql_native_password`.
+    Native,
+    /// `caching_sha2_password`.
+    CachingSha2,
+}
+
+/// The hashes with which a client's proof of the password is verified. Fast hashes suffice, because the password is random.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PasswordVerifier {
+    sha1: String,
+    sha256: String,
+    /// When the password was generated.
+    pub created: i64,
+}
+
+fn hash(algorithm: &'static Algorithm, parts: &[&[u8]]) -> Vec<u8> {
+    digest(algorithm, &parts.concat()).as_ref().to_vec()
+}
+
+impl PasswordVerifier {
+    fn new(password: &Secret, created: i64) -> PasswordVerifier {
+        let twice =
+            |algorithm| hex::encode(hash(algorithm, &[&hash(algorithm, &[password.expose().as_bytes()])]));
+        PasswordVerifier { sha1: twice(&SHA1_FOR_LEGACY_USE_ONLY), sha256: twice(&SHA256), created }
+    }
+
+    /// Returns whether `proof` is the response to `challenge` of a client that knows the password.
+    pub fn accepts(&self, method: AuthMethod, challenge: &[u8], proof: &[u8]) -> bool {
+        let (algorithm, stored) = match method {
+            AuthMethod::Native => (&SHA1_FOR_LEGACY_USE_ONLY, &self.sha1),
+            AuthMethod::CachingSha2 => (&SHA256, &self.sha256),
+        };
+        let Ok(stored) = hex::decode(stored) else { return false };
+        let mask = match method {
+            AuthMethod::Native => hash(algorithm, &[challenge, &stored]),
+            AuthMethod::CachingSha2 => hash(algorithm, &[&stored, challenge]),
+        };
+        let hashed_once: Vec<u8> = proof.iter().zip(&mask).map(|(a, b)| a ^ b).collect();
+        proof.len() == mask.len()
+            && verify_slices_are_equal(&hash(algorithm, &[&hashed_once]), &stored).is_ok()
+    }
+}
+
+/// Everything that is stored about SQL access.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SqlAccess {
+    /// The settings.
+    pub settings: SqlSettings,
+    /// The account's password; `None` = none has been generated.
+    pub password: Option<PasswordVerifier>,
+    /// Why the views are missing or outdated; `None` = they are current.
+    pub schema_problem: Option<String>,
+    /// The database server's version, by which clients choose their dialect.
+    pub server_version: String,
+}
+
+fn parse<T: serde::de::DeserializeOwned>(token: &str, value: &str) -> Result<T, StoreError> {
+    serde_json::from_str(value)
+        .map_err(|error| StoreError::Invalid(format!("{token} in tconfig is invalid: {error}")))
+}
+
+impl Store {
+    /// Returns the settings and status of SQL access.
+    #[boxed]
+    pub async fn sql_access(&self) -> Result<SqlAccess, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the settings of SQL access", |c| {
+            let rows: Vec<(String, String)> = sqlx::query_as(READ).fetch_all(&mut *c).await?;
+            let schema_problem =
+                Some("the views have not been created yet; this takes up to five minutes".to_owned());
+            let mut access = SqlAccess { schema_problem, ..SqlAccess::default() };
+            for (token, value) in rows {
+                match token.as_str() {
+                    SETTINGS_TOKEN => access.settings = parse(&token, &value)?,
+                    PASSWORD_TOKEN => access.password = Some(parse(&token, &value)?),
+                    STATUS_TOKEN => {
+                        access.schema_problem =
+                            Some(parse::<Status>(&token, &value)?.error).filter(|why| !why.is_empty());
+                    }
+                    _ => {}
+                }
+            }
+            if access.settings.enabled {
+                access.server_version = sqlx::query_scalar("SELECT VERSION()").fetch_one(&mut *c).await?;
+            }
+            Ok(access)
+        })
+    }
+}
+
+impl ScopedStore {
+    reads! {
+        Store, |store| store;
+        sql_access() -> Result<SqlAccess, StoreError>;
+    }
+}
+
+/// Changes the settings of SQL access.
+#[derive(Clone, Debug)]
+pub struct SetSqlAccess(pub SettingsUpdate<()>);
+
+#[async_trait]
+impl Command for SetSqlAccess {
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing the settings of SQL access";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let stored: Option<String> = sqlx::query_scalar(LOCK_SETTINGS).fetch_optional(&mut *c).await?;
+        let mut settings: SqlSettings =
+            stored.map(|text| parse(SETTINGS_TOKEN, &text)).transpose()?.unwrap_or_default();
+        let current = |name: &str| {
+            SQL_ACCESS_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&settings))
+        };
+        self.0.ensure_unchanged(AUDIT_NAME, current)?;
+        let changes =
+            apply_changes(SQL_ACCESS_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::Invalid)?;
+        if changes.is_empty() {
+            return Ok(Applied { output: (), affected: Vec::new() });
+        }
+        sqlx::query(SAVE).bind(SETTINGS_TOKEN).bind(json!(settings).to_string()).execute(c).await?;
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Changed, AUDIT_KIND, 0, AUDIT_NAME).with_changes(changes),
+        ))
+    }
+}
+
+/// Replaces the account's password, which must be random.
+#[derive(Clone, Debug)]
+pub struct SetSqlPassword(pub Secret);
+
+#[async_trait]
+impl Command for SetSqlPassword {
+    type Output = ();
+    const DESCRIPTION: &'static str = "replacing the password of the SQL account";
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let verifier = json!(PasswordVerifier::new(&self.0, now)).to_string();
+        sqlx::query(SAVE).bind(PASSWORD_TOKEN).bind(verifier).execute(c).await?;
+        Ok(Applied::single((), AuditChange::new(AuditAction::Changed, "password", 0, "of the SQL account")))
+    }
+}

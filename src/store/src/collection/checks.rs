@@ -1,0 +1,229 @@
+//! Commands that add network checks, copy them, and run one immediately.
+
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, GroupTargets, agent_scope, lookup};
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::monitoring::agents::create::{COUNT_ROW, add_modules, insert_agent};
+use crate::monitoring::agents::delete::{existing_module, touch_agent};
+use crate::{ServerKind, StoreError};
+use async_trait::async_trait;
+use elpis_monitor::{Agent, AgentId, Check, Module, ModuleId};
+use sqlx::mysql::MySqlConnection;
+use std::collections::BTreeMap;
+
+statements! {
+    FORCE = "UPDATE tagent_module SET flag=1 WHERE id_agent_module=? AND delete_pending=0";
+    AGENT_CHECKS = concat!("SELECT ", crate::db::columns::module_columns!(), " FROM tagent_module m WHERE m.id_agent=? \
+        AND m.id_module=2 AND m.delete_pending=0 ORDER BY m.id_agent_module");
+}
+
+/// A check to add.
+#[derive(Clone, Debug)]
+pub struct NewCheck {
+    /// Name of the agent, which is created if necessary; `None` = the agent named after the check's target.
+    pub agent: Option<String>,
+    /// The module, with its name, network type and `check`. The store assigns the agent, ID and position.
+    pub module: Module,
+}
+
+/// Adds checks. An existing check with the same settings is left unchanged. Fails if a different module
+/// already has the name.
+#[derive(Clone, Copy, Debug)]
+pub struct AddChecks<'a>(pub &'a [NewCheck]);
+
+impl AddChecks<'_> {
+    /// Maximum number of checks in one transaction.
+    pub const MAX_CHECKS: usize = 500;
+}
+
+#[async_trait]
+impl Command for AddChecks<'_> {
+    /// The stored modules in request order, each with whether it was created.
+    type Output = Vec<(Module, bool)>;
+    const DESCRIPTION: &'static str = "adding checks";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        for check in self.0 {
+            let target = check.module.check.as_ref().map_or("", |c| c.target.as_str());
+            let name = check.agent.as_deref().unwrap_or(target);
+            let is_check = check.module.module_type.is_network() && check.module.is_check();
+            if !is_check || name.is_empty() || name.len() > 255 {
+                return Err(StoreError::Invalid(format!(
+                    "the check {:?} requires a network module type, and an agent name or a target of \
+                     at most 255 bytes",
+                    check.module.name
+                )));
+            }
+            if check.module.name.is_empty() || check.module.name.chars().count() > 600 {
+                return Err(StoreError::Invalid("a check name must have 1 to 600 characters".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        let checks = self.0;
+        // Group by agent, in name order.
+        let mut by_agent: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (i, check) in checks.iter().enumerate() {
+            let target = check.module.check.as_ref().map(|c| c.target.clone()).unwrap_or_default();
+            by_agent.entry(check.agent.clone().unwrap_or(target)).or_default().push(i);
+        }
+        let names: Vec<&str> = by_agent.keys().map(String::as_str).collect();
+        let group = agent_scope::claim_names(c, &names, "").await?.unwrap_or(lookup::DEFAULT_GROUP);
+        // Lock agents first, then counters and rows in ID order, like every other writer.
+        let mut agents: BTreeMap<AgentId, (String, Vec<usize>)> = BTreeMap::new();
+        for (name, list) in by_agent {
+            let id =
+                insert_agent(c, &Agent { group, ..default_agent(&name, now) }, "the console", now).await?;
+            agents.entry(id).or_insert_with(|| (name, Vec::new())).1.extend(list);
+        }
+        // Another writer may have created one of the agents in the meantime.
+        agent_scope::require_ids(c, &agents.keys().copied().collect::<Vec<_>>()).await?;
+        // Lock all counters before the first agent's row, in the same order as a batch.
+        for id in agents.keys() {
+            sqlx::query(COUNT_ROW).bind(id.0).execute(&mut *c).await?;
+        }
+        let mut added: Vec<Option<(Module, bool)>> = vec![None; checks.len()];
+        let mut affected = Vec::new();
+        for (id, (agent, list)) in agents {
+            let modules: Vec<Module> = list.iter().map(|i| checks[*i].module.clone()).collect();
+            for (i, (module, new)) in list.into_iter().zip(add_modules(c, id, &modules, now).await?) {
+                if !new && !is_same(&module, &checks[i].module) {
+                    return Err(name_conflict(&module).into());
+                }
+                if new {
+                    affected.push(
+                        AuditChange::new(AuditAction::Added, "module", module.id.0, &module.name)
+                            .with_agent(&agent),
+                    );
+                }
+                added[i] = Some((module, new));
+            }
+        }
+        Ok(Applied { output: added.into_iter().flatten().collect(), affected })
+    }
+}
+
+/// Returns whether an existing check has the requested type and settings.
+fn is_same(existing: &Module, requested: &Module) -> bool {
+    let unforced = |module: &Module| module.check.clone().map(|check| Check { forced: false, ..check });
+    existing.module_type == requested.module_type && unforced(existing) == unforced(requested)
+}
+
+fn name_conflict(existing: &Module) -> StoreError {
+    let origin = match &existing.check {
+        Some(check) => format!("a check of {}", check.target),
+        None => "reported by the agent".to_owned(),
+    };
+    StoreError::Conflict(format!(
+        "the check was not added: the agent already has a module {:?} (ID {}, {origin}); choose another \
+         name for the check, or delete that module first",
+        existing.name, existing.id
+    ))
+}
+
+/// Returns a default agent with this name, for agents that are created for a check or by an operator.
+pub(crate) fn default_agent(name: &str, now: i64) -> Agent {
+    Agent {
+        name: name.to_owned(),
+        alias: name.to_owned(),
+        address: name.to_owned(),
+        group: lookup::DEFAULT_GROUP,
+        interval_s: 300,
+        os: 10,
+        last_contact: now,
+        ..Agent::default()
+    }
+}
+
+/// Copies one agent's checks to another agent. A target that is the source agent's address becomes the
+/// destination agent's address.
+#[derive(Clone, Debug)]
+pub struct CopyChecks {
+    /// The source agent: its name, alias or `id:N`.
+    pub from: String,
+    /// The destination agent: its name, alias or `id:N`.
+    pub to: String,
+}
+
+#[async_trait]
+impl Command for CopyChecks {
+    /// Number of checks created.
+    type Output = usize;
+    const DESCRIPTION: &'static str = "copying checks";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<usize>, TxAbort> {
+        // The copies contain the source's secrets, so being allowed to view it is not enough.
+        let (from, to) = (lookup::agent(c, &self.from).await?, lookup::agent(c, &self.to).await?);
+        let from = crate::monitoring::agents::commands::lock_agent(c, from).await?;
+        let to = crate::monitoring::agents::commands::lock_agent(c, to).await?;
+        let rows = sqlx::query(AGENT_CHECKS).bind(from.id.0).fetch_all(&mut *c).await?;
+        let checks =
+            rows.iter().map(|row| crate::db::columns::module(&mut crate::db::columns::Reader::new(row)));
+        let mut checks: Vec<Module> = checks.collect::<Result<_, _>>()?;
+        crate::db::encryption::modules::decrypt_modules(c, checks.iter_mut().collect()).await?;
+        for module in &mut checks {
+            let Some(check) = module.check.as_mut() else { continue };
+            check.forced = false;
+            let old = check.target.clone();
+            if old == from.address || old == from.name {
+                let new = if to.address.is_empty() { &to.name } else { &to.address };
+                elpis_monitor::check::http::replace_host(check, &old, new);
+                check.target.clone_from(new);
+                module.name = module.name.replace(&old, new);
+            }
+        }
+        if checks.is_empty() {
+            return Err(StoreError::Invalid(format!("agent {} has no checks to copy", from.alias)).into());
+        }
+        let stored = add_modules(c, to.id, &checks, now).await?;
+        let new = stored.iter().filter(|(_, new)| *new);
+        let affected: Vec<AuditChange> = new
+            .map(|(module, _)| {
+                AuditChange::new(AuditAction::Added, "module", module.id.0, &module.name)
+                    .with_agent(&to.alias)
+            })
+            .collect();
+        Ok(Applied { output: affected.len(), affected })
+    }
+}
+
+/// Runs a network check once, as soon as the node that owns it reads the change.
+#[derive(Clone, Copy, Debug)]
+pub struct RunCheck(pub ModuleId);
+
+#[async_trait]
+impl Command for RunCheck {
+    type Output = ();
+    const DESCRIPTION: &'static str = "forcing a check run";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let module = self.0;
+        let existing = existing_module(c, module).await?;
+        if existing.kind != u16::from(ServerKind::Network.number()) {
+            let text =
+                format!("module {module} is not a network check: its agent reports it on its own schedule");
+            return Err(StoreError::Invalid(text).into());
+        }
+        // Every writer locks the agent's row before the rows of its modules.
+        let alias = touch_agent(c, existing.agent).await?;
+        sqlx::query(FORCE).bind(module.0).execute(&mut *c).await?;
+        Ok(Applied::single(
+            (),
+            AuditChange::new(AuditAction::Run, "module", module.0, &existing.name).with_agent(&alias),
+        ))
+    }
+}

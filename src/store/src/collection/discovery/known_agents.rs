@@ -1,0 +1,61 @@
+//! Reads the agents of all groups with every address by which discovery can recognize them.
+
+use super::{HostSummary, decode};
+use crate::db::pool::run;
+use crate::db::statements::statements;
+use crate::{Store, StoreError, boxed};
+use elpis_monitor::AgentId;
+use sqlx::mysql::MySqlConnection;
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+statements! {
+    AGENTS = "SELECT a.id_agent, a.name, a.address, a.id_group, a.id_parent, \
+        CAST(JSON_EXTRACT(i.info, '$.addresses') AS CHAR) FROM tagent a LEFT JOIN tagent_info i ON i.id_agent=a.id_agent \
+        ORDER BY a.id_agent";
+    /// An agent has one address, so the further ones of a device are known only from the task that created its agent.
+    MULTIHOMED = "SELECT id_created_agent, summary FROM tdiscovery_host WHERE id_created_agent<>0 AND gone=0 \
+        AND JSON_LENGTH(summary, '$.addresses')>1";
+}
+
+/// An existing agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KnownAgent {
+    /// The agent's ID.
+    pub id: AgentId,
+    /// Its name.
+    pub name: String,
+    /// Its main, reported and discovered IP addresses.
+    pub addresses: Vec<IpAddr>,
+    pub(super) group: u32,
+    /// 0 = none.
+    pub(super) parent: AgentId,
+}
+
+pub(super) async fn load(c: &mut MySqlConnection) -> Result<Vec<KnownAgent>, sqlx::Error> {
+    let rows: Vec<(u32, String, String, u32, u32, Option<String>)> =
+        sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
+    let multihomed: Vec<(u32, String)> = sqlx::query_as(MULTIHOMED).fetch_all(c).await?;
+    let multihomed: HashMap<u32, String> = multihomed.into_iter().collect();
+    let mut agents = Vec::with_capacity(rows.len());
+    for (id, name, address, group, parent, reported) in rows {
+        let reported: Vec<String> = reported.as_deref().map(decode).transpose()?.unwrap_or_default();
+        let texts = [&address, &name].into_iter().chain(&reported);
+        let mut addresses: Vec<IpAddr> = texts.filter_map(|text| text.trim().parse().ok()).collect();
+        if let Some(summary) = multihomed.get(&id) {
+            addresses.extend(decode::<HostSummary>(summary)?.addresses);
+        }
+        addresses.dedup();
+        agents.push(KnownAgent { id: AgentId(id), name, addresses, group, parent: AgentId(parent) });
+    }
+    Ok(agents)
+}
+
+impl Store {
+    /// Returns all agents, for matching them with discovered hosts.
+    #[boxed]
+    pub async fn known_agents(&self) -> Result<Vec<KnownAgent>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the addresses of agents", |c| Ok(load(c).await?))
+    }
+}

@@ -1,0 +1,100 @@
+//! The cluster's keys for enrolled agents. They are created once, and replaced only if they cannot be decrypted.
+
+use crate::db::encryption::codec::{Codec, is_unreadable};
+use crate::db::encryption::columns::{ENDPOINT_BUNDLE, SIGNING_KEY};
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
+use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
+use elpis_agent_protocol::SigningKey;
+use sqlx::mysql::MySqlConnection;
+use std::sync::Arc;
+
+/// The ID of the only row.
+const ROW: &str = "1";
+
+statements! {
+    READ = "SELECT endpoint_bundle, pin, signing_key, ca_certificate FROM tagent_authority WHERE id=1";
+    CREATE = "INSERT INTO tagent_authority (id, endpoint_bundle, pin, signing_key, ca_certificate) VALUES (1,?,?,?,?) \
+        ON DUPLICATE KEY UPDATE id=id";
+    REPLACE = "UPDATE tagent_authority SET endpoint_bundle=?, pin=?, signing_key=?, ca_certificate=? WHERE id=1";
+    LOCK = "SELECT id FROM tagent_authority WHERE id=1 FOR UPDATE";
+}
+
+/// The cluster's keys for enrolled agents.
+#[derive(Clone, Debug)]
+pub struct Authority {
+    /// The certificate and private key that every node presents to enrolled agents, as PEM.
+    pub endpoint_bundle: Secret,
+    /// The pin of that certificate.
+    pub pin: String,
+    /// The key that signs agents' certificates and remote configurations.
+    pub signing_key: Arc<SigningKey>,
+    /// The CA certificate of `signing_key`, as PEM.
+    pub ca_certificate: String,
+}
+
+/// Returns the keys, or `None` if they have not been created yet.
+pub(crate) async fn read_authority(c: &mut MySqlConnection) -> Result<Option<Authority>, StoreError> {
+    let row: Option<(String, String, Vec<u8>, String)> =
+        or_default_before_migration(sqlx::query_as(READ).fetch_optional(&mut *c).await)?;
+    let Some((bundle, pin, key, ca_certificate)) = row else { return Ok(None) };
+    let mut codec = Codec::default();
+    let bundle = codec.decrypt(c, &ENDPOINT_BUNDLE, ROW, bundle).await?;
+    let key = codec.decrypt_bytes(c, &SIGNING_KEY, ROW, key).await?.filter(|_| !is_unreadable(&bundle));
+    let key = key.ok_or_else(|| {
+        let text = "the cluster's keys for enrolled agents cannot be decrypted; run `elpis secret recover` with the \
+            backup key or, if that is lost, `elpis secret discard`";
+        StoreError::Conflict(text.to_owned())
+    })?;
+    let signing_key = SigningKey::from_pkcs8(&key).map_err(|error| sqlx::Error::Decode(error.into()))?;
+    let (endpoint_bundle, signing_key) = (Secret::new(bundle), Arc::new(signing_key));
+    Ok(Some(Authority { endpoint_bundle, pin, signing_key, ca_certificate }))
+}
+
+/// Executes `CREATE` or `REPLACE`.
+async fn write(c: &mut MySqlConnection, sql: &'static str, candidate: &Authority) -> Result<(), TxAbort> {
+    let key = candidate.signing_key.to_pkcs8().map_err(|error| StoreError::Invalid(error.to_string()))?;
+    let mut codec = Codec::default();
+    let key = codec.encrypt_bytes(c, &SIGNING_KEY, ROW, &key).await?;
+    let bundle = codec.encrypt(c, &ENDPOINT_BUNDLE, ROW, candidate.endpoint_bundle.expose()).await?;
+    let query = sqlx::query(sql).bind(bundle).bind(&candidate.pin);
+    let created = query.bind(key).bind(&candidate.ca_certificate).execute(&mut *c).await;
+    created.map(drop).map_err(super::explain_outdated_schema)
+}
+
+/// Replaces the keys. Every enrolled agent must then be enrolled again. The caller holds the [`lock`].
+pub(crate) async fn replace(c: &mut MySqlConnection, new: &Authority) -> Result<(), TxAbort> {
+    write(c, REPLACE, new).await
+}
+
+/// Stores `candidate` unless the cluster has keys already, and returns the keys in use. Locks the row.
+pub(super) async fn ensure(c: &mut MySqlConnection, candidate: &Authority) -> Result<Authority, TxAbort> {
+    write(c, CREATE, candidate).await?;
+    read_authority(c).await?.ok_or_else(|| StoreError::NotFound("enrollment key".to_owned()).into())
+}
+
+/// Serializes changes of tokens and identities until the transaction ends.
+pub(crate) async fn lock(c: &mut MySqlConnection) -> Result<(), TxAbort> {
+    sqlx::query(LOCK).fetch_optional(c).await.map(|_| ()).map_err(super::explain_outdated_schema)
+}
+
+impl Store {
+    /// Stores `candidate` unless the cluster has keys already, and returns the keys in use.
+    #[boxed]
+    pub async fn ensure_agent_authority(
+        &self,
+        w: &Writer,
+        candidate: &Authority,
+    ) -> Result<Authority, CommitError> {
+        Ok(fenced!(self, w, "creating the enrollment keys", |c| ensure(c, candidate).await)?)
+    }
+
+    /// Returns the cluster's keys for enrolled agents, or `None` if they have not been created yet.
+    #[boxed]
+    pub async fn agent_authority(&self) -> Result<Option<Authority>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the enrollment keys", |c| read_authority(c).await)
+    }
+}

@@ -1,0 +1,283 @@
+//! Enrollment tokens. Only their SHA-256 digests are stored.
+
+use super::authority::{self, Authority};
+use crate::db::columns::Reader;
+use crate::db::command::{CommandScope, GroupTargets, top_group};
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::{Applied, AuditAction, AuditChange, Command, Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
+use elpis_agent_protocol::sha256_hex;
+use elpis_monitor::setting::parse_line;
+use elpis_monitor::{GroupId, normalize_name};
+use sqlx::mysql::{MySqlConnection, MySqlRow};
+
+const KIND: &str = "enrollment token";
+/// The ID of the group for agents that name none.
+const DEFAULT_GROUP: u32 = 10;
+/// Maximum number of stored tokens. Beyond it, the oldest unusable ones are deleted.
+const MAX_TOKENS: usize = 1_000;
+const MAX_USES: u32 = 100_000;
+const MAX_LIFETIME_S: u32 = 366 * 86_400;
+/// How long an expired token stays in the list, in seconds.
+const RETENTION_S: i64 = 30 * 86_400;
+
+macro_rules! select_tokens {
+    () => {
+        "SELECT t.id, t.description, t.id_group, g.name, t.name_pattern, t.max_uses, t.uses, t.created_by, t.created_at, \
+         t.expires_at, t.revoked FROM tenrollment_token t LEFT JOIN tgroup g ON g.id_group=t.id_group"
+    };
+}
+
+statements! {
+    ALL = concat!(select_tokens!(), " ORDER BY t.id DESC");
+    BY_HASH = concat!(select_tokens!(), " WHERE t.token_hash=?");
+    GROUPS = "SELECT id_group, name FROM tgroup ORDER BY name";
+    INSERT = "INSERT INTO tenrollment_token (token_hash, description, id_group, name_pattern, max_uses, created_by, \
+        created_at, expires_at) VALUES (?,?,?,?,?,?,?,?)";
+    MARK_GROUP_LIMITED = "UPDATE tenrollment_token SET group_limited=1 WHERE id=?";
+    COUNT_USE = "UPDATE tenrollment_token SET uses=uses+1 WHERE id=?";
+    REVOKE = "UPDATE tenrollment_token SET revoked=1 WHERE id=?";
+    PURGE = "DELETE FROM tenrollment_token WHERE expires_at<? OR id=?";
+}
+
+/// An enrollment token, without its secret. Times are Unix seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Token {
+    /// ID.
+    pub id: u32,
+    /// What it is for.
+    pub description: String,
+    /// The group of the agents that it enrolls.
+    pub group: GroupId,
+    /// That group's name; `None` = the group was deleted.
+    pub group_name: Option<String>,
+    /// The agent names that it may enroll, with `*` as a wildcard; empty = any.
+    pub name_pattern: String,
+    /// The number of agents that it may enroll.
+    pub max_uses: u32,
+    /// The number of agents that it has enrolled.
+    pub uses: u32,
+    /// The user who created it.
+    pub created_by: String,
+    /// When it was created.
+    pub created_at: i64,
+    /// When it expires.
+    pub expires_at: i64,
+    /// Whether an operator has revoked it.
+    pub is_revoked: bool,
+}
+
+/// Whether a token can enroll agents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenState {
+    /// It can.
+    Active,
+    /// An operator has revoked it.
+    Revoked,
+    /// It has enrolled its maximum number of agents.
+    UsedUp,
+    /// Its lifetime is over.
+    Expired,
+    /// Its group no longer exists.
+    GroupDeleted,
+}
+
+impl Token {
+    /// Returns the state at the cluster time `now`.
+    pub fn state(&self, now: i64) -> TokenState {
+        match self.group_name {
+            _ if self.is_revoked => TokenState::Revoked,
+            _ if self.uses >= self.max_uses => TokenState::UsedUp,
+            _ if now >= self.expires_at => TokenState::Expired,
+            None => TokenState::GroupDeleted,
+            Some(_) => TokenState::Active,
+        }
+    }
+}
+
+fn token(row: &MySqlRow) -> Result<Token, sqlx::Error> {
+    let mut r = Reader::new(row);
+    Ok(Token {
+        id: r.take()?,
+        description: r.take()?,
+        group: GroupId(r.take()?),
+        group_name: r.take()?,
+        name_pattern: r.take()?,
+        max_uses: r.take()?,
+        uses: r.take()?,
+        created_by: r.take()?,
+        created_at: r.take()?,
+        expires_at: r.take()?,
+        is_revoked: r.flag()?,
+    })
+}
+
+fn hash(secret: &Secret) -> String {
+    sha256_hex(secret.expose().trim().as_bytes())
+}
+
+async fn read_all(c: &mut MySqlConnection) -> Result<Vec<Token>, sqlx::Error> {
+    or_default_before_migration(sqlx::query(ALL).fetch_all(c).await)?.iter().map(token).collect()
+}
+
+pub(super) async fn read_by_secret(
+    c: &mut MySqlConnection,
+    secret: &Secret,
+) -> Result<Option<Token>, sqlx::Error> {
+    let row = or_default_before_migration(sqlx::query(BY_HASH).bind(hash(secret)).fetch_optional(c).await)?;
+    row.as_ref().map(token).transpose()
+}
+
+impl Store {
+    /// Returns all enrollment tokens, newest first.
+    #[boxed]
+    pub async fn enrollment_tokens(&self) -> Result<Vec<Token>, StoreError> {
+        let mut conn = self.acquire().await?;
+        let tokens: Vec<Token> = run!(conn, "reading the enrollment tokens", |c| Ok(read_all(c).await?))?;
+        Ok(tokens.into_iter().filter(|token| self.scope().contains(token.group.0)).collect())
+    }
+
+    /// Returns the token with this secret, whatever its state.
+    #[boxed]
+    pub async fn enrollment_token(&self, secret: &Secret) -> Result<Option<Token>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading an enrollment token", |c| Ok(read_by_secret(c, secret).await?))
+    }
+}
+
+/// Creates a token, and the cluster's keys if they do not exist yet.
+#[derive(Clone, Debug)]
+pub struct CreateToken {
+    /// The random secret.
+    pub secret: Secret,
+    /// What the token is for.
+    pub description: String,
+    /// The name of the group; empty = the default group.
+    pub group: String,
+    /// The agent names that it may enroll; empty = any.
+    pub name_pattern: String,
+    /// The number of agents that it may enroll.
+    pub max_uses: u32,
+    /// Seconds until it expires.
+    pub lifetime_s: u32,
+    /// The user who creates it.
+    pub created_by: String,
+    /// The keys to store if the cluster has none yet.
+    pub new_authority: Authority,
+}
+
+impl CreateToken {
+    async fn find_group(&self, c: &mut MySqlConnection) -> Result<(u32, String), TxAbort> {
+        let (wanted, scope) = (normalize_name(&self.group), CommandScope::current());
+        if wanted.is_empty() && !scope.write.contains(DEFAULT_GROUP) {
+            return top_group(c, "group: choose one of your groups").await.map(|(id, name)| (id.0, name));
+        }
+        let mut groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(c).await?;
+        groups.retain(|(id, _)| scope.view.contains(*id));
+        let found = groups.into_iter().find(|(id, name)| match wanted.is_empty() {
+            true => *id == DEFAULT_GROUP,
+            false => normalize_name(name) == wanted,
+        });
+        let text = || format!("group: there is no group {:?}; `elpis group list` shows them", self.group);
+        found.ok_or_else(|| StoreError::Invalid(text()).into())
+    }
+}
+
+#[async_trait]
+impl Command for CreateToken {
+    /// The token and the cluster's keys.
+    type Output = (Token, Authority);
+    const DESCRIPTION: &'static str = "creating an enrollment token";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        let errors = [
+            parse_line(&self.description, 200).err().map(|why| format!("description: {why}")),
+            parse_line(&self.name_pattern, 255).err().map(|why| format!("names: {why}")),
+            (!(1..=MAX_USES).contains(&self.max_uses))
+                .then(|| format!("uses: enter a number from 1 to {MAX_USES}")),
+            (!(1..=MAX_LIFETIME_S).contains(&self.lifetime_s))
+                .then(|| "expires: enter a duration of at most 366 days, such as 1h or 30d".to_owned()),
+        ];
+        let errors: Vec<String> = errors.into_iter().flatten().collect();
+        if errors.is_empty() { Ok(()) } else { Err(StoreError::Invalid(errors.join("\n"))) }
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        let authority = authority::ensure(c, &self.new_authority).await?;
+        if let Some(token) = read_by_secret(c, &self.secret).await? {
+            return Ok(Applied { output: (token, authority), affected: Vec::new() });
+        }
+        let (group, group_name) = self.find_group(c).await?;
+        CommandScope::current().require_write(group)?;
+        let tokens = read_all(c).await?;
+        let evicted = match tokens.iter().rfind(|token| token.state(now) != TokenState::Active) {
+            _ if tokens.len() < MAX_TOKENS => 0,
+            Some(oldest) => oldest.id,
+            None => {
+                let text = format!("a cluster can have at most {MAX_TOKENS} active tokens; revoke one first");
+                return Err(StoreError::Conflict(text).into());
+            }
+        };
+        sqlx::query(PURGE).bind(now - RETENTION_S).bind(evicted).execute(&mut *c).await?;
+        let mut token = Token {
+            description: self.description.trim().to_owned(),
+            group: GroupId(group),
+            group_name: Some(group_name.clone()),
+            name_pattern: self.name_pattern.trim().to_owned(),
+            max_uses: self.max_uses,
+            created_by: self.created_by.clone(),
+            created_at: now,
+            expires_at: now + i64::from(self.lifetime_s),
+            ..Token::default()
+        };
+        let query = sqlx::query(INSERT).bind(hash(&self.secret)).bind(&token.description).bind(group);
+        let query = query.bind(&token.name_pattern).bind(token.max_uses).bind(&token.created_by);
+        let inserted = query.bind(now).bind(token.expires_at).execute(&mut *c).await?;
+        token.id = u32::try_from(inserted.last_insert_id()).unwrap_or(0);
+        if CommandScope::current().is_limited() {
+            sqlx::query(MARK_GROUP_LIMITED).bind(token.id).execute(&mut *c).await?;
+        }
+        let names = if token.name_pattern.is_empty() { "*" } else { &token.name_pattern };
+        let scope = format!(
+            "group {group_name}, names {names}, uses {}, valid for {} s",
+            self.max_uses, self.lifetime_s
+        );
+        let change = AuditChange::new(AuditAction::Added, KIND, token.id, &token.id.to_string());
+        Ok(Applied::single((token, authority), change.with_summary(scope)))
+    }
+}
+
+/// Revokes the token with this ID. The agents that it has enrolled are not affected.
+#[derive(Clone, Copy, Debug)]
+pub struct RevokeToken(pub u32);
+
+#[async_trait]
+impl Command for RevokeToken {
+    type Output = ();
+    const DESCRIPTION: &'static str = "revoking an enrollment token";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        authority::lock(c).await?;
+        let id = self.0;
+        let not_found =
+            || StoreError::NotFound(format!("enrollment token {id}; `elpis agent token list` shows them"));
+        let token = read_all(c).await?.into_iter().find(|token| token.id == id).ok_or_else(not_found)?;
+        CommandScope::current().require(token.group.0, not_found)?;
+        if token.is_revoked {
+            return Ok(Applied { output: (), affected: Vec::new() });
+        }
+        sqlx::query(REVOKE).bind(id).execute(c).await?;
+        Ok(Applied::single((), super::revocation(KIND, id, &id.to_string())))
+    }
+}

@@ -1,0 +1,120 @@
+//! Agent overrides: the settings that operators make beyond the agent's row. The table was added in schema 4;
+//! see [`crate::monitoring::agents::info`] for how a missing table is handled.
+
+use crate::db::bulk::{Binder, Bulk};
+use crate::db::columns::Reader;
+use crate::db::pool::run;
+use crate::db::schema_state::is_schema_outdated;
+use crate::db::scoped::{BindScope, agent_in_scope};
+use crate::db::statements::statements;
+use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
+use crate::{Store, StoreError, boxed};
+use elpis_monitor::{AgentId, AgentOverrides};
+use sqlx::AssertSqlSafe;
+use sqlx::mysql::MySqlConnection;
+use std::collections::HashMap;
+
+const LOAD: &str = "SELECT o.id_agent, o.own FROM tagent a JOIN tagent_own o ON o.id_agent=a.id_agent WHERE ";
+const WRITE: Bulk = Bulk {
+    head: "INSERT INTO tagent_own (id_agent, own) VALUES ",
+    row: "(?,?)",
+    tail: " ON DUPLICATE KEY UPDATE own=VALUES(own)",
+    idempotent: true,
+};
+
+statements! {
+    BY_AGENT_IDS = "SELECT o.id_agent, o.own FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent_own o ON o.id_agent=v.id";
+    ALL = concat!("SELECT o.id_agent, o.own FROM tagent_own o WHERE ", agent_in_scope!("o.id_agent"));
+}
+
+#[cfg(feature = "testdb")]
+pub(crate) fn load_statements() -> Vec<String> {
+    vec![in_list_sql(LOAD, "a.shard", KEYS_PER_QUERY)]
+}
+#[cfg(feature = "testdb")]
+pub(crate) fn operator_statements() -> Vec<String> {
+    vec![WRITE.sql(2)]
+}
+
+fn read(rows: &[sqlx::mysql::MySqlRow]) -> Result<HashMap<AgentId, AgentOverrides>, sqlx::Error> {
+    let read = |row: &sqlx::mysql::MySqlRow| {
+        let mut r = Reader::new(row);
+        let (agent, overrides) = (AgentId(r.take()?), r.take::<String>()?);
+        Ok((agent, serde_json::from_str(&overrides).unwrap_or_default()))
+    };
+    rows.iter().map(read).collect()
+}
+
+fn read_or_empty(
+    rows: Result<Vec<sqlx::mysql::MySqlRow>, sqlx::Error>,
+) -> Result<HashMap<AgentId, AgentOverrides>, sqlx::Error> {
+    match rows {
+        Err(error) if is_schema_outdated(&error) => Ok(HashMap::new()),
+        rows => read(&rows?),
+    }
+}
+
+/// Loads the overrides of agents selected by shard or id.
+pub(crate) async fn load(
+    c: &mut MySqlConnection,
+    column: &'static str,
+    keys: &[u32],
+) -> Result<HashMap<AgentId, AgentOverrides>, sqlx::Error> {
+    let mut query = sqlx::query(AssertSqlSafe(in_list_sql(LOAD, column, KEYS_PER_QUERY)));
+    for key in pad_keys(keys, KEYS_PER_QUERY) {
+        query = query.bind(*key);
+    }
+    read_or_empty(query.fetch_all(&mut *c).await)
+}
+
+/// Loads the overrides of the agents in a JSON list of ids.
+pub(crate) async fn load_by_ids(
+    c: &mut MySqlConnection,
+    ids: &str,
+) -> Result<HashMap<AgentId, AgentOverrides>, sqlx::Error> {
+    read_or_empty(sqlx::query(BY_AGENT_IDS).bind(ids).fetch_all(&mut *c).await)
+}
+
+/// Writes changed overrides. The caller must hold the locks on the agent rows.
+pub(crate) async fn write(
+    c: &mut MySqlConnection,
+    rows: &[(AgentId, AgentOverrides)],
+) -> Result<(), StoreError> {
+    let rows: Vec<(u32, String)> = rows
+        .iter()
+        .map(|(agent, overrides)| (agent.0, serde_json::to_string(overrides).unwrap_or_default()))
+        .collect();
+    let bind = |q: &mut Binder, (agent, overrides): &(u32, String)| {
+        q.add(*agent);
+        q.add(overrides.as_str());
+    };
+    WRITE.run(c, &rows, |(_, overrides)| overrides.len() + 16, bind).await.map_err(|error| {
+        if !is_schema_outdated(&error) {
+            return error.into();
+        }
+        let why = "this setting cannot be saved while the cluster is being updated; try again when all nodes run \
+            the new version";
+        StoreError::Invalid(why.to_owned())
+    })
+}
+
+impl Store {
+    /// Returns the overrides of all agents.
+    #[boxed]
+    pub async fn all_agent_overrides(&self) -> Result<HashMap<AgentId, AgentOverrides>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading agents", |c| Ok(read_or_empty(
+            sqlx::query(ALL).bind_scope(self.scope()).fetch_all(&mut *c).await
+        )?))
+    }
+
+    /// Returns the overrides of one agent.
+    #[boxed]
+    pub async fn agent_overrides(&self, agent: AgentId) -> Result<AgentOverrides, StoreError> {
+        let mut conn = self.acquire().await?;
+        let ids = format!("[{agent}]");
+        let mut found = run!(conn, "reading an agent", |c| Ok(load_by_ids(c, &ids).await?))?;
+        Ok(found.remove(&agent).unwrap_or_default())
+    }
+}

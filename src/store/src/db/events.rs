@@ -1,0 +1,3 @@
+//! Inserts events.
+
+pub(crate) mod validation;

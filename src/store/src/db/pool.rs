@@ -1,0 +1,305 @@
+//! The connection pool: one pool per database epoch, timeouts, and the handling of connections after a
+//! failure.
+
+mod connections;
+mod primary;
+mod work;
+
+pub use primary::Routing;
+pub(crate) use primary::ServerState;
+
+use crate::admin::secrets::ConversionPosition;
+use crate::db::encryption::key_cache::KeyCache;
+use crate::{Endpoint, Scope, StoreError, boxed};
+use connections::{Pool, Pooled};
+use parking_lot::{Mutex, RwLock};
+use primary::PrimaryTracker;
+use sqlx::mysql::MySqlConnection;
+use sqlx::{AssertSqlSafe, Executor};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::Instant;
+
+/// A callback that returns this node's session if its lease is currently valid, and otherwise `None`. Called
+/// immediately before each COMMIT.
+pub type LeaseCheck = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+
+/// Timeout for one unit of work on a connection.
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+tokio::task_local! {
+    /// Set inside [`Store::cancel_queries_on_drop`].
+    static CANCEL_ON_DROP: ();
+}
+
+/// This process's handle to the database. Clones share the pool and all state.
+#[derive(Clone)]
+pub struct Store(pub(crate) Arc<Inner>, Scope);
+
+pub(crate) struct Inner {
+    pool: RwLock<Pool>,
+    epoch: watch::Sender<u64>,
+    max_connections: u32,
+    routing: Routing,
+    /// Locked before `pool`.
+    tracker: Mutex<PrimaryTracker>,
+    pub(crate) lease_check: LeaseCheck,
+    pub(crate) list_runs: AtomicBool,
+    /// Whether values packed into the agents' contact rows are supported: by all versions that read this
+    /// database, and by its schema.
+    packing_supported: [AtomicBool; 2],
+    pub(crate) missed_infos: crate::monitoring::agents::info::MissedInfos,
+    pub(crate) sample_counts: crate::admin::storage::sample_counts::PendingCounts,
+    pub(crate) history: crate::admin::history::HistoryClient,
+    pub(crate) module_names: tokio::sync::Mutex<Option<crate::monitoring::modules::names::NameCache>>,
+    pub(crate) key_cache: Arc<KeyCache>,
+    pub(crate) conversion: Mutex<ConversionPosition>,
+}
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Store").field("epoch", &*self.0.epoch.borrow()).finish_non_exhaustive()
+    }
+}
+
+/// A connection in use. If it is dropped during work (a cancelled future), it is closed rather than reused,
+/// because the next user would read the response meant for the previous one.
+pub(crate) struct Conn {
+    conn: Option<Pooled>,
+    epoch: watch::Receiver<u64>,
+    busy: bool,
+    key_cache: Arc<KeyCache>,
+    /// A permit from a concurrency limit, released together with the connection.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// The pool and this connection's identity, if an abandoned query should be cancelled.
+    cancel: Option<(Pool, ConnectionId)>,
+}
+
+/// The ID of a server, and its ID for a connection.
+type ConnectionId = (u64, u64);
+
+impl Store {
+    /// Opens the pool and one connection, so that a wrong address or account is reported immediately.
+    #[boxed]
+    pub async fn connect(
+        e: &Endpoint,
+        max_connections: u32,
+        lease_check: LeaseCheck,
+    ) -> Result<Store, StoreError> {
+        Store::connect_with(e, Routing::Any, max_connections, lease_check).await
+    }
+
+    /// Like [`Store::connect`], but uses only the servers that `routing` allows.
+    #[boxed]
+    pub async fn connect_with(
+        e: &Endpoint,
+        routing: Routing,
+        max_connections: u32,
+        lease_check: LeaseCheck,
+    ) -> Result<Store, StoreError> {
+        let pool = Pool::new(e.options()?, max_connections, routing);
+        let inner = Inner {
+            pool: RwLock::new(pool),
+            epoch: watch::Sender::new(e.epoch),
+            max_connections,
+            routing,
+            tracker: Mutex::new(PrimaryTracker::new(Instant::now())),
+            lease_check,
+            list_runs: AtomicBool::new(true),
+            packing_supported: Default::default(),
+            missed_infos: crate::monitoring::agents::info::MissedInfos::default(),
+            sample_counts: crate::admin::storage::sample_counts::PendingCounts::default(),
+            history: crate::admin::history::HistoryClient::default(),
+            module_names: tokio::sync::Mutex::default(),
+            key_cache: Arc::default(),
+            conversion: Mutex::default(),
+        };
+        let store = Store(Arc::new(inner), Scope::All);
+        store.ping().await?;
+        Ok(store)
+    }
+
+    /// Returns a handle whose scoped reads return only the objects in `scope`.
+    pub(crate) fn with_scope(&self, scope: Scope) -> Store {
+        Store(self.0.clone(), scope)
+    }
+
+    /// Returns the groups to which this handle's scoped reads are limited.
+    pub(crate) fn scope(&self) -> &Scope {
+        &self.1
+    }
+
+    /// Switches to the endpoint of a new epoch. Running work is aborted (its outcome may be unknown), all
+    /// connections are closed, and new ones use the new address. Does nothing unless the epoch is newer.
+    #[boxed]
+    pub async fn switch(&self, e: &Endpoint) -> Result<(), StoreError> {
+        let pool = Pool::new(e.options()?, self.0.max_connections, self.0.routing);
+        let old = {
+            let mut tracker = self.tracker();
+            let mut guard = self.0.pool.write();
+            if e.epoch <= *self.0.epoch.borrow() {
+                return Ok(());
+            }
+            tracker.reset(Instant::now());
+            self.0.epoch.send_replace(e.epoch);
+            std::mem::replace(&mut *guard, pool)
+        };
+        self.set_schema_supports_packing(false);
+        old.close();
+        self.ping().await
+    }
+
+    /// Checks that the server responds.
+    #[boxed]
+    pub async fn ping(&self) -> Result<(), StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "testing the connection", |c| {
+            c.execute("SELECT 1").await?;
+            Ok(())
+        })
+    }
+
+    /// Returns the path of the database's Unix socket, if it is reached through one.
+    pub(crate) fn socket(&self) -> Option<PathBuf> {
+        let pool = self.0.pool.read();
+        pool.options().get_socket().cloned()
+    }
+
+    /// Returns the epoch of the current endpoint.
+    pub fn epoch(&self) -> u64 {
+        *self.0.epoch.borrow()
+    }
+
+    /// Enables or disables the packed list of executions in the run history. Counts and changes are always
+    /// stored.
+    pub fn set_list_runs(&self, on: bool) {
+        self.0.list_runs.store(on, Ordering::Relaxed);
+    }
+
+    /// Sets whether every version that reads this database supports values packed into the agents' contact
+    /// rows. Until they do and the schema's view does too, each changed value is written to the module's own
+    /// state row.
+    pub fn set_packing_supported(&self, supported: bool) {
+        self.0.packing_supported[0].store(supported, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_schema_supports_packing(&self, supported: bool) {
+        self.0.packing_supported[1].store(supported, Ordering::Relaxed);
+    }
+
+    pub(crate) fn packs_values(&self) -> bool {
+        self.0.packing_supported.iter().all(|supported| supported.load(Ordering::Relaxed))
+    }
+
+    #[boxed]
+    pub(crate) async fn acquire(&self) -> Result<Conn, StoreError> {
+        let (mut conn, pool) = if self.is_external() {
+            self.acquire_primary().await?
+        } else {
+            let (pool, epoch) = self.current_pool();
+            (self.take_connection(&pool, epoch).await?, pool)
+        };
+        if CANCEL_ON_DROP.try_with(|()| ()).is_ok() {
+            conn.cancel = Some((pool, Box::pin(conn.id()).await?));
+        }
+        Ok(conn)
+    }
+
+    fn current_pool(&self) -> (Pool, watch::Receiver<u64>) {
+        let guard = self.0.pool.read();
+        (guard.clone(), self.0.epoch.subscribe())
+    }
+
+    async fn take_connection(&self, pool: &Pool, epoch: watch::Receiver<u64>) -> Result<Conn, StoreError> {
+        let conn = pool.acquire().await?;
+        let key_cache = self.0.key_cache.clone();
+        Ok(Conn { conn: Some(conn), epoch, busy: false, key_cache, permit: None, cancel: None })
+    }
+
+    /// Runs reads so that the server also cancels their queries when they are dropped or time out. Otherwise
+    /// the server only notices the closed connection once it has a result. Not for writes: cancelling a
+    /// commit would end its wait for a replica.
+    pub fn cancel_queries_on_drop<F: Future>(reads: F) -> impl Future<Output = F::Output> {
+        CANCEL_ON_DROP.scope((), reads)
+    }
+}
+
+impl Conn {
+    async fn id(&mut self) -> Result<ConnectionId, StoreError> {
+        if let Some(id) = self.conn.as_ref().and_then(|conn| conn.id) {
+            return Ok(id);
+        }
+        let id = run!(self, "identifying a connection", |c| Ok(connection_id(c).await?))?;
+        self.conn.as_mut().ok_or(StoreError::Moved)?.id = Some(id);
+        Ok(id)
+    }
+
+    /// Stops the running query from another connection.
+    fn cancel_query(&mut self) {
+        let (Some((pool, id)), Ok(runtime)) = (self.cancel.take(), Handle::try_current()) else { return };
+        runtime.spawn(async move {
+            if let Ok(Err(error)) = tokio::time::timeout(QUERY_TIMEOUT, kill_query(&pool, id)).await {
+                tracing::debug!(%error, "could not cancel an abandoned query; it has probably finished already");
+            }
+        });
+    }
+
+    /// Closes the connection. The server rolls back any open transaction.
+    pub(crate) fn discard(&mut self) {
+        if let Some(conn) = self.conn.take() {
+            connections::discard(conn);
+        }
+    }
+}
+
+async fn connection_id(c: &mut MySqlConnection) -> Result<ConnectionId, sqlx::Error> {
+    sqlx::query_as("SELECT CAST(@@server_id AS UNSIGNED), CAST(CONNECTION_ID() AS UNSIGNED)")
+        .fetch_one(c)
+        .await
+}
+
+async fn kill_query(pool: &Pool, (server, connection): ConnectionId) -> Result<(), StoreError> {
+    let mut conn = pool.acquire().await?;
+    // After a failover, the same number identifies an unrelated connection.
+    if connection_id(&mut conn.connection).await?.0 == server {
+        conn.connection.execute(AssertSqlSafe(format!("KILL QUERY {connection}"))).await?;
+    }
+    connections::release(conn);
+    Ok(())
+}
+
+/// `run!(conn, "activity", |c| work)` runs a block that may use `?` on a [`Conn`]. This is a macro rather
+/// than a function that takes a closure, because the compiler cannot prove that the futures of borrowing
+/// closures are `Send`. It has hundreds of uses, so all that is not specific to one is in `pool::work`.
+macro_rules! run {
+    ($conn:expr, $doing:expr, |$c:ident| $body:expr) => {{
+        match $conn.start_work() {
+            Ok((conn, limits)) => {
+                let work = async {
+                    let $c: &mut sqlx::mysql::MySqlConnection = conn;
+                    $body
+                };
+                let work: futures_util::future::BoxFuture<'_, _> = Box::pin(work);
+                let outcome = limits.run($doing, work).await;
+                $conn.finish_work(outcome).await
+            }
+            Err(error) => Err(error),
+        }
+    }};
+}
+pub(crate) use run;
+
+impl Drop for Conn {
+    fn drop(&mut self) {
+        if self.busy {
+            self.cancel_query();
+            self.discard();
+        } else if let Some(conn) = self.conn.take() {
+            connections::release(conn);
+        }
+    }
+}

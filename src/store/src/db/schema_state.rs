@@ -1,0 +1,90 @@
+//! Distinguishes a pending migration from a damaged database.
+//!
+//! During a rolling update, a new version runs before the master has migrated the schema and granted the new
+//! privileges, so statements tolerate what is missing. The master records when it has done both. A unit of work that
+//! begins after that and tolerates such an error fails as a whole. The record is read only in that case.
+
+use crate::db::error::{DENIED, NO_COLUMN, NO_TABLE, number};
+use crate::db::grants::for_role as grants_of;
+use crate::{DbRole, Endpoint, StoreError, boxed};
+use sqlx::ConnectOptions;
+use sqlx::mysql::MySqlConnection;
+use std::cell::Cell;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+/// The record holds a fingerprint and, after `@`, the server's time of writing.
+const WRITE_RECORD: &str = "INSERT INTO tconfig (token, value) VALUES ('schema_complete', CONCAT(?, '@', UTC_TIMESTAMP(6))) \
+    ON DUPLICATE KEY UPDATE value=VALUES(value)";
+const READ_AGE: &str = "SELECT TIMESTAMPDIFF(MICROSECOND, SUBSTRING_INDEX(value, '@', -1), UTC_TIMESTAMP(6)) FROM tconfig \
+    WHERE token='schema_complete' AND value LIKE CONCAT(?, '@%')";
+
+/// Identifies the schema and the privileges that this version needs.
+static FINGERPRINT: LazyLock<String> = LazyLock::new(|| {
+    let mut hasher = crc32fast::Hasher::new();
+    for role in DbRole::ALL {
+        for (table, privileges) in grants_of(role) {
+            hasher.update(format!("{role:?} {table} {privileges}\n").as_bytes());
+        }
+    }
+    format!("{}-{:08x}", elpis_migrations::MAIN.len(), hasher.finalize())
+});
+
+tokio::task_local! {
+    /// The last error that the current unit of work has tolerated.
+    static TOLERATED: Cell<Option<String>>;
+}
+
+/// Records that the schema is migrated and all accounts have this version's privileges. Call it after provisioning
+/// them. Does nothing if the schema has another version, as an external one has until its operator migrates it.
+#[boxed]
+pub async fn record_schema_complete(admin: &Endpoint) -> Result<(), StoreError> {
+    let mut conn = admin.options()?.connect().await?;
+    let version: Option<i64> =
+        sqlx::query_scalar(crate::admin::database::diagnostics::SCHEMA_VERSION).fetch_one(&mut conn).await?;
+    let latest = elpis_migrations::MAIN.last().map(|(version, ..)| *version);
+    if version == latest && time_since_completion(&mut conn).await?.is_none() {
+        sqlx::query(WRITE_RECORD).bind(&*FINGERPRINT).execute(&mut conn).await?;
+    }
+    crate::db::endpoint::disconnect(conn).await;
+    Ok(())
+}
+
+/// Returns how long ago [`record_schema_complete`] wrote the record of this version, if it has. Time in the
+/// future counts alike: a little means that it was written during this query, and more that the clock was set back.
+pub(crate) async fn time_since_completion(c: &mut MySqlConnection) -> Result<Option<Duration>, sqlx::Error> {
+    match sqlx::query_scalar::<_, i64>(READ_AGE).bind(&*FINGERPRINT).fetch_optional(c).await {
+        Err(error) if number(&error) == Some(NO_TABLE) => Ok(None),
+        age => Ok(age?.map(|micros| Duration::from_micros(micros.unsigned_abs()))),
+    }
+}
+
+/// Runs a unit of work, and returns the last error that it tolerated.
+pub(crate) fn track_tolerated(work: impl Future<Output = ()>) -> impl Future<Output = Option<String>> {
+    TOLERATED.scope(Cell::new(None), async {
+        work.await;
+        TOLERATED.with(Cell::take)
+    })
+}
+
+/// Tolerates the error if it says that a table or privilege is missing.
+pub(crate) fn is_schema_outdated(error: &sqlx::Error) -> bool {
+    tolerate(error, &[NO_TABLE, DENIED])
+}
+
+/// Replaces a statement's result with the default if a table, column or privilege is missing.
+pub(crate) fn or_default_before_migration<T: Default>(
+    result: Result<T, sqlx::Error>,
+) -> Result<T, sqlx::Error> {
+    match result {
+        Err(error) if tolerate(&error, &[NO_TABLE, NO_COLUMN, DENIED]) => Ok(T::default()),
+        result => result,
+    }
+}
+
+/// Outside a unit of work, nothing would verify that a migration is pending, so no error is tolerated there.
+fn tolerate(error: &sqlx::Error, numbers: &[u16]) -> bool {
+    let message = error.as_database_error().map(|error| error.message().to_owned());
+    number(error).is_some_and(|number| numbers.contains(&number))
+        && TOLERATED.try_with(|tolerated| tolerated.set(message)).is_ok()
+}

@@ -1,0 +1,437 @@
+//! The statements of a batch, executed in the same order by all writers.
+
+use super::{AgentUpdate, Batch, ModuleUpdate, Row, TxAbort, map_duplicate_key};
+use crate::StoreError;
+use crate::db::bulk::{finite, truncate};
+use crate::db::statements::statements;
+use crate::db::states::Contact;
+use elpis_monitor::{AgentId, Event, ModuleId, ModuleState, StatusCounts, Value};
+use sqlx::mysql::MySqlConnection;
+use std::collections::{BTreeMap, BTreeSet};
+
+mod tables;
+use tables::{
+    BASES, CLEAR_FORCED, CONTACTS, COUNTS, EVENTS, NUMBERS, NUMBERS_WITHOUT_ORDINAL, REPORTS, STATES, TEXTS,
+};
+#[cfg(feature = "testdb")]
+pub(crate) use tables::{job_statements, operator_statements, result_statements, sql_texts};
+
+statements! {
+    INSERT_RUNS = "INSERT INTO trun_ledger (writer, incarnation, number, session, utimestamp, executions, first_slot, \
+        last_slot, packed) VALUES (?,?,?,?,?,?,?,?,?)";
+    COUNT_EXISTING_AGENTS = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
+    /// The list is first in the join and sorted by key, so the rows are locked in key order.
+    AGENTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
+        lr BIGINT PATH '$.r', av VARCHAR(255) PATH '$.v', os SMALLINT UNSIGNED PATH '$.o', \
+        ov VARCHAR(255) PATH '$.w', iv INT UNSIGNED PATH '$.n', ad VARCHAR(255) PATH '$.a', \
+        pa INT UNSIGNED PATH '$.p', tz TINYINT PATH '$.z', di TINYINT UNSIGNED PATH '$.d')) v \
+        STRAIGHT_JOIN tagent a ON a.id_agent=v.id SET a.last_contact=GREATEST(a.last_contact, v.lc), \
+        a.last_remote_contact=GREATEST(a.last_remote_contact, v.lr), \
+        a.agent_version=COALESCE(v.av, a.agent_version), a.id_os=COALESCE(v.os, a.id_os), \
+        a.os_version=COALESCE(v.ov, a.os_version), a.`interval`=COALESCE(v.iv, a.`interval`), \
+        a.address=COALESCE(v.ad, a.address), a.id_parent=COALESCE(v.pa, a.id_parent), \
+        a.timezone_offset=COALESCE(v.tz, a.timezone_offset), a.disabled=COALESCE(v.di, a.disabled)";
+    /// A cheaper form of [`AGENTS`] for when only the contact times changed, as with nearly every report.
+    CONTACT_TIMES = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', lc BIGINT PATH '$.c', \
+        lr BIGINT PATH '$.r')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
+        SET a.last_contact=GREATEST(a.last_contact, v.lc), a.last_remote_contact=GREATEST(a.last_remote_contact, v.lr)";
+    MODULES = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', de TEXT PATH '$.d', \
+        ex TEXT PATH '$.e', iv INT UNSIGNED PATH '$.n', wl DOUBLE PATH '$.wl', wu DOUBLE PATH '$.wu', \
+        cl DOUBLE PATH '$.cl', cu DOUBLE PATH '$.cu')) v \
+        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
+        SET m.description=COALESCE(v.de, m.description), m.extended_info=COALESCE(v.ex, m.extended_info), \
+        m.module_interval=COALESCE(v.iv, m.module_interval), m.min_warning=COALESCE(v.wl, m.min_warning), \
+        m.max_warning=COALESCE(v.wu, m.max_warning), m.min_critical=COALESCE(v.cl, m.min_critical), \
+        m.max_critical=COALESCE(v.cu, m.max_critical)";
+    /// Records the checks whose slots an agent update moves. Must run before the agent rows are updated.
+    RESCHEDULE = "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) \
+        SELECT m.id_agent_module, ?, IF(COALESCE(v.di, a.disabled)=1 OR m.disabled=1, 0, IF(m.module_interval>0, \
+        m.module_interval, IF(COALESCE(v.iv, a.`interval`)>0, COALESCE(v.iv, a.`interval`), 300))) \
+        FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', iv INT UNSIGNED PATH '$.n', \
+        di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
+        JOIN tagent_module m ON m.id_agent=a.id_agent AND m.id_module=2 AND m.delete_pending=0 AND m.cron_interval='' \
+        WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
+    RECORD_CHANGES = "INSERT INTO tchange (shard, kind, id, utimestamp) SELECT a.shard, 1, a.id_agent, UNIX_TIMESTAMP() \
+        FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', iv INT UNSIGNED PATH '$.n', \
+        di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
+        WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
+    VALIDATE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
+        STRAIGHT_JOIN tevent e FORCE INDEX (module_status) ON e.id_agent_module=v.id AND e.status=0 \
+        SET e.status=1, e.ack_utimestamp=v.t";
+    VALIDATE_NO_DATA = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
+        STRAIGHT_JOIN tevent e FORCE INDEX (agent) ON e.id_agent=v.id AND e.id_agent_module=0 AND e.status=0 \
+        AND e.event_type='going_unknown' SET e.status=1, e.ack_utimestamp=v.t";
+}
+
+/// A batch sorted in key order, computed once for all attempts.
+pub(super) struct Prepared<'a> {
+    b: &'a Batch,
+    now: i64,
+    reports: Vec<&'a [u8; 32]>,
+    numbers: Vec<(&'a Row, f64)>,
+    texts: Vec<(&'a Row, &'a str)>,
+    bases: Vec<(ModuleId, f64, i64)>,
+    states: Vec<StateRow<'a>>,
+    contacts: Vec<(AgentId, u8, &'a Contact, &'a [u8])>,
+    counts: Vec<(AgentId, StatusCounts)>,
+    /// The agent updates: the statement, its JSON argument and the number of agents.
+    agents: Option<(&'static str, String, usize)>,
+    reschedules: bool,
+    modules: Option<String>,
+    clear_forced: Vec<ModuleId>,
+    /// The run history rows: writer name and executions.
+    runs: Vec<(String, crate::collection::run_history::PackedRuns)>,
+    missed_infos: &'a crate::monitoring::agents::info::MissedInfos,
+}
+
+impl<'a> Prepared<'a> {
+    pub(super) fn new(
+        b: &'a Batch,
+        list_runs: bool,
+        pack_values: bool,
+        missed_infos: &'a crate::monitoring::agents::info::MissedInfos,
+    ) -> Prepared<'a> {
+        let mut reports: Vec<_> = b.reports.iter().collect();
+        reports.sort();
+        let mut numbers = Vec::new();
+        let mut texts = Vec::new();
+        for row in &b.rows {
+            match &row.value {
+                Value::Number(number) => numbers.push((row, finite(*number))),
+                Value::Text(text) => texts.push((row, text.as_str())),
+            }
+        }
+        let key = |row: &Row| (row.module, row.utimestamp, row.n);
+        numbers.sort_by_key(|(row, _)| key(row));
+        texts.sort_by_key(|(row, _)| key(row));
+        let mut counts: BTreeMap<AgentId, StatusCounts> = BTreeMap::new();
+        for (agent, change) in &b.counts {
+            counts.entry(*agent).or_default().merge(*change);
+        }
+        counts.retain(|_, change| !change.is_zero());
+        let mut clear_forced = b.clear_forced.clone();
+        clear_forced.sort_unstable();
+        clear_forced.dedup();
+        Prepared {
+            b,
+            now: b.now(),
+            reports,
+            numbers,
+            texts,
+            bases: b.states.bases.iter().map(|(module, (raw, time))| (*module, *raw, *time)).collect(),
+            states: b.states.rows(pack_values),
+            contacts: b.states.contacts(pack_values),
+            counts: counts.into_iter().collect(),
+            agents: (!b.agents.is_empty()).then(|| agents_json(&b.agents)),
+            reschedules: b.agents.iter().any(|a| a.interval_s.is_some() || a.disabled.is_some()),
+            modules: (!b.modules.is_empty()).then(|| modules_json(&b.modules)),
+            clear_forced,
+            runs: runs(b, list_runs),
+            missed_infos,
+        }
+    }
+
+    pub(super) async fn write(&self, c: &mut MySqlConnection) -> Result<(), TxAbort> {
+        let fixed_size = |_: &_| 64;
+        let now = self.now;
+        REPORTS
+            .run(
+                c,
+                &self.reports,
+                |_| 64,
+                |q, key| {
+                    q.add(key.as_slice());
+                    q.add(now);
+                },
+            )
+            .await
+            .map_err(map_duplicate_key)?;
+        crate::monitoring::agents::info::record_untimed_reports(c, &self.b.untimed_reports).await?;
+        self.write_run_history(c).await?;
+        let has_ordinals = self.numbers.iter().any(|(row, _)| row.n > 0);
+        let numbers = if has_ordinals { NUMBERS } else { NUMBERS_WITHOUT_ORDINAL };
+        numbers
+            .run(
+                c,
+                &self.numbers,
+                |_| 32,
+                |q, (row, number)| {
+                    q.add(row.module.0);
+                    q.add(row.utimestamp);
+                    if has_ordinals {
+                        q.add(row.n);
+                    }
+                    q.add(*number);
+                },
+            )
+            .await?;
+        TEXTS
+            .run(
+                c,
+                &self.texts,
+                |(_, text)| text.len() + 32,
+                |q, (row, text)| {
+                    q.add(row.module.0);
+                    q.add(row.utimestamp);
+                    q.add(row.n);
+                    q.add(truncate(text, MAX_TEXT_CHARS));
+                },
+            )
+            .await?;
+        crate::ingest::late_samples::delete_redundant(c, &self.b.redundant_samples).await?;
+        BASES
+            .run(c, &self.bases, fixed_size, |q, (module, value, time)| {
+                q.add(module.0);
+                q.add(finite(*value));
+                q.add(*time);
+            })
+            .await?;
+        states(c, &self.states).await?;
+        let running_by = truncate(self.b.writer.node(), 100);
+        CONTACTS
+            .run(
+                c,
+                &self.contacts,
+                |(.., bytes)| bytes.len() + 64,
+                |q, (agent, kind, contact, bytes)| {
+                    q.add(agent.0);
+                    q.add(*kind);
+                    q.add(contact.utimestamp);
+                    q.add(contact.by.as_deref().map_or(running_by, |by| truncate(by, 100)));
+                    q.add(*bytes);
+                },
+            )
+            .await?;
+        Box::pin(self.b.contact_minutes.write(c)).await?;
+        counts(c, &self.counts).await?;
+        if let Some((statement, json, agents)) = &self.agents {
+            if self.reschedules {
+                sqlx::query(RESCHEDULE).bind(now).bind(json).execute(&mut *c).await?;
+                sqlx::query(RECORD_CHANGES).bind(json).execute(&mut *c).await?;
+            }
+            let found = sqlx::query(*statement).bind(json).execute(&mut *c).await?.rows_affected();
+            if !self.b.reports.is_empty() && found < *agents as u64 && !self.reporting_agents_exist(c).await?
+            {
+                // The agent was deleted, and the change has not been read yet. The report must create the
+                // agent again.
+                return Err(StoreError::NotFound("agent for one of the reports".to_owned()).into());
+            }
+        }
+        if let Some(json) = &self.modules {
+            sqlx::query(MODULES).bind(json).execute(&mut *c).await?;
+        }
+        crate::monitoring::agents::info::write(c, &self.b.agent_infos, self.missed_infos).await?;
+        CLEAR_FORCED.run(c, &self.clear_forced, |_| 8, |q, module| q.add(module.0)).await?;
+        crate::monitoring::agents::create::schedule(c, &self.b.schedules).await?;
+        events(c, &self.b.events).await?;
+        Box::pin(self.b.status_history.write(c)).await?;
+        crate::monitoring::alerts::write(c, &self.b.alerts).await?;
+        self.b.admission.write(c).await?;
+        Box::pin(self.b.exports.write(c)).await?;
+        Ok(())
+    }
+
+    /// Returns whether all agents that sent reports still exist.
+    async fn reporting_agents_exist(&self, c: &mut MySqlConnection) -> Result<bool, TxAbort> {
+        let reported = self.b.agents.iter().filter(|update| !update.from_check).map(|update| update.agent.0);
+        let reported: BTreeSet<u32> = reported.collect();
+        let list = serde_json::json!(reported).to_string();
+        let existing: i64 = sqlx::query_scalar(COUNT_EXISTING_AGENTS).bind(list).fetch_one(&mut *c).await?;
+        Ok(usize::try_from(existing).is_ok_and(|existing| existing == reported.len()))
+    }
+
+    async fn write_run_history(&self, c: &mut MySqlConnection) -> Result<(), TxAbort> {
+        let Some(flush) = &self.b.flush else { return Ok(()) };
+        for (writer, packed) in &self.runs {
+            sqlx::query(INSERT_RUNS)
+                .bind(writer)
+                .bind(self.b.writer.incarnation)
+                .bind(flush.number)
+                .bind(self.b.writer.session)
+                .bind(flush.now)
+                .bind(packed.executions)
+                .bind(packed.first_slot)
+                .bind(packed.last_slot)
+                .bind(packed.bytes.as_slice())
+                .execute(&mut *c)
+                .await
+                .map_err(map_duplicate_key)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the run history rows: the writer's own runs, then those that servers on other nodes ran for it.
+/// Each name includes the writer's name, which keeps it unique.
+fn runs(b: &Batch, list_runs: bool) -> Vec<(String, crate::collection::run_history::PackedRuns)> {
+    let Some(flush) = &b.flush else { return Vec::new() };
+    let own = (
+        b.writer.name.clone(),
+        crate::collection::run_history::PackedRuns::new(&flush.executions, list_runs),
+    );
+    let others = b.remote_runs.iter().map(|(node, executions)| {
+        (
+            format!("{node}/for {}", b.writer.name),
+            crate::collection::run_history::PackedRuns::new(executions, list_runs),
+        )
+    });
+    std::iter::once(own).chain(others).collect()
+}
+
+/// Maximum length of a stored text value, in characters.
+const MAX_TEXT_CHARS: usize = 1 << 20;
+
+/// A module state with its module and agent.
+pub(crate) type StateRow<'a> = (ModuleId, AgentId, &'a ModuleState);
+
+/// Writes state rows, which must be sorted by key.
+pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> Result<(), sqlx::Error> {
+    STATES
+        .run(
+            c,
+            states,
+            |(_, _, state)| state.data.len() + state.last_error.len() + 150,
+            |q, (module, agent, s)| {
+                q.add(module.0);
+                q.add(agent.0);
+                q.add(truncate(&s.data, MAX_TEXT_CHARS));
+                for status in [s.status, s.known_status, s.last_status, s.last_known_status] {
+                    q.add(status as u8);
+                }
+                q.add(s.status_changes);
+                q.add(s.utimestamp);
+                q.add(s.timestamp);
+                q.add(s.last_execution_try);
+                q.add(s.last_try);
+                q.add(s.current_interval);
+                q.add(s.ff_start_utimestamp);
+                q.add(s.ff_normal);
+                q.add(s.ff_warning);
+                q.add(s.ff_critical);
+                q.add(s.last_status_change);
+                q.add(s.last_unknown_update);
+                q.add(s.warning_count);
+                q.add(truncate(&s.last_error, 500));
+                q.add(s.last_slot);
+            },
+        )
+        .await
+}
+
+/// Applies counter deltas, which must be sorted by key.
+pub(crate) async fn counts(
+    c: &mut MySqlConnection,
+    counts: &[(AgentId, StatusCounts)],
+) -> Result<(), sqlx::Error> {
+    let saturate = |n: i64| i32::try_from(n).unwrap_or(if n < 0 { i32::MIN } else { i32::MAX });
+    COUNTS
+        .run(
+            c,
+            counts,
+            |_| 64,
+            |q, (agent, change)| {
+                q.add(agent.0);
+                for n in [
+                    change.normal,
+                    change.critical,
+                    change.warning,
+                    change.unknown,
+                    change.not_init,
+                    change.fired,
+                ] {
+                    q.add(saturate(n));
+                }
+            },
+        )
+        .await
+}
+
+/// Inserts events in order. An event that validates earlier events also validates those before it in the same
+/// batch.
+pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<(), sqlx::Error> {
+    let crate::db::events::validation::Validations { by_event, modules, agents } =
+        crate::db::events::validation::validations(events);
+    if !agents.is_empty() {
+        let agents: Vec<(u32, i64)> = agents.into_iter().map(|(agent, time)| (agent.0, time)).collect();
+        sqlx::query(VALIDATE_NO_DATA).bind(serde_json::json!(agents).to_string()).execute(&mut *c).await?;
+    }
+    if !modules.is_empty() {
+        let modules: Vec<(u32, i64)> = modules.into_iter().map(|(module, time)| (module.0, time)).collect();
+        sqlx::query(VALIDATE).bind(serde_json::json!(modules).to_string()).execute(&mut *c).await?;
+    }
+    let rows: Vec<(&Event, Option<i64>)> = events.iter().zip(by_event).collect();
+    EVENTS
+        .run(
+            c,
+            &rows,
+            |(e, _)| e.text.len() + e.data.len() + 100,
+            |q, (e, validated_at)| {
+                q.add(e.agent.0);
+                q.add(e.module.0);
+                q.add(e.group.0);
+                q.add(u8::from(validated_at.is_some()));
+                q.add(e.utimestamp);
+                q.add(validated_at.unwrap_or(0));
+                q.add(e.event_type.name());
+                q.add(e.severity as u8);
+                q.add(truncate(&e.text, 2000));
+                q.add(truncate(&e.data, 2000));
+                q.add(e.status as u8);
+            },
+        )
+        .await
+}
+
+fn agents_json(agents: &[AgentUpdate]) -> (&'static str, String, usize) {
+    let mut merged: BTreeMap<AgentId, AgentUpdate> = BTreeMap::new();
+    for seen in agents {
+        let entry = merged
+            .entry(seen.agent)
+            .or_insert_with(|| AgentUpdate { agent: seen.agent, ..Default::default() });
+        let keep_latest = |a: &mut i64, b: i64| *a = (*a).max(b);
+        keep_latest(&mut entry.last_contact, seen.last_contact);
+        keep_latest(&mut entry.last_remote_contact, seen.last_remote_contact);
+        macro_rules! take { ($($field:ident),*) => { $(if seen.$field.is_some() { entry.$field.clone_from(&seen.$field); })* } }
+        take!(agent_version, os, os_version, interval_s, address, parent, timezone_offset_h, disabled);
+    }
+    if merged.values().all(AgentUpdate::is_contact_only) {
+        let times = |a: &AgentUpdate| {
+            format!(r#"{{"i":{},"c":{},"r":{}}}"#, a.agent.0, a.last_contact, a.last_remote_contact)
+        };
+        let list: Vec<String> = merged.values().map(times).collect();
+        return (CONTACT_TIMES, format!("[{}]", list.join(",")), list.len());
+    }
+    let text = |value: &Option<String>| value.as_deref().map(|text| truncate(text, 255).to_owned());
+    let list: Vec<serde_json::Value> = merged
+        .values()
+        .map(|a| {
+            serde_json::json!({
+                "i": a.agent.0, "c": a.last_contact, "r": a.last_remote_contact, "v": text(&a.agent_version),
+                "o": a.os, "w": text(&a.os_version), "n": a.interval_s, "a": text(&a.address),
+                "p": a.parent.map(|p| p.0), "z": a.timezone_offset_h, "d": a.disabled.map(u8::from),
+            })
+        })
+        .collect();
+    let agents = list.len();
+    (AGENTS, serde_json::Value::Array(list).to_string(), agents)
+}
+
+fn modules_json(modules: &[ModuleUpdate]) -> String {
+    let mut merged: BTreeMap<ModuleId, ModuleUpdate> = BTreeMap::new();
+    for update in modules {
+        merged.entry(update.module).or_default().merge(update);
+    }
+    let text = |value: &Option<String>| value.as_deref().map(|text| truncate(text, 16_000).to_owned());
+    let list: Vec<serde_json::Value> = merged
+        .iter()
+        .map(|(id, m)| {
+            let (d, e) = (text(&m.description), text(&m.extended_info));
+            let [wl, wu, cl, cu] = m.thresholds;
+            serde_json::json!({
+                "i": id.0, "d": d, "e": e, "n": m.interval_s, "wl": wl, "wu": wu, "cl": cl, "cu": cu,
+            })
+        })
+        .collect();
+    serde_json::Value::Array(list).to_string()
+}

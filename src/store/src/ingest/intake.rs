@@ -1,0 +1,216 @@
+//! Ingest protection state that data servers share: reports that crashed a server, the rate of new agents,
+//! and exceeded limits.
+//!
+//! During a rolling update the tables may not exist yet. Each node then counts crashes on its own, and new
+//! agents are not limited.
+
+use crate::db::bulk::{Bulk, truncate};
+use crate::db::pool::run;
+use crate::db::schema_state::is_schema_outdated;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_monitor::{AgentId, GlobalSettings};
+use serde::{Deserialize, Serialize};
+use sqlx::mysql::MySqlConnection;
+use std::fmt;
+
+/// How long crashes are stored, in seconds. Matches the retention of processed report keys.
+const CRASH_RETENTION_S: i64 = 7 * 86_400;
+
+statements! {
+    CRASHES = "SELECT report_key, id_crash, utimestamp FROM treport_crash WHERE utimestamp>=? \
+        ORDER BY utimestamp DESC LIMIT 10000";
+    EXPIRE_CRASHES = "DELETE FROM treport_crash WHERE utimestamp<?";
+    EXPIRE_HITS = "DELETE FROM tlimit_hit WHERE expires<?";
+    /// Row 0 holds no count. Locking it serializes the nodes.
+    LOCK_NEW_AGENTS = "INSERT INTO tagent_creation (id_minute, agents) VALUES (0, 0) ON DUPLICATE KEY UPDATE agents=0";
+    EXPIRE_NEW_AGENTS = "DELETE FROM tagent_creation WHERE id_minute>0 AND id_minute<=?";
+    NEW_AGENTS = "SELECT CAST(COALESCE(SUM(agents), 0) AS UNSIGNED) FROM tagent_creation";
+    COUNT_NEW_AGENTS = "INSERT INTO tagent_creation (id_minute, agents) VALUES (?, ?) \
+        ON DUPLICATE KEY UPDATE agents=agents+VALUES(agents)";
+}
+
+/// Reads the current limit hits. Used by the worker.
+pub(crate) const LIMIT_HITS: &str = "SELECT id_agent, agent_name, limit_value, expires FROM tlimit_hit WHERE expires>=? ORDER BY id_agent LIMIT 1000";
+
+const ADD_CRASHES: Bulk = Bulk {
+    head: "INSERT IGNORE INTO treport_crash (report_key, id_crash, utimestamp) VALUES ",
+    row: "(?,?,?)",
+    tail: "",
+    idempotent: true,
+};
+const ADD_HITS: Bulk = Bulk {
+    head: "INSERT INTO tlimit_hit (id_agent, agent_name, limit_value, expires) VALUES ",
+    row: "(?,?,?,?)",
+    tail: " ON DUPLICATE KEY UPDATE agent_name=VALUES(agent_name), limit_value=VALUES(limit_value), expires=VALUES(expires)",
+    idempotent: true,
+};
+
+#[cfg(feature = "testdb")]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![ADD_CRASHES.sql(2), ADD_HITS.sql(2)]
+}
+
+/// A crash of a data server while it was processing a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportCrash {
+    /// The report's key.
+    pub report: [u8; 32],
+    /// A random id, shared by all reports of the same crash.
+    pub id: u64,
+    /// When the crash was detected, in Unix seconds.
+    pub time: i64,
+}
+
+/// A limit on what reports create.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LimitKind {
+    /// `max_new_agents_per_hour`.
+    NewAgents,
+    /// `max_modules_per_agent`.
+    Modules,
+}
+
+/// A record that a report exceeded a limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LimitHit {
+    /// The limit that was exceeded.
+    pub kind: LimitKind,
+    /// The agent; 0 for [`LimitKind::NewAgents`], for which only the latest hit is stored.
+    pub agent: AgentId,
+    /// The name of the agent.
+    pub agent_name: String,
+    /// The value of the limit at the time of the hit.
+    pub limit: u32,
+    /// When the hit expires unless another report renews it, in Unix seconds.
+    pub until: i64,
+}
+
+impl LimitHit {
+    /// Returns whether the hit still applies. Raising the limit ends it immediately.
+    fn applies(&self, settings: &GlobalSettings) -> bool {
+        let current = match self.kind {
+            LimitKind::NewAgents => settings.max_new_agents_per_hour,
+            LimitKind::Modules => settings.max_modules_per_agent,
+        };
+        current != 0 && current <= self.limit
+    }
+}
+
+impl fmt::Display for LimitHit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, limit) = (truncate(&self.agent_name, 100), self.limit);
+        match self.kind {
+            LimitKind::NewAgents => write!(
+                f,
+                "agent '{name}' was not created, because the limit of {limit} new agents per hour is reached. \
+                 Wait, or raise the setting max_new_agents_per_hour"
+            ),
+            LimitKind::Modules => write!(
+                f,
+                "agent '{name}' has reached the limit of {limit} modules, so its new modules are ignored. \
+                 Delete modules, or raise the setting max_modules_per_agent"
+            ),
+        }
+    }
+}
+
+impl Store {
+    /// Returns the recent crashes on all nodes.
+    #[boxed]
+    pub async fn report_crashes(&self, now: i64) -> Result<Vec<ReportCrash>, StoreError> {
+        let mut conn = self.acquire().await?;
+        let rows: Vec<(Vec<u8>, u64, i64)> = run!(conn, "reading crashes", |c| {
+            match sqlx::query_as(CRASHES).bind(now - CRASH_RETENTION_S).fetch_all(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
+                rows => Ok(rows?),
+            }
+        })?;
+        let crash =
+            |(key, id, time): (Vec<u8>, _, _)| Some(ReportCrash { report: key.try_into().ok()?, id, time });
+        Ok(rows.into_iter().filter_map(crash).collect())
+    }
+
+    /// Stores crashes and limit hits, and deletes expired ones. Idempotent. Does nothing until the tables exist.
+    #[boxed]
+    pub async fn record_intake(
+        &self,
+        w: &Writer,
+        crashes: &[ReportCrash],
+        hits: &[LimitHit],
+        now: i64,
+    ) -> Result<(), CommitError> {
+        Ok(fenced!(self, w, "recording crashes and limit hits", |c| record(c, crashes, hits, now).await)?)
+    }
+
+    /// Counts up to `requested` new agents against the cluster's hourly `limit`, and returns how many may be
+    /// created.
+    #[boxed]
+    pub async fn reserve_new_agents(
+        &self,
+        w: &Writer,
+        requested: u32,
+        limit: u32,
+        now: i64,
+    ) -> Result<u32, CommitError> {
+        Ok(fenced!(self, w, "counting new agents", |c| match reserve(c, requested, limit, now).await {
+            Err(error) if is_schema_outdated(&error) => Ok(requested),
+            granted => granted.map_err(TxAbort::from),
+        })?)
+    }
+
+    /// Returns the limits that reports currently exceed.
+    #[boxed]
+    pub async fn limit_hits(&self, now: i64) -> Result<Vec<LimitHit>, StoreError> {
+        let settings = self.settings().await?;
+        let mut conn = self.acquire().await?;
+        let rows: Vec<(u32, String, u32, i64)> = run!(conn, "reading limit hits", |c| {
+            match sqlx::query_as(LIMIT_HITS).bind(now).fetch_all(&mut *c).await {
+                Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
+                rows => Ok(rows?),
+            }
+        })?;
+        let hit = |(agent, agent_name, limit, until)| {
+            let kind = if agent == 0 { LimitKind::NewAgents } else { LimitKind::Modules };
+            LimitHit { kind, agent: AgentId(agent), agent_name, limit, until }
+        };
+        Ok(rows.into_iter().map(hit).filter(|hit| hit.applies(&settings)).collect())
+    }
+}
+
+async fn record(
+    c: &mut MySqlConnection,
+    crashes: &[ReportCrash],
+    hits: &[LimitHit],
+    now: i64,
+) -> Result<(), TxAbort> {
+    match sqlx::query(EXPIRE_CRASHES).bind(now - CRASH_RETENTION_S).execute(&mut *c).await {
+        Err(error) if is_schema_outdated(&error) => return Ok(()),
+        expired => expired?,
+    };
+    sqlx::query(EXPIRE_HITS).bind(now).execute(&mut *c).await?;
+    let bind_crash = |q: &mut crate::db::bulk::Binder, crash: &ReportCrash| {
+        q.add(crash.report.as_slice());
+        q.add(crash.id);
+        q.add(crash.time);
+    };
+    ADD_CRASHES.run(c, crashes, |_| 64, bind_crash).await?;
+    let bind_hit = |q: &mut crate::db::bulk::Binder, hit: &LimitHit| {
+        q.add(hit.agent.0);
+        q.add(truncate(&hit.agent_name, 255));
+        q.add(hit.limit);
+        q.add(hit.until);
+    };
+    Ok(ADD_HITS.run(c, hits, |_| 1_100, bind_hit).await?)
+}
+
+async fn reserve(c: &mut MySqlConnection, requested: u32, limit: u32, now: i64) -> Result<u32, sqlx::Error> {
+    let minute = now.div_euclid(60);
+    sqlx::query(LOCK_NEW_AGENTS).execute(&mut *c).await?;
+    sqlx::query(EXPIRE_NEW_AGENTS).bind(minute - 60).execute(&mut *c).await?;
+    let created: u64 = sqlx::query_scalar(NEW_AGENTS).fetch_one(&mut *c).await?;
+    let granted = requested.min(limit.saturating_sub(u32::try_from(created).unwrap_or(u32::MAX)));
+    sqlx::query(COUNT_NEW_AGENTS).bind(minute).bind(granted).execute(&mut *c).await?;
+    Ok(granted)
+}

@@ -1,0 +1,343 @@
+//! Commands that add agents manually and change their settings.
+
+use super::create::record_change;
+use crate::StoreError;
+use crate::collection::checks::default_agent;
+use crate::db::agent_overrides;
+use crate::db::columns::{self, Reader};
+use crate::db::command::lookup::{self, ensure_no_cycle};
+use crate::db::command::{
+    Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, agent_scope,
+    denied, json_ids,
+};
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, write};
+use crate::monitoring::agents::create::{LOCK, insert_agent};
+use crate::monitoring::custom_fields;
+use crate::monitoring::modules::commands::AGENTS;
+use async_trait::async_trait;
+use elpis_monitor::setting::{AGENT_SETTINGS, REPORTED_SETTINGS, apply_changes};
+use elpis_monitor::{
+    Agent, AgentId, AgentMode, AgentOverrides, AgentSettings, ModuleId, SettingValues, normalize_name,
+};
+use serde_json::{Value, json};
+use sqlx::mysql::MySqlConnection;
+use std::collections::HashMap;
+
+/// The setting whose override is stored in a column of its own (`fixed_ip`).
+const ADDRESS: &str = "address";
+/// Maximum number of agents that one command may change.
+const MAX_AGENTS: usize = 10_000;
+
+statements! {
+    PARENTS = "SELECT a.id_agent, a.name, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
+    UPDATE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', al TEXT PATH '$.al', gr INT UNSIGNED PATH \
+        '$.gr', pa INT UNSIGNED PATH '$.pa', co TEXT PATH '$.co', ad TEXT PATH '$.ad', fi TINYINT UNSIGNED PATH '$.fi', \
+        iv INT UNSIGNED PATH '$.n', mo TINYINT UNSIGNED PATH '$.mo', di TINYINT UNSIGNED PATH '$.d', \
+        qu TINYINT UNSIGNED PATH '$.qu', iu TINYINT UNSIGNED PATH '$.iu', ca TINYINT UNSIGNED PATH '$.ca', cu TEXT PATH '$.cu', \
+        os SMALLINT UNSIGNED PATH '$.os')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
+        SET a.alias=v.al, a.id_group=v.gr, a.id_parent=v.pa, a.comments=v.co, a.address=v.ad, a.fixed_ip=v.fi, \
+        a.`interval`=v.iv, a.mode=v.mo, a.disabled=v.di, a.quiet=v.qu, a.ignore_unknown=v.iu, a.cascade_protection=v.ca, \
+        a.custom_id=v.cu, a.id_os=v.os";
+}
+
+/// Reads an agent and locks its row.
+pub(crate) async fn lock_agent(c: &mut MySqlConnection, agent: AgentId) -> Result<Agent, TxAbort> {
+    let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
+    let row = row.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?;
+    Ok(columns::agent(&mut Reader::new(&row))?.0)
+}
+
+/// Adds an agent that has no reports or checks yet. An existing agent with this name is left unchanged.
+#[derive(Clone, Debug)]
+pub struct AddAgent {
+    /// Agent name.
+    pub name: String,
+    /// The agent's other settings.
+    pub values: SettingValues,
+}
+
+#[async_trait]
+impl Command for AddAgent {
+    /// The agent's ID, and whether the agent was created.
+    type Output = (AgentId, bool);
+    const DESCRIPTION: &'static str = "adding an agent";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        let name = self.name.trim();
+        if name.is_empty()
+            || name != self.name
+            || name.chars().count() > 255
+            || name.chars().any(char::is_control)
+        {
+            let text = format!(
+                "{:?} is not a valid agent name: use 1 to 255 characters, with no space at either end",
+                self.name
+            );
+            return Err(StoreError::Invalid(text));
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        let group = self.values.get("group").map_or("", |name| name.trim());
+        let group =
+            agent_scope::claim_names(c, &[self.name.as_str()], group).await?.unwrap_or(lookup::DEFAULT_GROUP);
+        if let Some(id) = lookup::exact_agent(c, &self.name).await? {
+            return Ok(Applied { output: (id, false), affected: Vec::new() });
+        }
+        // The agent has never reported.
+        let agent =
+            Agent { address: String::new(), last_contact: 0, group, ..default_agent(&self.name, now) };
+        let id = insert_agent(c, &agent, "the console", now).await?;
+        if !self.values.is_empty() {
+            let changes = update_agents(c, &[SettingsUpdate::new(id, self.values.clone())], now).await?;
+            custom_fields::validate_values(c, &changes).await?;
+        }
+        Ok(Applied::single((id, true), AuditChange::new(AuditAction::Added, "agent", id.0, &self.name)))
+    }
+}
+
+/// Changes the settings of agents atomically.
+#[derive(Clone, Debug)]
+pub struct SetAgents(pub Vec<SettingsUpdate<AgentId>>);
+
+#[async_trait]
+impl Command for SetAgents {
+    type Output = ();
+    const DESCRIPTION: &'static str = "changing agents";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        match self.0.len() {
+            n if n > MAX_AGENTS => {
+                let text =
+                    format!("cannot change {n} agents at once, the limit is {MAX_AGENTS}; split the request");
+                Err(StoreError::Invalid(text))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let affected = update_agents(c, &self.0, now).await?;
+        custom_fields::validate_values(c, &affected).await?;
+        Ok(Applied { output: (), affected })
+    }
+}
+
+/// Applies the updates and returns the agents that changed.
+pub(crate) async fn update_agents(
+    c: &mut MySqlConnection,
+    changes: &[SettingsUpdate<AgentId>],
+    now: i64,
+) -> Result<Vec<AuditChange>, TxAbort> {
+    let ids = json_ids(changes.iter().map(|change| change.id.0));
+    let rows = sqlx::query(AGENTS).bind(&ids).fetch_all(&mut *c).await?;
+    let mut current: Vec<Agent> = rows
+        .iter()
+        .map(|row| columns::agent(&mut Reader::new(row)).map(|(agent, _)| agent))
+        .collect::<Result<_, _>>()?;
+    let scope = CommandScope::current();
+    current.retain(|agent| scope.view.contains(agent.group.0));
+    current.iter().try_for_each(|agent| scope.require_write(agent.group.0))?;
+    if let ([only], true) = (changes, current.is_empty()) {
+        return Err(
+            StoreError::NotFound(format!("agent {}; `elpis agent list` lists all agents", only.id)).into()
+        );
+    }
+    let all_groups = lookup::groups(c).await?;
+    let groups: HashMap<u32, String> = all_groups.iter().cloned().collect();
+    let parents: Vec<(u32, String, u32)> = sqlx::query_as(PARENTS)
+        .bind(json_ids(current.iter().map(|agent| agent.parent.0)))
+        .fetch_all(&mut *c)
+        .await?;
+    let parents: HashMap<u32, (String, u32)> =
+        parents.into_iter().map(|(id, name, group)| (id, (name, group))).collect();
+    let (mut readdressed, mut moved) = (Vec::new(), Vec::new());
+    let mut overrides = agent_overrides::load_by_ids(c, &ids).await?;
+    let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
+        changes.iter().map(|change| (change.id, change)).collect();
+    let (mut agents, mut affected, mut changed_overrides) = (Vec::new(), Vec::new(), Vec::new());
+    let mut toggled = Vec::new();
+    let mut resolved_parents: HashMap<String, (AgentId, String)> = HashMap::new();
+    for agent in current {
+        let Some(update) = by_id.get(&agent.id) else { continue };
+        let parent = parents.get(&agent.parent.0);
+        let is_parent_hidden = parent.is_some_and(|(_, group)| !scope.view.contains(*group));
+        let before = AgentSettings {
+            group: groups.get(&agent.group.0).cloned().unwrap_or_default(),
+            parent: parent.filter(|_| !is_parent_hidden).map(|(name, _)| name.clone()).unwrap_or_default(),
+            overrides: overrides.remove(&agent.id).unwrap_or_default(),
+            agent,
+        };
+        let subject = format!("agent {}", before.agent.alias);
+        let value =
+            |name: &str| AGENT_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
+        update.ensure_unchanged(&subject, value)?;
+        let (cleared, values) = update.split(&["interval", "parent"]);
+        let is_set = |name: &str| values.get(name).is_some_and(|value| !value.trim().is_empty());
+        if is_parent_hidden && (is_set("parent") || is_set("cascade_module")) {
+            return Err(denied(&format!("{subject} depends on an agent outside your groups")).into());
+        }
+        let mut after = before.clone();
+        let mut changed = apply_changes(AGENT_SETTINGS, &mut after, &values)
+            .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+        if after.parent != before.parent && !after.parent.is_empty() {
+            // Record the parent's canonical name instead of the input, because an undo compares against it.
+            if !resolved_parents.contains_key(&after.parent) {
+                let id = lookup::agent(c, &after.parent).await?;
+                let (_, name, _) = sqlx::query_as::<_, (u32, String, u32)>(PARENTS)
+                    .bind(json_ids(std::iter::once(id.0)))
+                    .fetch_one(&mut *c)
+                    .await?;
+                resolved_parents.insert(after.parent.clone(), (id, name));
+            }
+            if let Some((id, name)) = resolved_parents.get(&after.parent) {
+                (after.agent.parent, after.parent) = (*id, name.clone());
+            }
+            changed
+                .iter_mut()
+                .filter(|one| one.name == "parent")
+                .for_each(|one| one.values.1.clone_from(&after.parent));
+            changed.retain(|one| one.values.0 != one.values.1);
+        }
+        let mut new_overrides = update_overrides(&mut after.overrides, &changed, &cleared);
+        if cleared.iter().any(|name| name == ADDRESS) {
+            after.agent.fixed_ip = false;
+        } else if after.agent.fixed_ip && !before.agent.fixed_ip {
+            new_overrides.push(ADDRESS.to_owned());
+        }
+        if after == before {
+            continue;
+        }
+        if after.group != before.group {
+            after.agent.group = lookup::find_group(&all_groups, &after.group)?;
+            scope.require_write(after.agent.group.0)?;
+            scope.require_no_gain(before.agent.group.0, after.agent.group.0)?;
+            moved.push(after.agent.id);
+        }
+        // An agent that disables itself has stopped reporting, which is unknown time.
+        let is_off = |agent: &Agent| agent.disabled && agent.mode != AgentMode::AutoDisable;
+        if is_off(&after.agent) != is_off(&before.agent) {
+            toggled.push((after.agent.id, ModuleId(0), is_off(&after.agent)));
+        }
+        if after.agent.address != before.agent.address {
+            readdressed.push(after.agent.id.0);
+        }
+        if after.parent != before.parent {
+            if after.parent.is_empty() {
+                after.agent.parent = AgentId(0);
+            }
+            ensure_no_cycle(c, lookup::AGENT_PARENT, (after.agent.id.0, after.agent.parent.0), &subject)
+                .await?;
+        }
+        crate::admin::pinning::validate_change(
+            &subject,
+            &before.overrides.pinned_nodes,
+            &after.overrides.pinned_nodes,
+        )?;
+        if after.overrides.safe_mode != before.overrides.safe_mode {
+            let add_hint = "add it first";
+            ensure_module_exists(c, after.agent.id, &after.overrides.safe_mode, (&subject, add_hint)).await?;
+        }
+        let cascade_source = |a: &AgentSettings| (a.agent.parent, a.overrides.cascade_module.clone());
+        if !after.parent.is_empty() && cascade_source(&after) != cascade_source(&before) {
+            let module_owner = format!("{subject}: its parent {}", after.parent);
+            let cascade_hint =
+                "set cascade_module to one of the parent's modules, or leave it empty for any module";
+            ensure_module_exists(
+                c,
+                after.agent.parent,
+                &after.overrides.cascade_module,
+                (&module_owner, cascade_hint),
+            )
+            .await?;
+        }
+        if after.overrides != before.overrides {
+            changed_overrides.push((after.agent.id, after.overrides));
+        }
+        let audit_change =
+            AuditChange::new(AuditAction::Changed, "agent", after.agent.id.0, &before.agent.alias)
+                .with_changes(changed);
+        affected.push(AuditChange { overrides: new_overrides, ..audit_change });
+        agents.push(after.agent);
+    }
+    crate::admin::credentials::usage::require_usable_by_agents(c, &readdressed).await?;
+    if !agents.is_empty() {
+        let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
+        // Must run before the update, because it reads the old values.
+        sqlx::query(write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
+        let exposed = if moved.is_empty() {
+            None
+        } else {
+            crate::monitoring::alerts::compound::scope::exposed_groups(c).await?
+        };
+        sqlx::query(UPDATE).bind(&json).execute(&mut *c).await?;
+        if !moved.is_empty() {
+            crate::monitoring::alerts::compound::scope::require_no_new_exposure(c, exposed).await?;
+            agent_scope::copy_groups_to_identities(c, &moved).await?;
+        }
+        agent_overrides::write(c, &changed_overrides).await?;
+        Box::pin(crate::monitoring::availability::record_disabled(c, &toggled, now)).await?;
+        record_change(c, agents.iter()).await?;
+    }
+    Ok(affected)
+}
+
+/// Fails if the agent has no module with this name. An agent without any modules is accepted, because it gets
+/// them later.
+async fn ensure_module_exists(
+    c: &mut MySqlConnection,
+    agent: AgentId,
+    name: &str,
+    (module_owner, hint): (&str, &str),
+) -> Result<(), TxAbort> {
+    if name.is_empty() {
+        return Ok(());
+    }
+    let modules = lookup::modules(c, agent).await?;
+    let exists = modules.iter().any(|(_, one)| normalize_name(one) == normalize_name(name));
+    match modules.is_empty() || exists {
+        true => Ok(()),
+        false => Err(StoreError::Invalid(format!("{module_owner} has no module {name:?}; {hint}")).into()),
+    }
+}
+
+/// Turns changed settings that the next report would overwrite into overrides, and removes the `cleared`
+/// ones. Returns the new overrides.
+fn update_overrides(
+    overrides: &mut AgentOverrides,
+    changed: &[elpis_monitor::setting::SettingChange],
+    cleared: &[String],
+) -> Vec<String> {
+    let agent_level = ModuleId(0);
+    overrides.pinned.retain(|(module, name)| *module != agent_level || !cleared.contains(name));
+    let mut new_overrides = Vec::new();
+    for one in changed.iter().filter(|one| REPORTED_SETTINGS.contains(&one.name) && one.name != "description")
+    {
+        if !overrides.is_pinned(agent_level, one.name) && !cleared.iter().any(|name| name == one.name) {
+            overrides.pin(agent_level, one.name);
+            new_overrides.push(one.name.to_owned());
+        }
+    }
+    new_overrides
+}
+
+/// Serializes an agent for `UPDATE` and for the statement that reschedules slots.
+fn to_json(a: &Agent) -> Value {
+    json!({
+        "i": a.id.0, "al": a.alias, "gr": a.group.0, "pa": a.parent.0, "co": a.comments, "ad": a.address,
+        "fi": u8::from(a.fixed_ip), "n": a.interval_s, "mo": a.mode as u8, "d": u8::from(a.disabled),
+        "qu": u8::from(a.quiet), "iu": u8::from(a.ignore_unknown), "ca": u8::from(a.cascade_protection), "cu": a.custom_id,
+        "os": a.os,
+    })
+}

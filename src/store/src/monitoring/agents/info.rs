@@ -1,0 +1,153 @@
+//! The information that agents report besides settings and values. Its table was added in schema 3. During a
+//! rolling update, a newer version may run against a database without the table and then continues without
+//! it.
+
+use crate::db::bulk::Bulk;
+use crate::db::columns::Reader;
+use crate::db::pool::run;
+use crate::db::schema_state::is_schema_outdated;
+use crate::db::statements::statements;
+use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
+use crate::{Store, StoreError, boxed};
+use elpis_monitor::{AgentId, AgentInfo};
+use parking_lot::Mutex;
+use sqlx::AssertSqlSafe;
+use sqlx::mysql::MySqlConnection;
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const LOAD: &str =
+    "SELECT i.id_agent, i.info FROM tagent a JOIN tagent_info i ON i.id_agent=a.id_agent WHERE ";
+const WRITE: Bulk = Bulk {
+    head: "INSERT INTO tagent_info (id_agent, info) VALUES ",
+    row: "(?,?)",
+    tail: " ON DUPLICATE KEY UPDATE info=VALUES(info)",
+    idempotent: true,
+};
+/// Report keys are deleted and reinserted, because the data server has no UPDATE privilege on this table and
+/// is not granted one during a rolling update.
+const DELETE_REPORT_KEYS: Bulk =
+    Bulk { head: "DELETE FROM treport_done WHERE report_key IN (", row: "?", tail: ")", idempotent: true };
+const INSERT_REPORT_KEYS: Bulk = Bulk {
+    head: "INSERT INTO treport_done (report_key, utimestamp) VALUES ",
+    row: "(?,?)",
+    tail: "",
+    idempotent: false,
+};
+
+statements! {
+    AGENT_INFO = "SELECT id_agent, info FROM tagent_info WHERE id_agent=?";
+}
+
+#[cfg(feature = "testdb")]
+pub(crate) fn sql_texts() -> Vec<String> {
+    vec![
+        in_list_sql(LOAD, "a.shard", KEYS_PER_QUERY),
+        WRITE.sql(2),
+        DELETE_REPORT_KEYS.sql(2),
+        INSERT_REPORT_KEYS.sql(2),
+    ]
+}
+
+fn read(row: &sqlx::mysql::MySqlRow) -> Result<(AgentId, AgentInfo), sqlx::Error> {
+    let mut r = Reader::new(row);
+    let (agent, info) = (AgentId(r.take()?), r.take::<String>()?);
+    Ok((agent, serde_json::from_str(&info).unwrap_or_default()))
+}
+
+/// Loads the information of agents selected by shard or id.
+pub(crate) async fn load(
+    c: &mut MySqlConnection,
+    column: &'static str,
+    keys: &[u32],
+) -> Result<Vec<(AgentId, AgentInfo)>, StoreError> {
+    let mut query = sqlx::query(AssertSqlSafe(in_list_sql(LOAD, column, KEYS_PER_QUERY)));
+    for key in pad_keys(keys, KEYS_PER_QUERY) {
+        query = query.bind(*key);
+    }
+    match query.fetch_all(&mut *c).await {
+        Ok(rows) => Ok(rows.iter().map(read).collect::<Result<_, _>>()?),
+        Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The agents whose information could not be written because the table did not exist yet. It must be written
+/// again.
+#[derive(Debug, Default)]
+pub(crate) struct MissedInfos {
+    any: AtomicBool,
+    agents: Mutex<HashSet<AgentId>>,
+}
+
+impl MissedInfos {
+    fn add(&self, agents: impl Iterator<Item = AgentId>) {
+        self.agents.lock().extend(agents);
+        self.any.store(true, Ordering::Release);
+    }
+
+    fn take(&self, agent: AgentId) -> bool {
+        self.any.load(Ordering::Acquire) && self.agents.lock().remove(&agent)
+    }
+}
+
+/// Writes the changed information.
+pub(crate) async fn write(
+    c: &mut MySqlConnection,
+    infos: &[(AgentId, AgentInfo)],
+    missed: &MissedInfos,
+) -> Result<(), sqlx::Error> {
+    let mut last: std::collections::BTreeMap<AgentId, String> = std::collections::BTreeMap::new();
+    for (agent, info) in infos {
+        last.insert(*agent, serde_json::to_string(info).unwrap_or_default());
+    }
+    let rows: Vec<(AgentId, String)> = last.into_iter().collect();
+    let bind = |q: &mut crate::db::bulk::Binder, (agent, info): &(AgentId, String)| {
+        q.add(agent.0);
+        q.add(info.as_str());
+    };
+    match WRITE.run(c, &rows, |(_, info)| info.len() + 16, bind).await {
+        Err(error) if is_schema_outdated(&error) => {
+            missed.add(infos.iter().map(|(agent, _)| *agent));
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+/// Records the latest arrival times of reports without a timestamp.
+pub(crate) async fn record_untimed_reports(
+    c: &mut MySqlConnection,
+    reports: &[([u8; 32], i64)],
+) -> Result<(), sqlx::Error> {
+    let last: std::collections::BTreeMap<&[u8; 32], i64> =
+        reports.iter().map(|(key, at)| (key, *at)).collect();
+    let rows: Vec<(&[u8; 32], i64)> = last.into_iter().collect();
+    DELETE_REPORT_KEYS.run(c, &rows, |_| 40, |q, (key, _)| q.add(key.as_slice())).await?;
+    let bind = |q: &mut crate::db::bulk::Binder, (key, at): &(&[u8; 32], i64)| {
+        q.add(key.as_slice());
+        q.add(*at);
+    };
+    INSERT_REPORT_KEYS.run(c, &rows, |_| 48, bind).await
+}
+
+impl Store {
+    /// Returns whether this agent's information could not be written and must be submitted again. Clears the
+    /// flag.
+    pub fn take_missed_info(&self, agent: AgentId) -> bool {
+        self.0.missed_infos.take(agent)
+    }
+
+    /// Returns the information that an agent has reported.
+    #[boxed]
+    pub async fn agent_info(&self, agent: AgentId) -> Result<AgentInfo, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading agent information", |c| {
+            match sqlx::query(AGENT_INFO).bind(agent.0).fetch_optional(&mut *c).await {
+                Ok(row) => Ok(row.as_ref().map(read).transpose()?.map(|(_, info)| info).unwrap_or_default()),
+                Err(error) if is_schema_outdated(&error) => Ok(AgentInfo::default()),
+                Err(error) => Err(error.into()),
+            }
+        })
+    }
+}

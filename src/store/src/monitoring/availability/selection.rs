@@ -1,0 +1,107 @@
+//! Selects the modules of a report.
+
+use crate::db::pool::run;
+use crate::db::scoped::scoped_reads;
+use crate::monitoring::alerts::subtree;
+use crate::{AgentFilter, ModuleRow, ScopedStore, Store, StoreError, boxed};
+use elpis_monitor::alert::Scope;
+use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
+use futures_util::TryStreamExt;
+use std::collections::HashMap;
+
+/// Maximum number of modules in a report.
+const MAX_MODULES: usize = 10_000;
+
+pub(super) const MODULE_NAMES: &str = "SELECT m.id_agent_module, m.id_agent, m.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    STRAIGHT_JOIN tagent_module m ON m.id_agent=v.id WHERE m.delete_pending=0";
+
+/// The conditions that a module must meet. An empty one matches everything.
+#[derive(Clone, Debug, Default)]
+pub struct ModuleSelection {
+    /// One agent as [`Store::resolve_agent`] accepts it, or patterns as in a downtime.
+    pub agents: String,
+    /// `id:` followed by a module's ID, or patterns as in a downtime.
+    pub modules: String,
+    /// A group, which includes its subgroups.
+    pub group: Option<GroupId>,
+}
+
+/// Modules with their agents. Both have been checked against the caller's scope.
+#[derive(Clone, Debug, Default)]
+pub struct SelectedModules {
+    /// The modules, sorted by agent alias and name.
+    pub modules: Vec<ModuleRow>,
+    /// The agents of these modules.
+    pub agents: HashMap<AgentId, Agent>,
+}
+
+impl Store {
+    /// Returns the selected modules.
+    ///
+    /// # Errors
+    /// If there are too many.
+    #[boxed]
+    pub async fn select_modules(
+        &self,
+        selection: &ModuleSelection,
+        now: i64,
+    ) -> Result<SelectedModules, StoreError> {
+        let mut scope = Scope { modules: selection.modules.clone(), ..Scope::default() };
+        let id = selection.modules.strip_prefix("id:").and_then(|id| id.parse().ok()).map(ModuleId);
+        let agent_key = match (selection.agents.as_str(), id) {
+            ("", Some(id)) => match self.module(id).await? {
+                Some(row) => format!("id:{}", row.module.agent),
+                None => return Ok(SelectedModules::default()),
+            },
+            (key, _) => key.to_owned(),
+        };
+        let named = if agent_key.is_empty() { None } else { self.resolve_agent(&agent_key, now).await? };
+        let candidates = match named {
+            Some(row) => vec![row],
+            None => {
+                scope.agents = agent_key;
+                self.agents(&AgentFilter::default(), now).await?
+            }
+        };
+        let mut agents: HashMap<AgentId, Agent> =
+            candidates.into_iter().map(|row| (row.agent.id, row.agent)).collect();
+        let mut conn = self.acquire().await?;
+        let ids: Vec<ModuleId> = run!(conn, "selecting modules", |c| {
+            if let Some(group) = selection.group {
+                scope.groups = subtree(c, group.0).await?;
+            }
+            let any_module = Scope { modules: String::new(), ..scope.clone() };
+            agents.retain(|_, agent| any_module.covers(agent, ""));
+            let list = serde_json::Value::from_iter(agents.keys().map(|agent| agent.0)).to_string();
+            let mut rows = sqlx::query_as::<_, (u32, u32, String)>(MODULE_NAMES).bind(list).fetch(c);
+            let mut ids = Vec::new();
+            while let Some((module, agent, name)) = rows.try_next().await? {
+                let is_selected = match id {
+                    Some(id) => id.0 == module,
+                    None => agents.get(&AgentId(agent)).is_some_and(|agent| scope.covers(agent, &name)),
+                };
+                ids.extend(is_selected.then_some(ModuleId(module)));
+            }
+            Ok(ids)
+        })?;
+        drop(conn);
+        if ids.len() > MAX_MODULES {
+            return Err(StoreError::Invalid(format!(
+                "{} modules match, but a report can have at most {MAX_MODULES}; select a group, an agent or a module name",
+                ids.len()
+            )));
+        }
+        let mut modules = self.modules_by_id(&ids).await?;
+        modules.sort_by_cached_key(|row| {
+            (row.agent_alias.to_lowercase(), row.module.agent, row.module.name.to_lowercase())
+        });
+        Ok(SelectedModules { modules, agents })
+    }
+}
+
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        select_modules(selection: &ModuleSelection, now: i64) -> Result<SelectedModules, StoreError>;
+    }
+}

@@ -1,0 +1,154 @@
+//! The types of custom fields. A definition belongs to no group, because it applies to every agent's field with its
+//! name.
+
+use crate::db::grants::TablePrivileges;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::ungrouped_reads;
+use crate::db::statements::statements;
+use crate::ingest::batch::TxAbort;
+use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
+use async_trait::async_trait;
+use elpis_monitor::custom_field::{
+    CustomFieldType, FieldDefinition, is_same_name, new_errors, parse_list, parse_name,
+};
+use sqlx::mysql::MySqlConnection;
+
+const MAX_DEFINITIONS: usize = 200;
+const KIND: &str = "custom field";
+
+pub(crate) const PRIVILEGES: TablePrivileges = &[("tcustom_field", ["", "", "", "SIUD"])];
+
+statements! {
+    LIST = "SELECT CAST(name AS CHAR), field_type FROM tcustom_field ORDER BY LOWER(name)";
+    SAVE = "INSERT INTO tcustom_field (name, field_type) VALUES (?,?) ON DUPLICATE KEY UPDATE field_type=VALUES(field_type)";
+    DELETE = "DELETE FROM tcustom_field WHERE name=?";
+}
+
+/// Returns the name and SQL text of each statement that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let own = STATEMENTS.iter().filter(|_| role == crate::DbRole::Console);
+    own.map(|(name, sql)| (format!("CUSTOM_FIELDS_{name}"), (*sql).to_owned())).collect()
+}
+
+/// Returns `None` if the table does not exist yet.
+async fn read_definitions(c: &mut MySqlConnection) -> Result<Option<Vec<FieldDefinition>>, sqlx::Error> {
+    let rows: Option<Vec<(String, String)>> =
+        or_default_before_migration(sqlx::query_as(LIST).fetch_all(c).await.map(Some))?;
+    // A type that a later version has added is displayed as text.
+    let definition = |(name, field_type): (String, String)| FieldDefinition {
+        name,
+        field_type: CustomFieldType::parse(&field_type).unwrap_or(CustomFieldType::Text),
+    };
+    Ok(rows.map(|rows| rows.into_iter().map(definition).collect()))
+}
+
+/// Fails if one of these changes of agents gives a custom field a value that its defined type does not allow.
+pub(crate) async fn validate_values(c: &mut MySqlConnection, agents: &[AuditChange]) -> Result<(), TxAbort> {
+    let mut changes = Vec::new();
+    for agent in agents {
+        if let Some((_, before, after)) = agent.changes.iter().find(|(setting, ..)| setting == "fields") {
+            changes.push((&agent.name, before, after));
+        }
+    }
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let definitions = read_definitions(c).await?.unwrap_or_default();
+    for (agent, before, after) in changes {
+        let parse = |list: &str| parse_list(list).map_err(StoreError::Invalid);
+        let errors = new_errors(&definitions, &parse(before)?, &parse(after)?);
+        if !errors.is_empty() {
+            return Err(StoreError::Invalid(format!("agent {agent}: fields: {}", errors.join("; "))).into());
+        }
+    }
+    Ok(())
+}
+
+fn audit(action: AuditAction, name: &str, old_type: &str, new_type: &str) -> AuditChange {
+    let changes = vec![("type".to_owned(), old_type.to_owned(), new_type.to_owned())];
+    AuditChange { changes, ..AuditChange::new(action, KIND, 0, name) }
+}
+
+/// Defines a custom field, or changes its type. Stored values are not changed.
+#[derive(Clone, Debug)]
+pub struct DefineCustomField(FieldDefinition);
+
+impl DefineCustomField {
+    /// Parses a field's name and type.
+    ///
+    /// # Errors
+    /// If one of them is invalid. The message starts with `name: ` or `type: `.
+    pub fn parse(name: &str, field_type: &str) -> Result<DefineCustomField, StoreError> {
+        let invalid = |key: &str, why: String| StoreError::Invalid(format!("{key}: {why}"));
+        Ok(DefineCustomField(FieldDefinition {
+            name: parse_name(name).map_err(|why| invalid("name", why))?,
+            field_type: CustomFieldType::parse(field_type).map_err(|why| invalid("type", why))?,
+        }))
+    }
+}
+
+#[async_trait]
+impl Command for DefineCustomField {
+    type Output = ();
+    const DESCRIPTION: &'static str = "defining a custom field";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let text = "the database schema has not been updated yet; finish updating all nodes, then try again";
+        let stored = read_definitions(c).await?.ok_or_else(|| StoreError::Conflict(text.to_owned()))?;
+        let new_type = self.0.field_type.name();
+        let change = match stored.iter().find(|one| is_same_name(&one.name, &self.0.name)) {
+            Some(old) if old.field_type == self.0.field_type => {
+                return Ok(Applied { output: (), affected: Vec::new() });
+            }
+            Some(old) => audit(AuditAction::Changed, &old.name, old.field_type.name(), new_type),
+            None if stored.len() >= MAX_DEFINITIONS => {
+                let text =
+                    format!("at most {MAX_DEFINITIONS} custom fields can be defined; delete one first");
+                return Err(StoreError::Invalid(text).into());
+            }
+            None => audit(AuditAction::Added, &self.0.name, "", new_type),
+        };
+        sqlx::query(SAVE).bind(&change.name).bind(new_type).execute(c).await?;
+        Ok(Applied::single((), change))
+    }
+}
+
+/// Deletes the definition of the custom field with this name. The agents keep their values.
+#[derive(Clone, Debug)]
+pub struct DeleteCustomField(pub String);
+
+#[async_trait]
+impl Command for DeleteCustomField {
+    type Output = ();
+    const DESCRIPTION: &'static str = "deleting a custom field";
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let stored = read_definitions(c).await?.unwrap_or_default();
+        let old = stored.iter().find(|one| is_same_name(&one.name, &self.0)).ok_or_else(|| {
+            StoreError::NotFound(format!(
+                "custom field {}; `elpis custom-field list` lists all definitions",
+                self.0
+            ))
+        })?;
+        sqlx::query(DELETE).bind(&old.name).execute(c).await?;
+        Ok(Applied::single((), audit(AuditAction::Deleted, &old.name, old.field_type.name(), "")))
+    }
+}
+
+impl Store {
+    /// Lists the definitions of custom fields by name.
+    #[boxed]
+    pub async fn custom_field_definitions(&self) -> Result<Vec<FieldDefinition>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "listing the custom fields", |c| Ok(read_definitions(c).await?.unwrap_or_default()))
+    }
+}
+
+impl ScopedStore {
+    ungrouped_reads! {
+        Store, |store| store;
+        custom_field_definitions() -> Result<Vec<FieldDefinition>, StoreError>;
+    }
+}

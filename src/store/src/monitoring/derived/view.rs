@@ -1,0 +1,267 @@
+//! Derived modules as one reader may see them. Inputs may be in any group, so the names of those outside the reader's
+//! scope are replaced.
+
+use super::{inputs, names};
+use crate::db::named_object::Audited;
+use crate::db::pool::run;
+use crate::db::scoped::scoped_reads;
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
+use elpis_derived::{
+    Definition, Definitions, Evaluation, Formula, InputName, Kind, MAX_DEPTH, Member, ModuleInfo, Snapshot,
+    evaluate,
+};
+use elpis_monitor::{Agent, GroupId, ModuleId, alert};
+use sqlx::mysql::MySqlConnection;
+use std::collections::{HashMap, HashSet};
+
+/// Number of rows from which a service's tree shows no further members of nested services.
+const MAX_TREE_ROWS: usize = 1000;
+
+/// A derived module with its definition.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DerivedModule {
+    /// The module's ID.
+    pub id: ModuleId,
+    /// The type of the derived module.
+    pub kind: Kind,
+    /// The module and its state.
+    pub module: ModuleInfo,
+    /// The name of the module's group.
+    pub group: String,
+    /// The definition as the settings that [`super::SaveDerived`] accepts.
+    pub settings: Vec<(&'static str, String)>,
+    /// The definition in one line.
+    pub summary: String,
+    /// The number of inputs that the reader may not see.
+    pub hidden_inputs: usize,
+}
+
+impl DerivedModule {
+    /// Returns `None` if the module does not exist in `scope`.
+    pub(super) fn new(
+        id: ModuleId,
+        definition: &Definition,
+        snapshot: &Snapshot,
+        scope: &Scope,
+    ) -> Option<DerivedModule> {
+        let module = snapshot.modules.get(&id).filter(|module| scope.contains(module.group))?.clone();
+        let visible: Vec<_> =
+            definition.inputs.iter().map(|one| names::name_of(one, definition, snapshot, scope)).collect();
+        let hidden_inputs = visible.iter().filter(|name| name.is_none()).count();
+        let names: Vec<InputName> = visible
+            .into_iter()
+            .map(|name| name.unwrap_or_else(|| InputName::single(names::HIDDEN)))
+            .collect();
+        let settings = definition.settings(&names);
+        let first_setting = settings.first().map_or("", |(_, value)| value);
+        let summary = match &definition.formula {
+            Formula::Service(service) => service.describe(names.len()),
+            Formula::Synthetic(_) => first_setting.to_owned(),
+            Formula::Prediction(prediction) => prediction.describe(first_setting),
+        };
+        let group = snapshot.groups.name(module.group).unwrap_or_default().to_owned();
+        Some(DerivedModule { id, kind: definition.kind(), module, group, settings, summary, hidden_inputs })
+    }
+
+    /// Returns the ID of the module's group.
+    pub fn group_id(&self) -> GroupId {
+        GroupId(self.module.group)
+    }
+
+    /// Returns the value for [`super::SaveDerived::expected_version`].
+    pub fn version(&self) -> String {
+        self.settings_digest()
+    }
+}
+
+impl Audited for DerivedModule {
+    const KIND: &'static str = "derived module";
+
+    fn identity(&self) -> (u32, &str) {
+        (self.id.0, &self.module.name)
+    }
+
+    fn settings(&self) -> Vec<(&'static str, String)> {
+        self.settings.clone()
+    }
+}
+
+/// A member in a service's tree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TreeRow {
+    /// 1 for the service's own members. The members of a nested service follow it, one level deeper.
+    pub depth: usize,
+    /// The member. If the reader may not see it, it has no IDs and a placeholder for its name.
+    pub member: Member,
+    /// The member's rule, if it is a service.
+    pub rule: Option<String>,
+    /// Whether the member is one of the deepest that cause the status of the whole service.
+    pub is_root_cause: bool,
+    /// Whether a downtime covers the member now. It still counts with its real status.
+    pub is_in_downtime: bool,
+}
+
+/// The members of a service at all levels.
+pub type ServiceTree = Vec<TreeRow>;
+
+struct TreeBuilder<'a> {
+    definitions: &'a Definitions,
+    results: &'a HashMap<ModuleId, Evaluation>,
+    scope: &'a Scope,
+    snapshot: &'a Snapshot,
+    /// The scopes of the active downtimes.
+    downtimes: &'a [alert::Scope],
+    /// The services whose members are listed already, and whether as causes. A repeated service is expanded again only
+    /// if that differs.
+    expanded: HashSet<(ModuleId, bool)>,
+    rows: ServiceTree,
+}
+
+impl TreeBuilder<'_> {
+    fn is_in_downtime(&self, member: &Member) -> bool {
+        let module = member.module.and_then(|id| self.snapshot.modules.get(&id));
+        let (name, alias, module) = match (module, member.agent.and_then(|id| self.snapshot.agents.get(&id)))
+        {
+            (Some(module), _) => (&module.agent_name, &module.agent_alias, module.name.as_str()),
+            // Only a downtime of all modules matches the empty name.
+            (None, Some(agent)) => (&agent.name, &agent.alias, ""),
+            (None, None) => return false,
+        };
+        let (name, alias, group) = (name.clone(), alias.clone(), GroupId(member.group));
+        let agent = Agent { name, alias, group, ..Agent::default() };
+        self.downtimes.iter().any(|scope| scope.covers(&agent, module))
+    }
+
+    fn expand(&mut self, service: ModuleId, depth: usize, is_cause: bool) {
+        let results = self.results;
+        for member in results.get(&service).into_iter().flat_map(|result| &result.members) {
+            let mut member = Member { is_cause: is_cause && member.is_cause, ..member.clone() };
+            if !self.scope.contains(member.group) {
+                member = Member {
+                    module: None,
+                    agent: None,
+                    label: "A member in another group".to_owned(),
+                    group: 0,
+                    ..member
+                };
+            }
+            let rule = member.module.and_then(|id| match self.definitions.get(&id)? {
+                Definition { formula: Formula::Service(service), inputs, .. } => {
+                    Some(service.describe(inputs.len()))
+                }
+                _ => None,
+            });
+            let nested = member.module.filter(|_| rule.is_some());
+            let has_causes =
+                nested.and_then(|id| results.get(&id)).is_some_and(|result| !result.root_causes.is_empty());
+            let is_cause = member.is_cause;
+            let has_room = depth < MAX_DEPTH && self.rows.len() < MAX_TREE_ROWS;
+            let is_root_cause = is_cause && !(has_causes && has_room);
+            let is_in_downtime = self.is_in_downtime(&member);
+            self.rows.push(TreeRow { depth, member, rule, is_root_cause, is_in_downtime });
+            if let Some(nested) = nested.filter(|id| has_room && self.expanded.insert((*id, is_cause))) {
+                self.expand(nested, depth + 1, is_cause);
+            }
+        }
+    }
+}
+
+/// Returns the definitions of a service and of all services below it.
+fn nested_services(mut all: Definitions, root: ModuleId) -> Definitions {
+    let (mut found, mut pending) = (Definitions::new(), vec![root]);
+    while let Some(id) = pending.pop() {
+        if let Some(definition) = all.remove(&id).filter(|definition| definition.kind() == Kind::Service) {
+            pending.extend(definition.modules());
+            found.insert(id, definition);
+        }
+    }
+    found
+}
+
+async fn read_tree(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    id: ModuleId,
+    downtimes: &[alert::Scope],
+    now: i64,
+) -> Result<ServiceTree, sqlx::Error> {
+    let definitions = nested_services(inputs::definitions(c).await?, id);
+    let snapshot = inputs::snapshot(c, &definitions, Vec::new(), now).await?;
+    if !snapshot.modules.get(&id).is_some_and(|module| scope.contains(module.group)) {
+        return Ok(Vec::new());
+    }
+    let results =
+        evaluate(&definitions, &inputs::graph(c, &definitions, &snapshot).await?.levels(), &snapshot);
+    let mut builder = TreeBuilder {
+        definitions: &definitions,
+        results: &results,
+        scope,
+        snapshot: &snapshot,
+        downtimes,
+        expanded: HashSet::new(),
+        rows: Vec::new(),
+    };
+    builder.expand(id, 1, true);
+    Ok(builder.rows)
+}
+
+async fn read(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    is_wanted: impl Fn(&ModuleId, &mut Definition) -> bool,
+) -> Result<Vec<DerivedModule>, sqlx::Error> {
+    let mut definitions = inputs::definitions(c).await?;
+    definitions.retain(is_wanted);
+    // The time only decides which agents have stopped reporting, which is not used here.
+    let snapshot = inputs::snapshot(c, &definitions, Vec::new(), 0).await?;
+    let modules = definitions.iter().filter_map(|(id, one)| DerivedModule::new(*id, one, &snapshot, scope));
+    let mut modules: Vec<DerivedModule> = modules.collect();
+    modules.sort_by_cached_key(|one| (one.module.name.to_lowercase(), one.module.agent_name.clone()));
+    Ok(modules)
+}
+
+impl Store {
+    /// Lists the derived modules of one type by name.
+    #[boxed]
+    pub async fn derived_modules(&self, kind: Kind) -> Result<Vec<DerivedModule>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "listing derived modules", |c| Ok(
+            read(c, self.scope(), |_, one| one.kind() == kind).await?
+        ))
+    }
+
+    /// Returns the derived module with this ID.
+    #[boxed]
+    pub async fn derived_module(&self, id: ModuleId) -> Result<Option<DerivedModule>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading a derived module", |c| Ok(read(c, self.scope(), |one, _| *one == id)
+            .await?
+            .pop()))
+    }
+
+    /// Evaluates a service, and returns its members at all levels. Empty if the service is disabled or in a cycle.
+    #[boxed]
+    pub async fn service_tree(&self, id: ModuleId, now: i64) -> Result<ServiceTree, StoreError> {
+        let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
+        let active = alerting.downtimes.into_iter().filter(|one| one.active_until(now, &zone).is_some());
+        let downtimes: Vec<alert::Scope> = active.map(|downtime| downtime.scope).collect();
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading the members of a service", |c| Ok(read_tree(
+            c,
+            self.scope(),
+            id,
+            &downtimes,
+            now
+        )
+        .await?))
+    }
+}
+
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        derived_modules(kind: Kind) -> Result<Vec<DerivedModule>, StoreError>;
+        derived_module(id: ModuleId) -> Result<Option<DerivedModule>, StoreError>;
+        service_tree(id: ModuleId, now: i64) -> Result<ServiceTree, StoreError>;
+    }
+}

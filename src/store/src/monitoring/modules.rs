@@ -1,0 +1,5 @@
+//! Modules.
+
+pub(crate) mod commands;
+pub(crate) mod list;
+pub(crate) mod names;

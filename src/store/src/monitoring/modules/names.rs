@@ -1,0 +1,244 @@
+//! The names of all modules, for lists, searches and widgets that match them outside SQL.
+//!
+//! Reading a million names takes about a second. Large installations therefore cache them along with the agents' names,
+//! and each read first applies the change feed, so that the result is still current.
+
+use super::list::{PACKED_NAMES, PACKED_NAMES_IN_SCOPE, unpack_ids, unpack_names};
+use crate::db::changes::MAX_CHANGES_PER_READ;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::{BindScope, in_scope};
+use crate::db::statements::statements;
+use crate::monitoring::alerts::scope_coverage::MODULE_NAMES as NAMES_BY_AGENT_IDS;
+use crate::monitoring::modules::list as module_list;
+use crate::monitoring::queries::rows::{self, agent, agents, by_agent, module, modules};
+use crate::monitoring::queries::{AGENT_NAMES, read};
+use crate::{Scope, Store, StoreError, boxed};
+use elpis_monitor::format::natural_cmp;
+use elpis_monitor::{Agent, AgentId, ModuleId};
+use sqlx::mysql::MySqlConnection;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The names are cached once module IDs have reached this number.
+const MIN_CACHED_MODULE_ID: u64 = 50_000;
+/// Age at which the cache is read again in full, to pick up changes that bypassed the change feed.
+const MAX_CACHE_AGE: Duration = Duration::from_secs(3_600);
+
+statements! {
+    NEWEST_IDS = "SELECT (SELECT CAST(COALESCE(MAX(id_agent_module), 0) AS UNSIGNED) FROM tagent_module), \
+        (SELECT CAST(COALESCE(MAX(seq), 0) AS UNSIGNED) FROM tchange)";
+    AGENT_NAMES_BY_IDS = "SELECT a.id_agent, a.name, a.alias \
+        FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
+    PACKED_AGENT_IDS = concat!("SELECT COALESCE(GROUP_CONCAT(id_agent), '') FROM tagent WHERE ", in_scope!("id_group"));
+}
+
+/// The ID, name and alias of agents, in the natural order of their aliases.
+#[derive(Clone, Default)]
+pub(super) struct SortedAgents(Arc<Vec<(AgentId, String, String)>>);
+
+impl SortedAgents {
+    pub(super) fn from_rows(rows: Vec<(u32, String, String)>) -> SortedAgents {
+        let mut agents = SortedAgents::default();
+        agents.update(&HashSet::new(), rows);
+        agents
+    }
+
+    /// Reads the agents in a scope, without the cache.
+    async fn read(c: &mut MySqlConnection, scope: &Scope) -> Result<SortedAgents, sqlx::Error> {
+        Ok(SortedAgents::from_rows(sqlx::query_as(AGENT_NAMES).bind_scope(scope).fetch_all(c).await?))
+    }
+
+    /// Removes the changed agents, and adds the rows of those that still exist.
+    fn update(&mut self, changed: &HashSet<u32>, rows: Vec<(u32, String, String)>) {
+        let agents = Arc::make_mut(&mut self.0);
+        agents.retain(|(id, ..)| !changed.contains(&id.0));
+        agents.extend(rows.into_iter().map(|(id, name, alias)| (AgentId(id), name, alias)));
+        // The stable sort takes linear time for the part that is already sorted.
+        agents.sort_by(|a, b| natural_cmp(&a.2, &b.2).then(a.0.cmp(&b.0)));
+    }
+
+    /// Returns the agents whose IDs are in a comma-separated list.
+    fn only(&self, packed_ids: &str) -> SortedAgents {
+        let ids: HashSet<u32> = unpack_ids(packed_ids).collect();
+        SortedAgents(Arc::new(self.iter().filter(|(id, ..)| ids.contains(&id.0)).cloned().collect()))
+    }
+
+    pub(super) fn iter(&self) -> std::slice::Iter<'_, (AgentId, String, String)> {
+        self.0.iter()
+    }
+}
+
+/// The IDs and names of modules, by agent. They may include modules that are being deleted.
+#[derive(Clone, Debug, Default)]
+pub struct ModuleNames(Arc<HashMap<u32, Arc<str>>>);
+
+impl ModuleNames {
+    /// Builds the names from rows in the format of `PACKED_NAMES`.
+    pub(super) fn from_rows(rows: Vec<(u32, String)>) -> ModuleNames {
+        let mut names = ModuleNames::default();
+        names.update(rows);
+        names
+    }
+
+    /// Replaces the names of the given agents.
+    fn update(&mut self, rows: Vec<(u32, String)>) {
+        let by_agent = Arc::make_mut(&mut self.0);
+        for (agent, packed) in rows {
+            if packed.is_empty() {
+                by_agent.remove(&agent);
+            } else {
+                by_agent.insert(agent, packed.into());
+            }
+        }
+    }
+
+    /// Reads the names in a scope, without the cache.
+    pub(crate) async fn read(c: &mut MySqlConnection, scope: &Scope) -> Result<ModuleNames, sqlx::Error> {
+        let query = match scope {
+            Scope::All => sqlx::query_as(PACKED_NAMES),
+            scope => sqlx::query_as(PACKED_NAMES_IN_SCOPE).bind_scope(scope),
+        };
+        Ok(ModuleNames::from_rows(query.fetch_all(c).await?))
+    }
+
+    /// Returns the modules of an agent in the format of `PACKED_NAMES`.
+    pub(super) fn packed(&self, agent: AgentId) -> &str {
+        self.0.get(&agent.0).map_or("", |packed| packed)
+    }
+
+    /// Returns the modules of an agent.
+    pub fn of_agent(&self, agent: AgentId) -> impl Iterator<Item = (ModuleId, &str)> {
+        // The purge removes deleted modules without an entry in the change feed, so they may still be cached.
+        let is_deleted =
+            |id: u32, name: &str| name.strip_prefix("deleted ").is_some_and(|rest| rest.parse() == Ok(id));
+        unpack_names(self.packed(agent))
+            .filter(move |(id, name)| !is_deleted(*id, name))
+            .map(|(id, name)| (ModuleId(id), name))
+    }
+}
+
+/// The names of all modules and agents as of a position in the change feed.
+pub(crate) struct NameCache {
+    names: ModuleNames,
+    agents: SortedAgents,
+    last_seq: u64,
+    /// The epoch of the database endpoint from which the names were read.
+    epoch: u64,
+    read_at: Instant,
+}
+
+impl NameCache {
+    /// Returns whether one read of the change feed brings the cache up to date. A restore moves the feed backwards.
+    fn can_catch_up(&self, epoch: u64, newest_seq: u64) -> bool {
+        self.epoch == epoch
+            && self.read_at.elapsed() < MAX_CACHE_AGE
+            && newest_seq.checked_sub(self.last_seq).is_some_and(|behind| behind <= MAX_CHANGES_PER_READ)
+    }
+}
+
+/// Reads the names of the modules and agents in a scope, without the cache.
+async fn read_names(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+) -> Result<(ModuleNames, SortedAgents), sqlx::Error> {
+    let names = ModuleNames::read(&mut *c, scope).await?;
+    Ok((names, SortedAgents::read(c, scope).await?))
+}
+
+impl Store {
+    /// Returns the IDs and names of all modules.
+    #[boxed]
+    pub async fn module_names(&self) -> Result<ModuleNames, StoreError> {
+        let names = self.module_names_of_any_scope().await?;
+        if self.scope().is_all() {
+            return Ok(names);
+        }
+        let agents = self.agent_names().await?;
+        let in_scope = agents.iter().filter_map(|(id, ..)| Some((id.0, names.0.get(&id.0)?.clone())));
+        Ok(ModuleNames(Arc::new(in_scope.collect())))
+    }
+
+    /// Like [`Store::module_names`], but the result may include agents outside the scope.
+    pub(super) async fn module_names_of_any_scope(&self) -> Result<ModuleNames, StoreError> {
+        match Box::pin(self.cached_names()).await? {
+            Some((names, _)) => Ok(names),
+            None => read!(self, "reading module names", |c| Ok(ModuleNames::read(c, self.scope()).await?)),
+        }
+    }
+
+    /// Like [`Store::module_names_of_any_scope`], but also returns the agents in the scope.
+    pub(super) async fn module_and_agent_names(&self) -> Result<(ModuleNames, SortedAgents), StoreError> {
+        let Some((names, agents)) = Box::pin(self.cached_names()).await? else {
+            return read!(self, "reading module names", |c| Ok(read_names(c, self.scope()).await?));
+        };
+        if self.scope().is_all() {
+            return Ok((names, agents));
+        }
+        // Permissions never depend on the cache.
+        let ids: String = read!(self, "reading the agents in scope", |c| {
+            Ok(sqlx::query_scalar(PACKED_AGENT_IDS).bind_scope(self.scope()).fetch_one(&mut *c).await?)
+        })?;
+        Ok((names, agents.only(&ids)))
+    }
+
+    /// Updates the cache and returns its contents, or `None` if the installation is too small to have one.
+    async fn cached_names(&self) -> Result<Option<(ModuleNames, SortedAgents)>, StoreError> {
+        // Concurrent requests wait for one read instead of each making their own.
+        let mut slot = self.0.module_names.lock().await;
+        // During a rolling update, the console may not be allowed to read the change feed yet.
+        let (newest_module, newest_seq): (u64, u64) = read!(self, "reading the newest change", |c| {
+            Ok(or_default_before_migration(sqlx::query_as(NEWEST_IDS).fetch_one(&mut *c).await)?)
+        })?;
+        if newest_module < MIN_CACHED_MODULE_ID {
+            *slot = None;
+            return Ok(None);
+        }
+        let epoch = self.epoch() + self.primary_changes();
+        let cache = match &mut *slot {
+            Some(cache) if cache.can_catch_up(epoch, newest_seq) => cache,
+            outdated => {
+                *outdated = None;
+                let last_seq = self.last_change().await?;
+                let (names, agents) =
+                    read!(self, "reading module names", |c| Ok(read_names(c, &Scope::All).await?))?;
+                outdated.insert(NameCache { names, agents, last_seq, epoch, read_at: Instant::now() })
+            }
+        };
+        let changes = self.changes_since(cache.last_seq).await?;
+        if !changes.agents.is_empty() {
+            let changed: HashSet<u32> = changes.agents.iter().map(|(_, id)| id.0).collect();
+            let ids = serde_json::Value::from_iter(changed.iter().copied()).to_string();
+            let (modules, agents) = read!(self, "reading changed names", |c| {
+                let modules: Vec<(u32, String)> =
+                    sqlx::query_as(NAMES_BY_AGENT_IDS).bind(&ids).fetch_all(&mut *c).await?;
+                let agents: Vec<(u32, String, String)> =
+                    sqlx::query_as(AGENT_NAMES_BY_IDS).bind(&ids).fetch_all(&mut *c).await?;
+                Ok((modules, agents))
+            })?;
+            cache.names.update(modules);
+            cache.agents.update(&changed, agents);
+        }
+        cache.last_seq = changes.last_seq;
+        Ok(Some((cache.names.clone(), cache.agents.clone())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agents_stay_sorted_when_they_change() {
+        let row = |id: u32, alias: &str| (id, String::new(), alias.to_owned());
+        let ids = |agents: &SortedAgents| agents.iter().map(|(id, ..)| id.0).collect::<Vec<_>>();
+        let before = SortedAgents::from_rows(vec![row(1, "web-10"), row(3, "web-2"), row(4, "db")]);
+        let mut after = before.clone();
+        // Agent 1 is renamed, 2 is created and 4 is deleted.
+        after.update(&HashSet::from([1, 2, 4]), vec![row(2, "web-2"), row(1, "app")]);
+        assert_eq!(ids(&before), [4, 3, 1]);
+        assert_eq!(ids(&after), [1, 2, 3]);
+        assert_eq!(ids(&before.only("1,4,9")), [4, 1]);
+        assert!(ids(&before.only("")).is_empty());
+    }
+}

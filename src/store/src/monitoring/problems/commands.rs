@@ -1,0 +1,195 @@
+//! Commands that acknowledge and unacknowledge problems.
+
+use crate::StoreError;
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, json_ids};
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, write};
+use crate::monitoring::agents::create::record_change;
+use async_trait::async_trait;
+use elpis_monitor::setting::check_length;
+use elpis_monitor::{Agent, AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
+use sqlx::mysql::MySqlConnection;
+use std::collections::HashSet;
+
+/// Maximum number of problems in one command.
+const MAX_PROBLEMS: usize = 10_000;
+/// The latest end of a snooze: the last second of the year 9998. Later values are times in a smaller unit.
+const MAX_UNTIL: i64 = 253_370_764_799;
+
+statements! {
+    READ_PROBLEMS = "SELECT m.id_agent_module, m.name, a.id_agent, a.name, a.alias, a.id_group, s.status, \
+        EXISTS (SELECT 1 FROM talert_template_modules w WHERE w.id_agent_module=m.id_agent_module AND w.internal_counter>0) FROM JSON_TABLE(?, '$[*]' \
+        COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
+        JOIN tagent a ON a.id_agent=m.id_agent JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module \
+        WHERE m.delete_pending=0";
+    ACKNOWLEDGE = "INSERT INTO tproblem (id_agent_module, id_agent, status, utimestamp, until, id_user, note) \
+        SELECT v.m, v.a, v.s, ?, ?, ?, ? FROM JSON_TABLE(?, '$[*]' COLUMNS (m INT UNSIGNED PATH '$[0]', \
+        a INT UNSIGNED PATH '$[1]', s TINYINT UNSIGNED PATH '$[2]')) v ON DUPLICATE KEY UPDATE status=VALUES(status), utimestamp=VALUES(utimestamp), \
+        until=VALUES(until), id_user=VALUES(id_user), note=VALUES(note)";
+    UNACKNOWLEDGE = "DELETE FROM tproblem WHERE id_agent_module=?";
+    /// Resets the firing count, so that the rule's channels are notified again.
+    RESET_FIRINGS = "UPDATE talert_template_modules SET times_fired=0 WHERE id_agent_module=?";
+}
+
+/// The columns of `READ_PROBLEMS`.
+type ProblemRow = (u32, String, u32, String, String, u32, u8, i64);
+
+/// The module of a problem, with its agent.
+struct ProblemModule {
+    module: ModuleId,
+    name: String,
+    agent: Agent,
+    status: Status,
+    /// Whether the module currently meets a rule's condition.
+    has_alert: bool,
+}
+
+async fn read_problems(c: &mut MySqlConnection, modules: &[ModuleId]) -> Result<Vec<ProblemModule>, TxAbort> {
+    let ids = json_ids(modules.iter().map(|module| module.0));
+    let rows: Vec<ProblemRow> = sqlx::query_as(READ_PROBLEMS).bind(ids).fetch_all(&mut *c).await?;
+    let one = |(module, name, id, agent, alias, group, status, has_alert)| ProblemModule {
+        has_alert: has_alert != 0,
+        module: ModuleId(module),
+        name,
+        agent: Agent { id: AgentId(id), name: agent, alias, group: GroupId(group), ..Agent::default() },
+        status: Status::from_number(status).unwrap_or_default(),
+    };
+    let scope = CommandScope::current();
+    let found: Vec<ProblemModule> =
+        rows.into_iter().map(one).filter(|one| scope.view.contains(one.agent.group.0)).collect();
+    let found_ids: HashSet<ModuleId> = found.iter().map(|one| one.module).collect();
+    match modules.iter().find(|id| !found_ids.contains(id)) {
+        Some(missing) => {
+            Err(StoreError::NotFound(format!("problem {missing}; `elpis problem list` lists them")).into())
+        }
+        None => {
+            found.iter().try_for_each(|one| scope.require_write(one.agent.group.0))?;
+            Ok(found)
+        }
+    }
+}
+
+/// Records a change for each of the problems' agents, once per agent.
+async fn record_agent_changes(
+    c: &mut MySqlConnection,
+    problems: &[ProblemModule],
+) -> Result<(), sqlx::Error> {
+    let mut agents: Vec<&Agent> = problems.iter().map(|one| &one.agent).collect();
+    agents.sort_by_key(|agent| agent.id);
+    agents.dedup_by_key(|agent| agent.id);
+    record_change(c, agents.into_iter()).await
+}
+
+/// Acknowledges problems. Notifications stop until a problem is resolved or gets worse.
+#[derive(Clone, Debug, Default)]
+pub struct Acknowledge {
+    /// The problems' modules.
+    pub modules: Vec<ModuleId>,
+    /// The user who acknowledges.
+    pub user: String,
+    /// An optional note.
+    pub note: String,
+    /// When the acknowledgement expires, in Unix seconds; 0 = when the problem is resolved.
+    pub until: i64,
+}
+
+#[async_trait]
+impl Command for Acknowledge {
+    type Output = ();
+    const DESCRIPTION: &'static str = "acknowledging problems";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        if self.modules.is_empty() || self.modules.len() > MAX_PROBLEMS {
+            return Err(StoreError::Invalid(format!(
+                "select problems that affect 1 to {MAX_PROBLEMS} modules in total"
+            )));
+        }
+        if self.until > MAX_UNTIL {
+            return Err(StoreError::Invalid(format!(
+                "until: {} is thousands of years away; give the time in Unix seconds, not in milliseconds or nanoseconds",
+                self.until
+            )));
+        }
+        check_length(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::Invalid(format!("note: {why}")))
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        if self.until != 0 && self.until <= now {
+            return Err(StoreError::Invalid("that time is in the past".to_owned()).into());
+        }
+        let problems = read_problems(c, &self.modules).await?;
+        if let Some(healthy) = problems.iter().find(|one| one.status == Status::Normal && !one.has_alert) {
+            let text = format!(
+                "{} on {} is normal again: there is nothing to acknowledge",
+                healthy.name, healthy.agent.alias
+            );
+            return Err(StoreError::Invalid(text).into());
+        }
+        let note = self.note.trim();
+        let rows =
+            problems.iter().map(|one| serde_json::json!([one.module.0, one.agent.id.0, one.status as u8]));
+        let rows = serde_json::Value::from_iter(rows).to_string();
+        let query = sqlx::query(ACKNOWLEDGE).bind(now).bind(self.until).bind(&self.user).bind(note);
+        query.bind(rows).execute(&mut *c).await?;
+        let mut events = Vec::new();
+        for ProblemModule { module, name, agent, status, .. } in &problems {
+            let note_suffix = if note.is_empty() { String::new() } else { format!(": {note}") };
+            events.push(Event {
+                agent: agent.id,
+                module: *module,
+                group: agent.group,
+                event_type: EventType::AlertManualValidation,
+                severity: Severity::Informational,
+                text: format!("{name} was acknowledged by {}{note_suffix}", self.user),
+                utimestamp: now,
+                validated: true,
+                validates_earlier: false,
+                data: String::new(),
+                status: *status,
+            });
+        }
+        write::events(c, &events).await?;
+        record_agent_changes(c, &problems).await?;
+        let affected = |one: &ProblemModule| {
+            AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)
+                .with_agent(&one.agent.alias)
+        };
+        Ok(Applied { output: (), affected: problems.iter().map(affected).collect() })
+    }
+}
+
+/// Unacknowledges problems, so that their channels are notified again.
+#[derive(Clone, Debug)]
+pub struct Unacknowledge(pub Vec<ModuleId>);
+
+#[async_trait]
+impl Command for Unacknowledge {
+    type Output = ();
+    const DESCRIPTION: &'static str = "unacknowledging problems";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
+        let problems = read_problems(c, &self.0).await?;
+        let mut affected = Vec::new();
+        for one in &problems {
+            let deleted =
+                sqlx::query(UNACKNOWLEDGE).bind(one.module.0).execute(&mut *c).await?.rows_affected();
+            if deleted > 0 {
+                sqlx::query(RESET_FIRINGS).bind(one.module.0).execute(&mut *c).await?;
+                affected.push(
+                    AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)
+                        .with_agent(&one.agent.alias),
+                );
+            }
+        }
+        record_agent_changes(c, &problems).await?;
+        Ok(Applied { output: (), affected })
+    }
+}

@@ -1,0 +1,381 @@
+//! Queries for the console pages, the API and the CLI.
+
+use crate::db::columns::{self, Reader, agent_columns, module_columns, state_columns};
+use crate::db::encryption::codec::Codec;
+use crate::db::encryption::columns::GROUP_PASSWORD;
+use crate::db::pool::run;
+use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
+use crate::db::statements::statements;
+use crate::{Scope, Secret, Store, StoreError, boxed};
+use elpis_monitor::{
+    Agent, AgentId, GroupId, Module, ModuleId, ModuleState, RollupStatus, Status, StatusCounts,
+};
+use sqlx::mysql::MySqlConnection;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// Maximum number of rows that one query returns.
+pub(crate) const MAX_ROWS: u32 = 100_000;
+
+macro_rules! shown_agent {
+    () => {
+        concat!(
+            $crate::db::columns::agent_columns!(),
+            ", COALESCE(g.name, ''), COALESCE(n.normal_count, 0), COALESCE(n.critical_count, 0), \
+             COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), COALESCE(n.notinit_count, 0), \
+             EXISTS (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent \
+             AND m.delete_pending=0 AND m.disabled=0 AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100))"
+        )
+    };
+}
+macro_rules! agent_tables {
+    () => {
+        " FROM tagent a LEFT JOIN tgroup g ON g.id_group=a.id_group LEFT JOIN tagent_count n ON n.id_agent=a.id_agent "
+    };
+}
+macro_rules! agent_select {
+    () => {
+        concat!("SELECT ", shown_agent!(), agent_tables!())
+    };
+}
+/// Restricts fired alerts to those that need attention: the problem is neither acknowledged nor muted.
+macro_rules! fired {
+    () => {
+        "JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
+         JOIN tagent_module m ON m.id_agent_module=w.id_agent_module AND m.disabled=0 AND m.quiet=0 AND m.delete_pending=0 \
+         JOIN tagent a ON a.id_agent=w.id_agent AND a.disabled=0 AND a.quiet=0 \
+         LEFT JOIN tgroup g ON g.id_group=a.id_group LEFT JOIN tproblem p ON p.id_agent_module=w.id_agent_module \
+         WHERE w.internal_counter>0 AND w.times_fired>0 AND w.standby=0 AND COALESCE(g.disabled, 0)=0 AND p.id_agent_module IS NULL"
+    };
+}
+macro_rules! module_select {
+    () => {
+        concat!(
+            "SELECT ",
+            $crate::db::columns::module_columns!(),
+            ", CAST(CONV(HEX(SUBSTRING(c.seen, m.position * 8 + 1, 4)), 16, 10) AS SIGNED), \
+             CAST(CONV(HEX(SUBSTRING(c.seen, m.position * 8 + 5, 4)), 16, 10) AS SIGNED), \
+             SUBSTRING(v.seen, m.position * 12 + 1, 12), COALESCE(c.running_by, ''), a.name, a.alias, a.id_group, \
+             a.`interval`, a.disabled, ",
+            $crate::db::columns::state_columns!(),
+            " FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
+             LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module \
+             LEFT JOIN tagent_data_inc i ON i.id_agent_module=m.id_agent_module \
+             LEFT JOIN tagent_contact c ON c.id_agent=m.id_agent AND c.server_type=m.id_module \
+             LEFT JOIN tagent_contact v ON v.id_agent=m.id_agent AND v.server_type=m.id_module+10 "
+        )
+    };
+}
+
+statements! {
+    AGENTS = concat!(agent_select!(), "WHERE (?='' OR a.name LIKE ? OR a.alias LIKE ? OR a.address LIKE ?) \
+        AND (?=0 OR a.id_group=?) AND ", in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent LIMIT ? OFFSET ?");
+    AGENT_BY_NAME = concat!(agent_select!(), "WHERE a.name=? AND ", in_scope!("a.id_group"));
+    AGENTS_BY_ALIAS = concat!(agent_select!(), "WHERE a.alias=? AND ", in_scope!("a.id_group"), " ORDER BY a.name LIMIT 5");
+    AGENT_NAMES = concat!("SELECT id_agent, name, alias FROM tagent WHERE ", in_scope!("id_group"));
+    AGENTS_BY_ADDRESS = "SELECT address, alias FROM tagent WHERE FIND_IN_SET(address, ?)>0 LIMIT 100";
+    AGENT_BY_ID = concat!(agent_select!(), "WHERE a.id_agent=? AND ", in_scope!("a.id_group"));
+    AGENT_MODULES = concat!(module_select!(), "WHERE m.id_agent=? AND m.delete_pending=0 AND (?=0 OR m.id_module=?) AND ",
+        in_scope!("a.id_group"), " ORDER BY m.name LIMIT ? OFFSET ?");
+    COMPOUND_MODULES = concat!(module_select!(), "WHERE m.delete_pending=0 \
+        AND m.id_agent_module IN (SELECT id_agent_module FROM talert_compound)");
+    MODULE = concat!(module_select!(), "WHERE m.id_agent_module=? AND m.delete_pending=0 AND ", in_scope!("a.id_group"));
+    FAILING_BEFORE_UNKNOWN = "SELECT s.id_agent, m.name, s.known_status FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tmodule_state s ON s.id_agent=v.id JOIN tagent_module m ON m.id_agent_module=s.id_agent_module \
+        WHERE s.status=3 AND s.known_status IN (1, 2) AND m.delete_pending=0 AND m.disabled=0 \
+        ORDER BY s.known_status, m.name LIMIT 500";
+    FIND_MODULES = concat!("SELECT m.id_agent_module, m.name, a.alias FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
+        WHERE m.delete_pending=0 AND (?='' OR m.name COLLATE utf8mb4_unicode_520_ci LIKE ?) \
+        AND (?='' OR a.name LIKE ? OR a.alias COLLATE utf8mb4_bin LIKE ?) AND (?=0 OR m.id_module=?) AND ",
+        in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent, m.name LIMIT 10001");
+    FIND_AGENTS = concat!("SELECT id_agent, alias FROM tagent WHERE (?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ?) \
+        AND ", in_scope!("id_group"), " ORDER BY alias LIMIT 10001");
+    FIRED_AGENTS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM talert_template_modules w ", fired!(),
+        " AND ", in_scope!("a.id_group"), " GROUP BY w.id_agent LIMIT 100000");
+    FIRED_BY_AGENT_IDS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN talert_template_modules w ON w.id_agent=v.id ", fired!(), " GROUP BY w.id_agent");
+    FIRED_MODULES = concat!("SELECT DISTINCT w.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN talert_template_modules w ON w.id_agent_module=v.id ", fired!());
+    GROUPS = concat!("SELECT id_group, name, parent, password, disabled FROM tgroup WHERE ", in_scope!("id_group"),
+        " ORDER BY name");
+    OPERATING_SYSTEMS = "SELECT id_os, name FROM tconfig_os ORDER BY id_os";
+    /// The roll-up data of all enabled agents.
+    ROLL_UP = concat!("SELECT a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, COALESCE(n.normal_count, 0), \
+        COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
+        COALESCE(n.notinit_count, 0), a.last_contact+3*a.`interval`>=? OR EXISTS (SELECT 1 FROM tagent_module m \
+        WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
+        AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100)) \
+        FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0 AND ", in_scope!("a.id_group"));
+}
+
+/// `read!(store, "activity", |c| work)` acquires a connection and runs the work on it.
+macro_rules! read {
+    ($store:expr, $doing:expr, |$c:ident| $body:expr) => {{
+        let mut conn = $store.acquire().await?;
+        $crate::db::pool::run!(conn, $doing, |$c| $body)
+    }};
+}
+pub(crate) use {agent_select, agent_tables, fired, module_select, read, shown_agent};
+
+/// Builds a LIKE pattern that matches any text containing `text`. Wildcards in `text` are escaped.
+pub(crate) fn contains_pattern(text: &str) -> String {
+    format!("%{}%", text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_"))
+}
+
+/// Converts a glob such as `disk*` to a LIKE pattern. All other wildcards are escaped.
+pub(crate) fn glob_pattern(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_").replace('*', "%")
+}
+
+pub(crate) mod rows;
+use crate::monitoring::agents::list::WordMatches;
+pub use rows::*;
+
+/// Reads one module with its state.
+pub(crate) async fn module_row(
+    c: &mut MySqlConnection,
+    id: ModuleId,
+) -> Result<Option<ModuleRow>, StoreError> {
+    module_row_in(c, &Scope::All, id).await
+}
+
+async fn module_row_in(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    id: ModuleId,
+) -> Result<Option<ModuleRow>, StoreError> {
+    let row = sqlx::query(MODULE).bind(id.0).bind_scope(scope).fetch_optional(&mut *c).await?;
+    Ok(rows::modules(c, &Vec::from_iter(row)).await?.pop())
+}
+
+impl Store {
+    /// Returns agents sorted by alias. `now` (server time) determines which agents have stopped reporting.
+    #[boxed]
+    pub async fn agents(&self, f: &AgentFilter, now: i64) -> Result<Vec<AgentRow>, StoreError> {
+        let like = contains_pattern(&f.search);
+        let group = f.group.map_or(0, |g| g.0);
+        read!(self, "reading agents", |c| {
+            let query = sqlx::query(AGENTS).bind(&f.search).bind(&like).bind(&like).bind(&like);
+            let query = query
+                .bind(group)
+                .bind(group)
+                .bind_scope(self.scope())
+                .bind(f.limit.min(MAX_ROWS))
+                .bind(f.offset);
+            let rows = query.fetch_all(&mut *c).await?;
+            rows::agents(c, &rows, now).await
+        })
+    }
+
+    /// Finds an agent as [`Store::resolve_agent`] does, and falls back to treating `key` as a bare id.
+    #[boxed]
+    pub async fn agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
+        match (self.resolve_agent(key, now).await?, key.parse::<u32>()) {
+            (None, Ok(id)) => self.resolve_agent(&format!("id:{id}"), now).await,
+            (found, _) => Ok(found),
+        }
+    }
+
+    /// Finds an agent by `id:` followed by its id, otherwise by name, and otherwise by alias if the alias is
+    /// unique.
+    #[boxed]
+    pub async fn resolve_agent(&self, key: &str, now: i64) -> Result<Option<AgentRow>, StoreError> {
+        let rows: Vec<AgentRow> = read!(self, "reading an agent", |c| {
+            let mut rows = match key.strip_prefix("id:").map(str::parse::<u32>) {
+                Some(Ok(id)) => {
+                    sqlx::query(AGENT_BY_ID).bind(id).bind_scope(self.scope()).fetch_all(&mut *c).await?
+                }
+                _ => sqlx::query(AGENT_BY_NAME).bind(key).bind_scope(self.scope()).fetch_all(&mut *c).await?,
+            };
+            if rows.is_empty() && !key.starts_with("id:") {
+                rows = sqlx::query(AGENTS_BY_ALIAS)
+                    .bind(key)
+                    .bind_scope(self.scope())
+                    .fetch_all(&mut *c)
+                    .await?;
+            }
+            rows::agents(c, &rows, now).await
+        })?;
+        if rows.len() > 1 {
+            let names: Vec<&str> = rows.iter().map(|row| row.agent.name.as_str()).collect();
+            let text = format!(
+                "several agents have the alias {key:?}; use one of these names: {}",
+                names.join(", ")
+            );
+            return Err(StoreError::Invalid(text));
+        }
+        Ok(rows.into_iter().next())
+    }
+
+    /// Returns the id, name and alias of every agent.
+    #[boxed]
+    pub async fn agent_names(&self) -> Result<Vec<(AgentId, String, String)>, StoreError> {
+        read!(self, "reading agent names", |c| {
+            let rows: Vec<(u32, String, String)> =
+                sqlx::query_as(AGENT_NAMES).bind_scope(self.scope()).fetch_all(&mut *c).await?;
+            Ok(rows.into_iter().map(|(id, name, alias)| (AgentId(id), name, alias)).collect())
+        })
+    }
+
+    /// Returns the aliases of the agents with these main addresses, keyed by address.
+    #[boxed]
+    pub async fn aliases_by_address(
+        &self,
+        addresses: &[&str],
+    ) -> Result<HashMap<String, String>, StoreError> {
+        read!(self, "reading agents by address", |c| {
+            let list = addresses.join(",");
+            let rows: Vec<(String, String)> =
+                sqlx::query_as(AGENTS_BY_ADDRESS).bind(list).fetch_all(&mut *c).await?;
+            Ok(rows.into_iter().collect())
+        })
+    }
+
+    /// Returns the id, name and agent alias of the modules whose names match. More than 10,000 results mean
+    /// that the list is truncated.
+    #[boxed]
+    pub async fn find_modules(
+        &self,
+        filter: &ModulePattern,
+    ) -> Result<Vec<(ModuleId, String, String)>, StoreError> {
+        let (name, agent) = (glob_pattern(&filter.name), glob_pattern(&filter.agent));
+        let kind = filter.kind.map_or(0, crate::ServerKind::number);
+        read!(self, "searching for modules", |c| {
+            let query =
+                sqlx::query_as(FIND_MODULES).bind(&name).bind(&name).bind(&agent).bind(&agent).bind(&agent);
+            let rows: Vec<(u32, String, String)> =
+                query.bind(kind).bind(kind).bind_scope(self.scope()).fetch_all(&mut *c).await?;
+            Ok(rows.into_iter().map(|(id, name, agent)| (ModuleId(id), name, agent)).collect())
+        })
+    }
+
+    /// Returns the id and alias of the agents whose names match.
+    #[boxed]
+    pub async fn find_agents(&self, name: &str) -> Result<Vec<(AgentId, String)>, StoreError> {
+        let name = glob_pattern(name);
+        read!(self, "searching for agents", |c| {
+            let query =
+                sqlx::query_as(FIND_AGENTS).bind(&name).bind(&name).bind(&name).bind_scope(self.scope());
+            let rows: Vec<(u32, String)> = query.fetch_all(&mut *c).await?;
+            Ok(rows.into_iter().map(|(id, alias)| (AgentId(id), alias)).collect())
+        })
+    }
+
+    /// Returns modules with their states, sorted by agent and name.
+    #[boxed]
+    pub async fn modules(&self, f: &ModuleFilter) -> Result<Vec<ModuleRow>, StoreError> {
+        let Some(agent) = f.agent else { return Box::pin(self.modules_of_all_agents(f)).await };
+        let kind = f.kind.map_or(0, crate::ServerKind::number);
+        read!(self, "reading modules", |c| {
+            let query = sqlx::query(AGENT_MODULES)
+                .bind(agent.0)
+                .bind(kind)
+                .bind(kind)
+                .bind_scope(self.scope())
+                .bind(f.limit.min(MAX_ROWS))
+                .bind(f.offset);
+            let rows = query.fetch_all(&mut *c).await?;
+            rows::modules(c, &rows).await
+        })
+    }
+
+    /// Returns the modules of all compound alerts.
+    #[boxed]
+    pub async fn compound_modules(&self) -> Result<Vec<ModuleRow>, StoreError> {
+        read!(self, "reading modules", |c| {
+            let rows = sqlx::query(COMPOUND_MODULES).fetch_all(&mut *c).await?;
+            rows::modules(c, &rows).await
+        })
+    }
+
+    /// Returns one module with its state.
+    #[boxed]
+    pub async fn module(&self, id: ModuleId) -> Result<Option<ModuleRow>, StoreError> {
+        read!(self, "reading a module", |c| module_row_in(c, self.scope(), id).await)
+    }
+
+    /// Returns all groups, sorted by name. A group whose parent is outside the scope appears to have none.
+    #[boxed]
+    pub async fn groups(&self) -> Result<Vec<Group>, StoreError> {
+        read!(self, "reading groups", |c| {
+            let rows: Vec<(u32, String, u32, String, u8)> =
+                sqlx::query_as(GROUPS).bind_scope(self.scope()).fetch_all(&mut *c).await?;
+            let (mut groups, mut codec) = (Vec::new(), Codec::default());
+            for (id, name, parent, password, disabled) in rows {
+                let password =
+                    Secret::new(codec.decrypt(c, &GROUP_PASSWORD, &id.to_string(), password).await?);
+                groups.push(Group {
+                    id: GroupId(id),
+                    name,
+                    parent: GroupId(if self.scope().contains(parent) { parent } else { 0 }),
+                    password,
+                    disabled: disabled != 0,
+                });
+            }
+            Ok(groups)
+        })
+    }
+
+    /// Returns the id and name of each operating system.
+    #[boxed]
+    pub async fn operating_systems(&self) -> Result<Vec<(u16, String)>, StoreError> {
+        read!(self, "reading operating systems", |c| Ok(sqlx::query_as(OPERATING_SYSTEMS)
+            .fetch_all(&mut *c)
+            .await?))
+    }
+
+    /// Returns the agent and module counts, in total and by group. `now` is the server time.
+    #[boxed]
+    pub async fn overview(&self, now: i64) -> Result<Overview, StoreError> {
+        self.read_overview(now, true).await
+    }
+
+    /// Like [`Store::overview`], but ignores fired alerts, which is faster if there are many.
+    #[boxed]
+    pub async fn status_overview(&self, now: i64) -> Result<Overview, StoreError> {
+        self.read_overview(now, false).await
+    }
+
+    async fn read_overview(&self, now: i64, with_fired: bool) -> Result<Overview, StoreError> {
+        let groups = self.groups().await?;
+        read!(self, "reading the overview", |c| {
+            let mut overview = Overview::default();
+            let mut by_group: BTreeMap<GroupId, GroupRow> = BTreeMap::new();
+            let fired = if with_fired { rows::fired(c, self.scope()).await? } else { HashMap::new() };
+            let by_id: HashMap<GroupId, &Group> = groups.iter().map(|group| (group.id, group)).collect();
+            let mut with_alerts = HashSet::new();
+            for row in sqlx::query(ROLL_UP).bind(now).bind_scope(self.scope()).fetch_all(&mut *c).await? {
+                let rows::AgentRollup { agent, counts, status, severity } = rows::roll_up(&row, now, &fired)?;
+                overview.modules.merge(counts);
+                *overview.agents.entry(status).or_default() += 1;
+                let parent =
+                    |id: &GroupId| by_id.get(id).map(|group| group.parent).filter(|parent| parent.0 > 0);
+                for id in std::iter::successors(Some(agent.group), parent).take(groups.len().max(1)) {
+                    let entry = by_group.entry(id).or_insert_with(|| GroupRow {
+                        id,
+                        name: by_id.get(&id).map_or_else(String::new, |group| group.name.clone()),
+                        agents: 0,
+                        counts: StatusCounts::default(),
+                        status: RollupStatus::default(),
+                    });
+                    entry.agents += 1;
+                    entry.status = entry.status.max(severity);
+                    if id == agent.group {
+                        entry.counts.merge(counts);
+                    }
+                    if counts.fired > 0 {
+                        with_alerts.insert(id);
+                    }
+                }
+            }
+            overview.groups = by_group.into_values().collect();
+            let rank = |group: &GroupRow| (group.status, with_alerts.contains(&group.id));
+            overview.groups.sort_by(|a, b| rank(b).cmp(&rank(a)).then_with(|| a.name.cmp(&b.name)));
+            for group in &mut overview.groups {
+                if group.status <= RollupStatus::Normal && with_alerts.contains(&group.id) {
+                    group.status = RollupStatus::AlertFired;
+                }
+            }
+            Ok(overview)
+        })
+    }
+}

@@ -1,0 +1,275 @@
+//! The filters and row types of the read queries.
+
+use super::*;
+use crate::ServerKind;
+use crate::db::schema_state::is_schema_outdated;
+use sqlx::mysql::{MySqlConnection, MySqlRow};
+
+/// A filter for agents.
+#[derive(Clone, Debug)]
+pub struct AgentFilter {
+    /// A substring of the name, alias or address; empty = all.
+    pub search: String,
+    /// Only agents in this group.
+    pub group: Option<GroupId>,
+    /// The maximum number of agents.
+    pub limit: u32,
+    /// The number of agents to skip.
+    pub offset: u32,
+}
+
+impl Default for AgentFilter {
+    fn default() -> AgentFilter {
+        AgentFilter { search: String::new(), group: None, limit: MAX_ROWS, offset: 0 }
+    }
+}
+
+/// An agent as displayed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AgentRow {
+    /// The agent.
+    pub agent: Agent,
+    /// The name of the agent's group.
+    pub group: String,
+    /// The number of enabled modules in each status.
+    pub counts: StatusCounts,
+    /// The agent's roll-up status, in which a fired alert takes precedence.
+    pub status: RollupStatus,
+    /// The roll-up status, disregarding fired alerts.
+    pub severity: RollupStatus,
+}
+
+/// A filter for modules.
+#[derive(Clone, Debug)]
+pub struct ModuleFilter {
+    /// Only modules of this agent.
+    pub agent: Option<AgentId>,
+    /// Only modules that this type of server runs.
+    pub kind: Option<ServerKind>,
+    /// The maximum number of modules.
+    pub limit: u32,
+    /// The number of modules to skip.
+    pub offset: u32,
+}
+
+impl Default for ModuleFilter {
+    fn default() -> ModuleFilter {
+        ModuleFilter { agent: None, kind: None, limit: MAX_ROWS, offset: 0 }
+    }
+}
+
+/// A filter for modules by name patterns. `*` matches any text, and an empty pattern matches everything.
+#[derive(Clone, Debug, Default)]
+pub struct ModulePattern {
+    /// The pattern for the module's name.
+    pub name: String,
+    /// The pattern for the agent's name or alias.
+    pub agent: String,
+    /// Only modules that this type of server runs.
+    pub kind: Option<ServerKind>,
+}
+
+/// A module as displayed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ModuleRow {
+    /// The module's settings.
+    pub module: Module,
+    /// The state after the last sample.
+    pub state: ModuleState,
+    /// The name of the module's agent.
+    pub agent: String,
+    /// The alias of the module's agent.
+    pub agent_alias: String,
+    /// The group of the module's agent.
+    pub group: GroupId,
+    /// The module's interval in seconds, which may be its agent's.
+    pub interval_s: u32,
+    /// Whether the module's agent is disabled.
+    pub is_agent_disabled: bool,
+    /// The node whose server last ran the module; empty = none yet.
+    pub running_by: String,
+    /// Whether the module has a fired alert that is unacknowledged.
+    pub fired: bool,
+}
+
+/// An agent group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// The group's id.
+    pub id: GroupId,
+    /// The group's name.
+    pub name: String,
+    /// The parent group; 0 = none.
+    pub parent: GroupId,
+    /// The password that a new agent must supply to join the group; empty = none.
+    pub password: Secret,
+    /// Whether alerts are disabled for the group.
+    pub disabled: bool,
+}
+
+/// A group as displayed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupRow {
+    /// The group's id.
+    pub id: GroupId,
+    /// The group's name.
+    pub name: String,
+    /// The number of enabled agents in the group and its subgroups.
+    pub agents: u32,
+    /// The number of modules in each status, without those of subgroups.
+    pub counts: StatusCounts,
+    /// The worst severity of these agents. A fired alert is shown only if they would otherwise look healthy.
+    pub status: RollupStatus,
+}
+
+/// A summary of all agents, modules and groups.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Overview {
+    /// The number of agents in each roll-up status.
+    pub agents: BTreeMap<RollupStatus, u32>,
+    /// The number of modules in each status.
+    pub modules: StatusCounts,
+    /// The groups that have agents, most severe status first.
+    pub groups: Vec<GroupRow>,
+}
+
+pub(crate) fn counts(
+    r: &mut Reader<'_>,
+    agent: AgentId,
+    fired: &FiredCounts,
+) -> Result<StatusCounts, sqlx::Error> {
+    let mut next = || r.take::<i64>();
+    Ok(StatusCounts {
+        normal: next()?,
+        critical: next()?,
+        warning: next()?,
+        unknown: next()?,
+        not_init: next()?,
+        fired: fired.get(&agent).copied().unwrap_or(0),
+    })
+}
+
+/// Returns an agent's roll-up status with a grace period. After a takeover, modules get one extra interval to
+/// report, and so does their agent.
+fn rollup_with_grace(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
+    let grace_s = if counts.unknown > 0 { 0 } else { i64::from(agent.interval_s) };
+    RollupStatus::for_agent(counts, agent, synchronous, now - grace_s)
+}
+
+/// Returns an agent's roll-up status, disregarding fired alerts.
+pub(crate) fn severity(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
+    rollup_with_grace(&StatusCounts { fired: 0, ..*counts }, agent, synchronous, now)
+}
+
+/// An agent's roll-up data for the overview.
+pub(super) struct AgentRollup {
+    pub(super) agent: Agent,
+    pub(super) counts: StatusCounts,
+    pub(super) status: RollupStatus,
+    pub(super) severity: RollupStatus,
+}
+
+/// For each agent, the number of modules with fired, unacknowledged alerts.
+pub(crate) type FiredCounts = HashMap<AgentId, i64>;
+
+pub(crate) fn by_agent(fired: Result<Vec<(u32, i64)>, sqlx::Error>) -> Result<FiredCounts, sqlx::Error> {
+    let fired = match fired {
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
+        fired => fired?,
+    };
+    Ok(fired.into_iter().map(|(agent, modules)| (AgentId(agent), modules)).collect())
+}
+
+/// Reads the fired alert counts of all agents in a scope.
+pub(crate) async fn fired(c: &mut MySqlConnection, scope: &Scope) -> Result<FiredCounts, sqlx::Error> {
+    by_agent(sqlx::query_as(FIRED_AGENTS).bind_scope(scope).fetch_all(&mut *c).await)
+}
+
+/// Converts query rows to agents and adds their fired alert counts.
+pub(crate) async fn agents(
+    c: &mut MySqlConnection,
+    rows: &[MySqlRow],
+    now: i64,
+) -> Result<Vec<AgentRow>, StoreError> {
+    let ids: Vec<u32> = rows.iter().map(|row| Reader::new(row).take()).collect::<Result<_, _>>()?;
+    let ids = serde_json::Value::from(ids).to_string();
+    let fired = by_agent(sqlx::query_as(FIRED_BY_AGENT_IDS).bind(ids).fetch_all(&mut *c).await)?;
+    rows.iter().map(|row| agent(row, now, &fired)).collect()
+}
+
+pub(crate) fn agent(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<AgentRow, StoreError> {
+    let mut r = Reader::new(row);
+    let (agent, _) = columns::agent(&mut r)?;
+    let group = r.take()?;
+    let counts = counts(&mut r, agent.id, fired)?;
+    let synchronous: bool = r.take::<i64>()? != 0;
+    let status = rollup_with_grace(&counts, &agent, synchronous, now);
+    let severity = severity(&counts, &agent, synchronous, now);
+    Ok(AgentRow { agent, group, counts, status, severity })
+}
+
+pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<AgentRollup, StoreError> {
+    let mut r = Reader::new(row);
+    let mut agent = Agent { id: AgentId(r.take()?), ..Agent::default() };
+    agent.group = GroupId(r.take()?);
+    agent.interval_s = r.take()?;
+    agent.last_contact = r.take()?;
+    agent.disabled = r.flag()?;
+    let counts = counts(&mut r, agent.id, fired)?;
+    let synchronous: bool = r.take::<i64>()? != 0;
+    let status = rollup_with_grace(&counts, &agent, synchronous, now);
+    let severity = severity(&counts, &agent, synchronous, now);
+    Ok(AgentRollup { agent, counts, status, severity })
+}
+
+/// Converts query rows to modules.
+pub(crate) async fn parse_modules(
+    c: &mut MySqlConnection,
+    rows: &[MySqlRow],
+) -> Result<Vec<ModuleRow>, StoreError> {
+    let mut rows: Vec<ModuleRow> = rows.iter().map(module).collect::<Result<_, _>>()?;
+    let modules = rows.iter_mut().map(|row| &mut row.module).collect();
+    crate::db::encryption::modules::decrypt_modules(c, modules).await?;
+    Ok(rows)
+}
+
+pub(crate) fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
+    let mut r = Reader::new(row);
+    let module = columns::module(&mut r)?;
+    let last_times = (r.take::<Option<i64>>()?.unwrap_or(0), r.take::<Option<i64>>()?.unwrap_or(0));
+    let stored = r.take::<Option<Vec<u8>>>()?.and_then(|entry| crate::db::states::stored(&entry));
+    let (running_by, agent, agent_alias) = (r.take()?, r.take()?, r.take()?);
+    let group = GroupId(r.take()?);
+    let interval_s =
+        elpis_monitor::effective_interval(&Agent { interval_s: r.take()?, ..Agent::default() }, &module);
+    let is_agent_disabled = r.flag()?;
+    let state = columns::state(&mut r, &module, last_times, stored)?;
+    Ok(ModuleRow {
+        module,
+        state,
+        agent,
+        agent_alias,
+        group,
+        interval_s,
+        is_agent_disabled,
+        running_by,
+        fired: false,
+    })
+}
+
+/// Converts query rows to modules and marks those with fired alerts.
+pub(crate) async fn modules(
+    c: &mut MySqlConnection,
+    rows: &[MySqlRow],
+) -> Result<Vec<ModuleRow>, StoreError> {
+    let mut rows = parse_modules(c, rows).await?;
+    let ids: Vec<u32> = rows.iter().map(|row| row.module.id.0).collect();
+    let ids = serde_json::Value::from(ids).to_string();
+    let fired: Vec<u32> = match sqlx::query_scalar(FIRED_MODULES).bind(ids).fetch_all(&mut *c).await {
+        Err(error) if is_schema_outdated(&error) => Vec::new(),
+        fired => fired?,
+    };
+    let fired: HashSet<u32> = fired.into_iter().collect();
+    rows.iter_mut().for_each(|row| row.fired = fired.contains(&row.module.id.0));
+    Ok(rows)
+}

@@ -1,0 +1,181 @@
+//! Stores received traps, and what each node's trap server reports about itself.
+
+use super::{explain_outdated_schema, from_json, to_json};
+use crate::db::bulk::{Binder, Bulk, truncate};
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_monitor::trap::{ReceiverStatistics, StormNotice, Trap, loss_event};
+use elpis_monitor::{AgentId, Event, GroupId};
+use sqlx::mysql::MySqlConnection;
+use std::collections::{BTreeSet, HashMap};
+
+/// Maximum length of a stored OID. The longest valid one has 1,407 characters.
+const MAX_OID_CHARS: usize = 1500;
+/// Maximum number of storm events per update. Spoofed sources must not fill the event log.
+const MAX_STORM_EVENTS: usize = 20;
+
+statements! {
+    /// Of several agents with the same address, the last row wins: the oldest that is enabled.
+    AGENTS_BY_ADDRESS = "SELECT v.address, a.id_agent, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (address VARCHAR(64) \
+        CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_ci PATH '$')) v STRAIGHT_JOIN tagent a ON a.address=v.address \
+        ORDER BY a.disabled DESC, a.id_agent DESC";
+    ANY_RULE = "SELECT id FROM talert_snmp LIMIT 1";
+    SAVE_NODE = "INSERT INTO ttrap_node (node, utimestamp, statistics) VALUES (?,?,?) \
+        ON DUPLICATE KEY UPDATE utimestamp=VALUES(utimestamp), statistics=VALUES(statistics)";
+    NODES = "SELECT node, utimestamp, statistics FROM ttrap_node ORDER BY node";
+}
+
+pub(super) const TRAPS: Bulk = Bulk {
+    head: "INSERT INTO ttrap (trap_key, received_ms, node, source, id_agent, version, is_inform, oid, enterprise, type, \
+        specific_type, uptime, variables, pending) VALUES ",
+    row: "(?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+    tail: " ON DUPLICATE KEY UPDATE trap_key=trap_key",
+    // Padding rows would use up IDs, from which retention estimates the number of traps.
+    idempotent: false,
+};
+
+/// What a node's trap server reports.
+#[derive(Clone, Copy, Debug)]
+pub struct TrapNodeUpdate<'a> {
+    /// The node's name.
+    pub node: &'a str,
+    /// The current statistics.
+    pub statistics: &'a ReceiverStatistics,
+    /// Storms that have no event yet.
+    pub storms: &'a [StormNotice],
+    /// The number of lost traps that have no event yet.
+    pub newly_lost: u64,
+}
+
+/// The last statistics of a node's trap server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrapNodeRow {
+    /// The node's name.
+    pub node: String,
+    /// When they were stored, in Unix seconds.
+    pub updated_at: i64,
+    /// The statistics.
+    pub statistics: ReceiverStatistics,
+}
+
+/// A trap with its encoded columns.
+struct Encoded<'a> {
+    trap: &'a Trap,
+    key: [u8; 16],
+    variables: String,
+}
+
+fn encode(trap: &Trap) -> Result<Encoded<'_>, StoreError> {
+    let key = u128::from_str_radix(&trap.key, 16).ok().filter(|_| trap.key.len() == 32);
+    let key =
+        key.ok_or_else(|| StoreError::Invalid("a trap's key must have 32 hexadecimal digits".to_owned()))?;
+    let variables: Vec<_> =
+        trap.variables.iter().map(|one| (&one.oid, &one.value_type, &one.value)).collect();
+    Ok(Encoded { trap, key: key.to_be_bytes(), variables: to_json(&variables)? })
+}
+
+/// Makes an OID fit its column, so that one bad trap cannot fail a batch.
+fn storable_oid(oid: &str) -> String {
+    oid.chars().take(MAX_OID_CHARS).map(|c| if c.is_ascii() { c } else { '?' }).collect()
+}
+
+/// Returns the agent and group of each of these addresses that has an agent.
+async fn agents_by_address(
+    c: &mut MySqlConnection,
+    addresses: BTreeSet<&str>,
+) -> Result<HashMap<String, (u32, u32)>, TxAbort> {
+    let rows: Vec<(String, u32, u32)> =
+        sqlx::query_as(AGENTS_BY_ADDRESS).bind(to_json(&addresses)?).fetch_all(&mut *c).await?;
+    Ok(rows.into_iter().map(|(address, agent, group)| (address, (agent, group))).collect())
+}
+
+async fn insert(c: &mut MySqlConnection, node: &str, rows: &[Encoded<'_>]) -> Result<(), TxAbort> {
+    let has_rules = sqlx::query(ANY_RULE).fetch_optional(&mut *c).await?.is_some();
+    let sources = rows.iter().map(|row| row.trap.source.as_str()).collect();
+    let agents = agents_by_address(c, sources).await?;
+    let bind = |b: &mut Binder, Encoded { trap, key, variables }: &Encoded<'_>| {
+        b.add(key.as_slice());
+        b.add(trap.received_ms);
+        b.add(truncate(node, 100));
+        b.add(truncate(&trap.source, 64));
+        b.add(agents.get(&trap.source).map_or(0, |(agent, _)| *agent));
+        b.add(trap.version.as_str());
+        b.add(trap.is_inform);
+        b.add(storable_oid(&trap.oid));
+        b.add(storable_oid(&trap.enterprise));
+        b.add(trap.generic);
+        b.add(trap.specific);
+        b.add(trap.uptime);
+        b.add(variables.as_str());
+        b.add(has_rules);
+    };
+    Ok(TRAPS.run(c, rows, |row| row.variables.len() + 2 * row.trap.oid.len() + 250, bind).await?)
+}
+
+async fn record(c: &mut MySqlConnection, update: &TrapNodeUpdate<'_>, now: i64) -> Result<(), TxAbort> {
+    let TrapNodeUpdate { node, statistics, storms, newly_lost } = *update;
+    sqlx::query(SAVE_NODE).bind(node).bind(now).bind(to_json(statistics)?).execute(&mut *c).await?;
+    let (listed, further) = storms.split_at(storms.len().min(MAX_STORM_EVENTS));
+    let mut events: Vec<Event> = Vec::new();
+    if !listed.is_empty() {
+        let sources = listed.iter().map(|storm| storm.source.as_str()).collect();
+        let agents = agents_by_address(c, sources).await?;
+        for storm in listed {
+            let (agent, group) = agents.get(&storm.source).copied().unwrap_or_default();
+            events.push(Event { agent: AgentId(agent), group: GroupId(group), ..storm.event(node, now) });
+        }
+    }
+    if !further.is_empty() {
+        let (source, dropped) =
+            (format!("{} more sources", further.len()), further.iter().map(|one| one.dropped).sum());
+        events.push(StormNotice { source, dropped, since_ms: 0 }.event(node, now));
+    }
+    events.extend((newly_lost > 0).then(|| loss_event(node, newly_lost, now)));
+    Ok(write::events(c, &events).await?)
+}
+
+impl Store {
+    /// Stores the traps that `node` received, in one transaction, and assigns each to the agent that has its source's
+    /// address. A trap whose key is already stored is skipped, so the call can be repeated after any error.
+    #[boxed]
+    pub async fn insert_traps(&self, w: &Writer, node: &str, traps: &[Trap]) -> Result<(), CommitError> {
+        if traps.is_empty() {
+            return Ok(());
+        }
+        let rows =
+            traps.iter().map(encode).collect::<Result<Vec<_>, _>>().map_err(CommitError::NotCommitted)?;
+        Ok(fenced!(self, w, "storing traps", |c| insert(c, node, &rows)
+            .await
+            .map_err(explain_outdated_schema))?)
+    }
+
+    /// Stores the statistics of a node's trap server, and events for its storms and losses.
+    #[boxed]
+    pub async fn record_trap_node(
+        &self,
+        w: &Writer,
+        update: &TrapNodeUpdate<'_>,
+        now: i64,
+    ) -> Result<(), CommitError> {
+        Ok(fenced!(self, w, "storing trap statistics", |c| {
+            record(c, update, now).await.map_err(explain_outdated_schema)
+        })?)
+    }
+
+    /// Returns the last statistics of each node's trap server.
+    #[boxed]
+    pub async fn trap_nodes(&self) -> Result<Vec<TrapNodeRow>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading trap statistics", |c| {
+            let rows: Vec<(String, i64, String)> =
+                or_default_before_migration(sqlx::query_as(NODES).fetch_all(&mut *c).await)?;
+            let decode = |(node, updated_at, statistics): (String, i64, String)| {
+                Ok(TrapNodeRow { node, updated_at, statistics: from_json(&statistics)? })
+            };
+            rows.into_iter().map(decode).collect::<Result<Vec<_>, StoreError>>()
+        })
+    }
+}

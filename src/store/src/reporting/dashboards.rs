@@ -1,0 +1,185 @@
+//! Dashboards: named grids of widgets. The store checks a widget's size and [source](crate::reporting::widgets); the console defines
+//! and validates its other options.
+
+mod command;
+mod edit;
+
+pub use command::{DeleteDashboard, SaveDashboard};
+pub(crate) use edit::{Container, Editor};
+pub use edit::{WidgetChange, WidgetContent, WidgetInput};
+
+use crate::db::grants::TablePrivileges;
+use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::{BindScope, in_scope, scoped_reads};
+use crate::db::statements::statements;
+use crate::reporting::widgets::{SourceNames, SourceResolver, WidgetSource};
+use crate::{Scope, ScopedStore, Store, StoreError, boxed};
+use elpis_monitor::GroupId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use sqlx::mysql::MySqlConnection;
+use std::ops::RangeInclusive;
+
+/// Maximum number of widgets on a dashboard.
+pub const MAX_WIDGETS: usize = 40;
+/// The valid widths of a widget, in columns. The largest is the width of the dashboard.
+pub const WIDTHS: RangeInclusive<u32> = 2..=12;
+/// The valid heights of a widget, in rows.
+pub const HEIGHTS: RangeInclusive<u32> = 2..=12;
+/// The valid lengths of the time range, in seconds.
+pub const RANGES_S: RangeInclusive<u32> = 60..=31 * 86_400;
+/// The time range of a dashboard that is saved without one, in seconds.
+pub const DEFAULT_RANGE_S: u32 = 86_400;
+
+pub(crate) const PRIVILEGES: TablePrivileges = &[("tdashboard", ["", "", "", "SIUD"])];
+
+statements! {
+    SUMMARIES = concat!("SELECT d.id_dashboard, d.name, d.id_group, g.name, d.`period`, \
+        CAST(COALESCE(JSON_LENGTH(d.widgets), 0) AS SIGNED) FROM tdashboard d LEFT JOIN tgroup g ON g.id_group=d.id_group \
+        WHERE ", in_scope!("d.id_group"), " ORDER BY d.name, g.name");
+    DASHBOARDS = concat!("SELECT d.id_dashboard, d.name, d.id_group, g.name, d.`period`, d.widgets \
+        FROM tdashboard d LEFT JOIN tgroup g ON g.id_group=d.id_group WHERE (? IS NULL OR d.id_dashboard=?) AND ",
+        in_scope!("d.id_group"), " ORDER BY d.name, g.name");
+    NAMES_IN_GROUP = "SELECT CONCAT('dashboard ', name) FROM tdashboard WHERE id_group=? LIMIT 20";
+}
+
+/// Returns the name and SQL text of each statement that a role executes.
+#[cfg(feature = "testdb")]
+pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
+    let own = STATEMENTS.iter().chain(command::STATEMENTS).chain(crate::reporting::widgets::STATEMENTS);
+    let own = own.filter(|_| role == crate::DbRole::Console);
+    own.map(|(name, sql)| (format!("DASHBOARD_{name}"), (*sql).to_owned())).collect()
+}
+
+/// A dashboard without its widgets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DashboardSummary {
+    /// The dashboard's ID.
+    pub id: u32,
+    /// The name, which no other dashboard in the group has.
+    pub name: String,
+    /// The group that the dashboard belongs to.
+    pub group_id: GroupId,
+    /// The group's name, or `id:ID` if an older version has deleted the group.
+    pub group: String,
+    /// Length of the default time range, in seconds.
+    pub range_s: u32,
+    /// The number of widgets.
+    pub widget_count: usize,
+}
+
+/// A dashboard, as read for one caller.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Dashboard {
+    /// Its name and settings.
+    pub summary: DashboardSummary,
+    /// The widgets, in reading order.
+    pub widgets: Vec<Widget>,
+}
+
+/// A widget on a dashboard.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Widget {
+    /// The ID within the dashboard, which is never reused.
+    pub id: u32,
+    /// The width in columns.
+    pub width: u32,
+    /// The height in rows.
+    pub height: u32,
+    /// The type and its options.
+    pub options: Value,
+    /// What the widget shows. Use it only to load data, and show `names` instead.
+    pub source: WidgetSource,
+    /// The source as the caller may see it; `None` = the widget is [restricted](crate::reporting::widgets).
+    #[serde(skip)]
+    pub names: Option<SourceNames>,
+    /// Whether its group or saved graph was deleted. It can then be deleted even if it is restricted.
+    #[serde(skip)]
+    pub is_orphaned: bool,
+    /// Fields that a later version has saved.
+    #[serde(flatten)]
+    pub unknown_fields: Map<String, Value>,
+}
+
+/// Returns the error for an ID that no visible dashboard has.
+pub fn not_found(id: &str) -> StoreError {
+    StoreError::NotFound(format!("dashboard {id}; `elpis dashboard list` lists all dashboards"))
+}
+
+/// Returns the error for an ID that no widget of a dashboard has.
+pub fn widget_not_found(id: &str) -> StoreError {
+    StoreError::NotFound(format!("widget {id} on this dashboard; `elpis dashboard show` lists its widgets"))
+}
+
+type Row<T> = (u32, String, u32, Option<String>, u32, T);
+
+fn summary((id, name, group_id, group, range_s, widget_count): Row<usize>) -> DashboardSummary {
+    let group = group.unwrap_or_else(|| format!("id:{group_id}"));
+    DashboardSummary { id, name, group_id: GroupId(group_id), group, range_s, widget_count }
+}
+
+/// Reads all dashboards in `scope`, or only the one with this ID, and the resolver for their sources.
+async fn read(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    id: Option<u32>,
+) -> Result<(Vec<Dashboard>, SourceResolver), sqlx::Error> {
+    let rows = sqlx::query_as(DASHBOARDS).bind(id).bind(id).bind_scope(scope).fetch_all(&mut *c).await;
+    let rows: Vec<Row<String>> = or_default_before_migration(rows)?;
+    let mut dashboards = Vec::new();
+    for (id, name, group_id, group, range_s, json) in rows {
+        let widgets: Vec<Widget> =
+            serde_json::from_str(&json).map_err(|error| sqlx::Error::Decode(error.into()))?;
+        dashboards.push(Dashboard {
+            summary: summary((id, name, group_id, group, range_s, widgets.len())),
+            widgets,
+        });
+    }
+    let resolver = SourceResolver::read(c, scope).await?;
+    for widget in dashboards.iter_mut().flat_map(|one| &mut one.widgets) {
+        widget.names = resolver.describe(&widget.source);
+        widget.is_orphaned = resolver.is_orphaned(&widget.source);
+    }
+    Ok((dashboards, resolver))
+}
+
+/// Describes the first dashboards that belong to a group.
+pub(crate) async fn names_in_group(
+    c: &mut MySqlConnection,
+    group: GroupId,
+) -> Result<Vec<String>, sqlx::Error> {
+    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.0).fetch_all(c).await)
+}
+
+impl Store {
+    /// Lists the dashboards by name; `None` = their table does not exist yet.
+    #[boxed]
+    pub async fn dashboard_summaries(&self) -> Result<Option<Vec<DashboardSummary>>, StoreError> {
+        let mut conn = self.acquire().await?;
+        let rows: Option<Vec<Row<i64>>> = run!(conn, "listing the dashboards", |c| {
+            let rows = sqlx::query_as(SUMMARIES).bind_scope(self.scope()).fetch_all(&mut *c).await;
+            Ok(or_default_before_migration(rows.map(Some))?)
+        })?;
+        let convert = |(id, name, group_id, group, range_s, count): Row<i64>| {
+            summary((id, name, group_id, group, range_s, usize::try_from(count).unwrap_or(0)))
+        };
+        Ok(rows.map(|rows| rows.into_iter().map(convert).collect()))
+    }
+
+    /// Returns all dashboards with their widgets, or only the one with this ID.
+    #[boxed]
+    pub async fn dashboards(&self, id: Option<u32>) -> Result<Vec<Dashboard>, StoreError> {
+        let mut conn = self.acquire().await?;
+        run!(conn, "reading dashboards", |c| Ok(read(c, self.scope(), id).await?.0))
+    }
+}
+
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        dashboard_summaries() -> Result<Option<Vec<DashboardSummary>>, StoreError>;
+        dashboards(id: Option<u32>) -> Result<Vec<Dashboard>, StoreError>;
+    }
+}

@@ -1,0 +1,106 @@
+//! Finds the groups in which the patterns of a widget match, when the widget is saved.
+
+use super::{AGENTS, ModuleNames, PatternGroups, WidgetSource, split_patterns};
+use crate::Scope;
+use crate::db::keep_alive::KeepAlive;
+use crate::db::named_object::invalid;
+use crate::db::scoped::BindScope;
+use crate::ingest::batch::TxAbort;
+use elpis_monitor::AgentId;
+use elpis_monitor::alert::matches_wildcard;
+use sqlx::mysql::MySqlConnection;
+use std::collections::{BTreeSet, HashMap};
+
+/// The groups in which each name occurs. The names are in lower case.
+#[derive(Default)]
+struct NameIndex(HashMap<String, BTreeSet<u32>>);
+
+impl NameIndex {
+    fn add(&mut self, name: &str, group: u32) {
+        self.0.entry(name.to_lowercase()).or_default().insert(group);
+    }
+}
+
+struct Matcher<'a> {
+    connection: &'a mut MySqlConnection,
+    keep_alive: KeepAlive,
+    is_limited: bool,
+}
+
+impl Matcher<'_> {
+    async fn groups_of(&mut self, index: &NameIndex, pattern: &str) -> Result<BTreeSet<u32>, sqlx::Error> {
+        let pattern = pattern.to_lowercase();
+        if !pattern.contains('*') {
+            return Ok(index.0.get(&pattern).cloned().unwrap_or_default());
+        }
+        // Searching for the longest literal rules out most names without an allocation.
+        let literal = pattern.split('*').max_by_key(|part| part.len()).unwrap_or_default();
+        let mut found = BTreeSet::new();
+        for (name, groups) in &index.0 {
+            if name.contains(literal) && !groups.is_subset(&found) && matches_wildcard(&pattern, name) {
+                found.extend(groups);
+            }
+            self.keep_alive.tick(self.connection).await?;
+        }
+        Ok(found)
+    }
+
+    /// Matches each pattern in `list`. One that no longer matches anything keeps its `previous` groups.
+    async fn match_list(
+        &mut self,
+        field: &str,
+        index: &NameIndex,
+        list: &str,
+        previous: &PatternGroups,
+    ) -> Result<PatternGroups, TxAbort> {
+        // A name may contain commas, so the list is also tried as one pattern.
+        let mut patterns: Vec<&str> = split_patterns(list).collect();
+        patterns.extend(list.contains(',').then_some(list));
+        let mut matched = PatternGroups::new();
+        for pattern in patterns {
+            let groups = Some(self.groups_of(index, pattern).await?).filter(|groups| !groups.is_empty());
+            if let Some(groups) = groups.or_else(|| previous.get(pattern).cloned()) {
+                matched.insert(pattern.to_owned(), groups);
+            }
+        }
+        match split_patterns(list).find(|pattern| !matched.contains_key(*pattern)) {
+            Some(pattern) if self.is_limited && !matched.contains_key(list) => {
+                Err(invalid(field, &format!("no {field} in your groups matches {pattern:?}")).into())
+            }
+            _ => Ok(matched),
+        }
+    }
+}
+
+/// Records the groups that the patterns of new or changed sources match. Only names in `scope` are read, so the result
+/// reveals nothing about other groups. A limited caller may name only what they can see.
+pub(crate) async fn record_groups(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    mut sources: Vec<&mut WidgetSource>,
+) -> Result<(), TxAbort> {
+    let has_modules = sources.iter().any(|source| !source.module.is_empty());
+    let mut rows: Vec<(u32, u32, String, String)> = Vec::new();
+    if has_modules || sources.iter().any(|source| !source.agent.is_empty()) {
+        rows = sqlx::query_as(AGENTS).bind_scope(scope).fetch_all(&mut *c).await?;
+    }
+    let names = if has_modules { ModuleNames::read(c, scope).await? } else { ModuleNames::default() };
+    let (mut agents, mut modules) = (NameIndex::default(), NameIndex::default());
+    let mut keep_alive = KeepAlive::start();
+    for (id, group, name, alias) in &rows {
+        agents.add(name, *group);
+        agents.add(alias, *group);
+        for (_, module) in names.of_agent(AgentId(*id)) {
+            modules.add(module, *group);
+        }
+        keep_alive.tick(c).await?;
+    }
+    let mut matcher = Matcher { connection: c, keep_alive, is_limited: !scope.is_all() };
+    for source in &mut sources {
+        source.agent_groups =
+            matcher.match_list("agent", &agents, &source.agent, &source.agent_groups).await?;
+        source.module_groups =
+            matcher.match_list("module", &modules, &source.module, &source.module_groups).await?;
+    }
+    Ok(())
+}
