@@ -15,6 +15,7 @@ pub mod news;
 pub mod pinning;
 pub mod plugins;
 pub(crate) mod retention;
+mod scoped;
 pub mod secrets;
 pub(crate) mod servers;
 pub(crate) mod settings;
@@ -22,3 +23,46 @@ pub mod sign_in;
 pub mod sql;
 pub(crate) mod storage;
 pub(crate) mod users;
+
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
+
+pub(crate) const ENTITIES: &[Entity] = &[
+    access::ENTITY,
+    api_tokens::ENTITY,
+    audit_integrity::ENTITY,
+    credentials::ENTITY,
+    identity_providers::ENTITY,
+    identity_providers::sso_requests::ENTITY,
+    menu_links::ENTITY,
+    news::ENTITY,
+    pinning::ENTITY,
+    plugins::ENTITY,
+    secrets::ENTITY,
+    sign_in::ENTITY,
+    sql::access::ENTITY,
+    storage::sample_counts::ENTITY,
+    CORE,
+];
+
+/// The statements of the modules that have only [core tables](crate::db::grants::CORE_TABLES).
+const CORE: Entity = Entity {
+    statements: by_role! {
+        Worker: jobs::STATEMENTS, retention::purge::STATEMENTS, retention::purge::module_ranges::STATEMENTS,
+            retention::purge::deleted_modules::STATEMENTS, retention::purge::manual::job::STATEMENTS,
+            retention::downsample::STATEMENTS, retention::downsample::settings::READ_SETTINGS,
+            retention::purge::partitions::LIST, retention::READ_RETENTION,
+            history::settings::READ_HISTORY_SETTINGS, history::settings::READ_HISTORY_PASSWORD,
+            servers::STATEMENTS, history::archiver::test_statements(), retention::downsample::sql_texts(),
+            retention::purge::sql_texts(), servers::sql_texts(), settings::remote::STATEMENTS;
+        Console: settings::STATEMENTS, groups::STATEMENTS, history::settings::STATEMENTS,
+            jobs::commands::STATEMENTS, users::commands::STATEMENTS, users::STATEMENTS,
+            retention::downsample::settings::READ_SETTINGS, retention::downsample::settings::STATEMENTS,
+            retention::downsample::READ_PROGRESS, retention::purge::manual::job::SELECTED_MODULES,
+            retention::purge::manual::job::SELECTED_AGENTS, certificate::STATEMENTS,
+            database::diagnostics::STATEMENTS, history::read::STATEMENTS, jobs::ALL_JOBS,
+            retention::STATEMENTS, retention::purge::manual::STATEMENTS, servers::SERVERS,
+            servers::SERVER_STATES, storage::STATEMENTS, settings::remote::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};

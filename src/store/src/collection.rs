@@ -11,5 +11,32 @@ pub mod export;
 pub mod mibs;
 pub mod policies;
 pub(crate) mod run_history;
+mod scoped;
 pub(crate) mod sync;
 pub mod templates;
+
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
+
+pub(crate) const ENTITIES: &[Entity] = &[
+    admission::ENTITY,
+    agent_review::ENTITY,
+    agent_config::ENTITY,
+    agent_files::ENTITY,
+    discovery::ENTITY,
+    enrollment::ENTITY,
+    export::ENTITY,
+    mibs::ENTITY,
+    policies::ENTITY,
+    CORE,
+];
+
+/// The statements of the modules that have only [core tables](crate::db::grants::CORE_TABLES).
+const CORE: Entity = Entity {
+    statements: by_role! {
+        Data: run_history::FLUSH_EXISTS;
+        Worker: sync::STATEMENTS;
+        Console: checks::STATEMENTS, sync::commands::STATEMENTS, run_history::STATEMENTS, sync::REMOTES;
+    },
+    ..Entity::EMPTY
+};

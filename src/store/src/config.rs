@@ -12,11 +12,12 @@ pub use steps::{ApplySteps, ConfigStep};
 use crate::admin::credentials::SaveCredential;
 use crate::admin::groups;
 use crate::admin::plugins::SavePlugin;
-use crate::collection::checks::default_agent;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, lookup};
+use crate::db::entity::Entity;
 use crate::db::keep_alive::KeepAlive;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::commands::default_agent;
 use crate::monitoring::agents::create::{COUNT_ROWS, add_modules, insert_agent};
 use crate::{ServerKind, StoreError};
 use async_trait::async_trait;
@@ -25,6 +26,11 @@ use elpis_monitor::{Agent, AgentId, Module, ModuleId, ModuleType, SettingValues,
 use elpis_regex::Budget;
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
+
+pub(crate) const ENTITY: Entity = Entity {
+    statements: by_role! { Console: STATEMENTS, by_name::STATEMENTS, read::STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 statements! {
     EXISTING_MODULES = "SELECT m.id_agent, m.id_agent_module, m.name, m.id_type_module, m.id_module \

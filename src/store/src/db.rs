@@ -11,11 +11,14 @@ pub(crate) mod command;
 pub(crate) mod dialect;
 pub(crate) mod encryption;
 pub(crate) mod endpoint;
+pub(crate) mod entity;
 pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod fence;
+pub(crate) mod global_settings;
 pub(crate) mod grants;
 pub(crate) mod keep_alive;
+pub(crate) mod like;
 pub(crate) mod named_object;
 pub(crate) mod owner;
 pub(crate) mod pool;
@@ -26,3 +29,22 @@ pub(crate) mod statements;
 pub(crate) mod states;
 pub(crate) mod timezone;
 pub(crate) mod transaction;
+
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
+
+pub(crate) const ENTITY: Entity = Entity {
+    grants: grants::CORE_TABLES,
+    statements: by_role! {
+        Data: changes::STATEMENTS, fence::STATEMENTS, events::STATEMENTS, changes::write::STATEMENTS;
+        Network: changes::STATEMENTS, fence::STATEMENTS, events::STATEMENTS;
+        Worker: fence::STATEMENTS, revision::STATEMENTS, owner::CHANNEL_OWNERS, events::EVENTS,
+            states::write::STATES, states::write::COUNTS;
+        Console: command::agent_scope::STATEMENTS, owner::STATEMENTS, command::lookup::STATEMENTS,
+            audit::STATEMENTS, audit::erase::STATEMENTS, audit::values::STATEMENTS,
+            changes::write::RESCHEDULE, fence::STATEMENTS, revision::STATEMENTS, agent_overrides::STATEMENTS,
+            changes::STATEMENTS, agent_overrides::operator_statements(), events::EVENTS,
+            states::write::STATES, states::write::COUNTS, schema_state::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};

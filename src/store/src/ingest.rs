@@ -5,3 +5,18 @@ pub(crate) mod downgrade;
 pub(crate) mod intake;
 pub(crate) mod late_samples;
 pub(crate) mod load;
+
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
+
+pub(crate) const ENTITY: Entity = Entity {
+    statements: by_role! {
+        Data: batch::write::STATEMENTS, intake::STATEMENTS, downgrade::STATEMENTS,
+            batch::write::tables::sql_texts(), load::sql_texts(), load::report_statements(),
+            intake::sql_texts();
+        Network: batch::write::tables::result_statements(), load::sql_texts(), batch::write::INSERT_RUNS,
+            batch::write::COUNT_EXISTING_AGENTS, batch::write::AGENTS, batch::write::CONTACT_TIMES;
+        Worker: intake::LIMIT_HITS;
+    },
+    ..Entity::EMPTY
+};

@@ -1,6 +1,10 @@
 //! All of the product's SQL: a connection pool that follows the database endpoint, fenced batches, loading,
 //! queries, the run history and migrations.
 //!
+//! The code is arranged in areas, each of which uses only those before it: `db`, `admin`, `monitoring`, `collection`,
+//! `reporting`, `remote`, `ingest`, `config` and `recovery`. An entity has one module with its reads, its commands and
+//! its [`Entity`](db::entity::Entity) description.
+//!
 //! Every write transaction starts by checking its writer's row in `cluster_fence` ([`Writer`]); without that
 //! row, nothing is written. The lease is checked again immediately before COMMIT ([`LeaseCheck`]). Tables are
 //! locked in a fixed order (`tmodule_state`, `tagent_contact`, `tagent_count`, `tagent`, `tagent_module`) and
@@ -18,11 +22,12 @@
 
 mod admin;
 mod collection;
-pub(crate) mod config;
+mod config;
 mod db;
 mod ingest;
 mod monitoring;
 mod recovery;
+mod registry;
 pub mod remote;
 mod reporting;
 #[cfg(feature = "testdb")]
@@ -34,14 +39,14 @@ pub use admin::audit_integrity::stream_settings::{
     AUDIT_STREAM_SETTINGS, AuditStreamSettings, SetAuditStream,
 };
 pub use admin::database::accounts::{
-    DbAccount, DbAccountError, DbRole, count_agents, provision_accounts, upgrade_accounts,
+    DbAccount, DbAccountError, count_agents, provision_accounts, upgrade_accounts,
 };
 pub use admin::database::diagnostics::{DatabaseDiagnostics, TableSize};
 pub use admin::database::external::{
     ExternalInspection, claim_external, inspect_external, release_external, test_account_management,
 };
 pub use admin::database::migrate::{Migrated, migrate};
-pub use admin::groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, GroupSettings, SetGroup};
+pub use admin::groups::{AddGroup, DeleteGroup, GROUP_SETTINGS, Group, GroupSettings, SetGroup};
 pub use admin::history::settings::{
     HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, HistoryRetention, HistorySettings, ReleaseRetentionHold,
     RetentionHold, SetHistory,
@@ -51,7 +56,7 @@ pub use admin::history::{
     create_history_schema, inspect_history, set_history_retention,
 };
 pub use admin::jobs::commands::{COMPACTION_JOB, HOUSEKEEPING_JOBS, RunHousekeeping, RunJob};
-pub use admin::jobs::{INTERRUPTED, JobRow, JobState};
+pub use admin::jobs::{INTERRUPTED, JobRow, JobState, SELF_MONITORING_JOB};
 pub use admin::retention::downsample::{
     CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction,
 };
@@ -85,6 +90,7 @@ pub use config::{
     ConfigGroup, ConfigModule, ConfigStep,
 };
 pub use db::audit::erase::{AuditSearch, ErasedAuditEntry};
+pub use db::audit::values::HIDDEN_VALUE;
 pub use db::audit::{AuditContext, AuditFilter, AuditRow};
 pub use db::changes::Changes;
 pub use db::command::*;
@@ -92,6 +98,7 @@ pub use db::dialect::Dialect;
 pub use db::endpoint::{Endpoint, NormalizedUrl, Secret, normalize_url};
 pub use db::error::{CommitError, StoreError};
 pub use db::fence::Writer;
+pub use db::grants::DbRole;
 pub use db::owner::Owner;
 pub use db::pool::{LeaseCheck, Routing, Store};
 pub use db::revision::ConfigRevision;
@@ -129,7 +136,7 @@ pub use monitoring::graphs::module_events::ModuleEvent;
 pub use monitoring::graphs::samples::{ModuleHistory, SampleReader, Samples};
 pub use monitoring::module_alerts::ModuleAlert;
 pub use monitoring::module_alerts::commands::{AlertMode, ForceAlert, SetAlertMode};
-pub use monitoring::modules::commands::{HIDDEN_VALUE, SetModules, displayed_value};
+pub use monitoring::modules::commands::{SetModules, displayed_value};
 pub use monitoring::modules::list::{ModuleOrder, ModuleSearch, NameMatches, severity_rank};
 pub use monitoring::notifications::commands::ReviewNotification;
 pub use monitoring::notifications::log::NotificationLogQuery;
@@ -146,9 +153,9 @@ pub use monitoring::problems::{
     ProblemDelivery, ProblemFilter, ProblemPage, ProblemQuery, ProblemTotals,
 };
 pub use monitoring::queries::{
-    AgentFilter, AgentRow, Group, GroupRow, ModuleFilter, ModulePattern, ModuleRow, Overview,
+    AgentFilter, AgentRow, GroupRow, ModuleFilter, ModulePattern, ModuleRow, Overview,
 };
-pub use monitoring::self_monitoring::{SELF_MONITORING_JOB, SelfMonitoringState, UndeliveredCount};
+pub use monitoring::self_monitoring::{SelfMonitoringState, UndeliveredCount};
 pub use monitoring::undo::Undo;
 pub use monitoring::{agent_contacts, availability, custom_fields, derived, incidents, saved_graphs, traps};
 pub use recovery::discard_secrets::DiscardUnreadable;

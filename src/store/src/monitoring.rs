@@ -23,3 +23,40 @@ pub(crate) mod self_monitoring;
 pub(crate) mod suggestions;
 pub mod traps;
 pub(crate) mod undo;
+
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
+
+pub(crate) const ENTITIES: &[Entity] = &[
+    agent_contacts::ENTITY,
+    availability::ENTITY,
+    custom_fields::ENTITY,
+    derived::ENTITY,
+    incidents::ENTITY,
+    saved_graphs::ENTITY,
+    traps::ENTITY,
+    alerts::ENTITY,
+    CORE,
+];
+
+/// The statements of the modules that have only [core tables](crate::db::grants::CORE_TABLES).
+const CORE: Entity = Entity {
+    statements: by_role! {
+        Data: agents::create::STATEMENTS, queries::GROUPS, agents::create::sql_texts();
+        Worker: on_call::overrides::STATEMENTS, self_monitoring::STATEMENTS;
+        Console: agents::commands::STATEMENTS, downtimes::STATEMENTS, downtimes::edit::STATEMENTS,
+            on_call::commands::STATEMENTS, events::commands::STATEMENTS, problems::ack_link::STATEMENTS,
+            notifications::commands::STATEMENTS, module_alerts::commands::STATEMENTS,
+            modules::commands::STATEMENTS, problems::commands::STATEMENTS, agents::delete::STATEMENTS,
+            undo::STATEMENTS, on_call::overrides::STATEMENTS, notifications::STATEMENTS,
+            agents::create::STATEMENTS, graphs::module_events::STATEMENTS, graphs::agent_graphs::STATEMENTS,
+            graphs::unknown_periods::STATEMENTS, agents::info::STATEMENTS, graphs::samples::STATEMENTS,
+            events::STATEMENTS, module_alerts::STATEMENTS, problems::STATEMENTS,
+            problems::collect::STATEMENTS, problems::deliveries::STATEMENTS, checklist::STATEMENTS,
+            queries::STATEMENTS, agents::list::STATEMENTS, modules::list::STATEMENTS,
+            modules::names::STATEMENTS, suggestions::STATEMENTS, scoped::STATEMENTS,
+            self_monitoring::OTHER_MODULES, notifications::log::STATEMENTS, agents::create::sql_texts(),
+            events::sql_texts(), modules::commands::UPDATE;
+    },
+    ..Entity::EMPTY
+};

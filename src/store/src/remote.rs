@@ -19,60 +19,53 @@ mod tickets;
 pub use gateways::{GATEWAY_STATUS_MAX_AGE_S, GatewayStatus};
 pub use host_keys::{HostKeyVerdict, ResetHostKey};
 pub use lifecycle::{EndReason, SESSION_STALE_AFTER_S, SessionProgress, SessionStatus};
-pub(crate) use recordings::forget_group;
 pub use recordings::{GroupRecording, SetRecording};
 pub use session_list::{EndSession, RemoteSession, SessionFilter, SessionState};
 pub use target::{ConnectionMethod, RemoteTarget, TARGET_SETTINGS};
 pub use target_commands::{DeleteTarget, SaveTarget};
-pub(crate) use target_commands::{end_sessions_of_credential, forget_agent};
-pub(crate) use target_read::credential_uses;
 pub use tickets::{IssueTicket, Redemption, StartedSession, TICKET_LIFETIME_S, TicketRefusal};
 
+use crate::DbRole::{Console, Worker};
 pub use crate::admin::settings::remote::RemoteSettings;
-use crate::db::grants::TablePrivileges;
+use crate::db::entity::{Cascade, Entity};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{scoped_reads, ungrouped_reads};
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{ScopedStore, Store, StoreError, boxed};
 use elpis_access::Permission;
 use elpis_monitor::AgentId;
 use elpis_remote_protocol::Protocol;
+use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tremote_gateway", ["", "", "SD", "SIU"]),
-    ("tremote_recorded_group", ["", "", "", "SID"]),
-    ("tremote_recording", ["", "", "SD", "SIU"]),
-    ("tremote_session", ["", "", "SUD", "SIU"]),
-    ("tremote_target", ["", "", "SD", "SIUD"]),
-    ("tremote_ticket", ["", "", "", "SIUD"]),
-];
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tremote_gateway", &[(Worker, "SD"), (Console, "SIU")]),
+        ("tremote_recorded_group", &[(Console, "SID")]),
+        ("tremote_recording", &[(Worker, "SD"), (Console, "SIU")]),
+        ("tremote_session", &[(Worker, "SUD"), (Console, "SIU")]),
+        ("tremote_target", &[(Worker, "SD"), (Console, "SIUD")]),
+        ("tremote_ticket", &[(Console, "SIUD")]),
+    ],
+    statements: by_role! {
+        Worker: housekeeping::STATEMENTS, gateways::GATEWAYS, lifecycle::INSERT_AUDIT_ENTRIES;
+        Console: gateways::STATEMENTS, host_keys::STATEMENTS, lifecycle::STATEMENTS, recordings::STATEMENTS,
+            recordings::INSERT_CHUNKS, session_list::STATEMENTS, target_commands::STATEMENTS,
+            target_read::STATEMENTS, tickets::STATEMENTS;
+    },
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let insert_chunks = recordings::INSERT_CHUNKS.sql(2);
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => &[
-            gateways::STATEMENTS,
-            host_keys::STATEMENTS,
-            lifecycle::STATEMENTS,
-            recordings::STATEMENTS,
-            &[("INSERT_CHUNKS", &insert_chunks)],
-            session_list::STATEMENTS,
-            crate::admin::settings::remote::STATEMENTS,
-            target_commands::STATEMENTS,
-            target_read::STATEMENTS,
-            tickets::STATEMENTS,
-        ],
-        crate::DbRole::Worker => &[
-            housekeeping::STATEMENTS,
-            crate::admin::settings::remote::STATEMENTS,
-            &[("GATEWAYS", gateways::GATEWAYS), ("INSERT_AUDIT_ENTRIES", lifecycle::INSERT_AUDIT_ENTRIES)],
-        ],
-        crate::DbRole::Data | crate::DbRole::Network => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    match change {
+        Cascade::AgentDeleted { id, .. } => target_commands::forget_agent(c, id).await?,
+        Cascade::GroupDeleted(id) => recordings::forget_group(c, id).await?,
+        Cascade::CredentialWithdrawn(id) => target_commands::end_sessions_of_credential(c, id).await?,
+        _ => {}
+    }
+    Ok(())
 }
 
 impl ScopedStore {
@@ -122,12 +115,4 @@ fn require_migrated<T>(result: Result<T, sqlx::Error>) -> Result<T, TxAbort> {
     const TEXT: &str =
         "remote access is unavailable until the update has finished and the database is migrated";
     or_default_before_migration(result.map(Some))?.ok_or_else(|| StoreError::Conflict(TEXT.to_owned()).into())
-}
-
-/// Parses a stored protocol name.
-fn decode_protocol(name: &str) -> Result<Protocol, sqlx::Error> {
-    Protocol::from_name(name).ok_or_else(|| sqlx::Error::ColumnDecode {
-        index: "protocol".to_owned(),
-        source: format!("unknown protocol {name:?}").into(),
-    })
 }

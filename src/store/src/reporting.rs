@@ -6,3 +6,8 @@ pub mod report_schedules;
 pub mod reports;
 pub mod share_links;
 pub mod widgets;
+
+use crate::db::entity::Entity;
+
+pub(crate) const ENTITIES: &[Entity] =
+    &[dashboards::ENTITY, maps::ENTITY, report_schedules::ENTITY, reports::ENTITY, share_links::ENTITY];

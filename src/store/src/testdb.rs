@@ -3,11 +3,12 @@
 
 mod sequences;
 mod server;
-#[cfg(feature = "testdb")]
-pub(crate) mod statement_catalog;
+mod statement_catalog;
 mod template;
 
 pub use server::{DURABLE_SETTINGS, TestServer, mysql_installation};
+
+pub(crate) use statement_catalog::SqlTexts;
 
 use crate::{
     AddChecks, AuditContext, CommitError, CreateRequest, Created, DbRole, DeleteAgent, DeleteModule, Dialect,
@@ -222,15 +223,14 @@ impl TestDb {
     }
 }
 
-/// Returns the name and SQL text of every statement in the crate, for the test that prepares them.
-pub fn statements() -> Vec<(String, String)> {
-    crate::testdb::statement_catalog::all()
+/// Returns every statement in the crate, for the test that prepares them.
+pub fn statements() -> Vec<String> {
+    statement_catalog::for_roles(&DbRole::ALL)
 }
 
 /// Returns a role's statements, and its privileges as (table, privilege).
-#[allow(clippy::type_complexity)] // two plain lists
-pub fn role(role: DbRole) -> (Vec<(String, String)>, Vec<(&'static str, &'static str)>) {
-    (crate::testdb::statement_catalog::for_role(role), crate::db::grants::privileges(role))
+pub fn role(role: DbRole) -> (Vec<String>, Vec<(&'static str, &'static str)>) {
+    (statement_catalog::for_roles(&[role]), crate::db::grants::privileges(role))
 }
 
 fn unique_name() -> String {

@@ -24,34 +24,27 @@ pub use passwords::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
 pub use roles::{DeleteRole, RoleUpdate, SaveRole};
 pub(crate) use write::{replace_provider_grants, update_legacy_flags};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::ungrouped_reads;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{ScopedStore, StoreError};
 use elpis_access::PasswordPolicy;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tprofile", ["", "", "", "SIUD"]),
-    ("tuser_password", ["", "", "", "SID"]),
-    ("tuser_profile", ["", "", "", "SID"]),
-];
-
-/// Returns the name and SQL text of each statement that a database role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => &[
-            grants::STATEMENTS,
-            load::STATEMENTS,
-            passwords::STATEMENTS,
-            roles::STATEMENTS,
-            write::STATEMENTS,
-        ],
-        _ => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tprofile", &[(Console, "SIUD")]),
+        ("tuser_password", &[(Console, "SID")]),
+        ("tuser_profile", &[(Console, "SID")]),
+    ],
+    statements: by_role! {
+        Console: grants::STATEMENTS, load::STATEMENTS, passwords::STATEMENTS, roles::STATEMENTS,
+            write::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 impl ScopedStore {
     ungrouped_reads! {

@@ -10,7 +10,9 @@ pub use commands::{CreateApiToken, RevokeApiToken};
 pub(crate) use read::view_limits;
 pub use usage::{ApiTokenUse, USE_INTERVAL_S};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 use elpis_access::{Access, Grant, GroupId, Permission, Scope};
 
 /// An API token, without its secret. Times are Unix seconds.
@@ -101,17 +103,11 @@ pub struct TokenActor {
     pub access: Access,
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tapi_token", ["", "", "", "SIUD"])];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => &[commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS],
-        crate::DbRole::Data | crate::DbRole::Network | crate::DbRole::Worker => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tapi_token", &[(Console, "SIUD")])],
+    statements: by_role! { Console: commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 #[cfg(test)]
 mod tests {

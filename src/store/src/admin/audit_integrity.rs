@@ -29,36 +29,28 @@ pub use verifier::Verification;
 pub use verify::Extent;
 pub use write::{ChainTip, UnchainedRecords};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Worker};
+use crate::db::entity::Entity;
 use crate::db::scoped::reads;
+use crate::db::statements::by_role;
 use crate::{ScopedStore, StoreError};
 
 /// Seconds after which a record expires.
 pub const RETENTION_S: i64 = crate::admin::retention::purge::AUDIT_RETENTION_DAYS as i64 * 86_400;
 
-pub(crate) const PRIVILEGES: TablePrivileges =
-    &[("taudit_chain", ["", "", "SID", "SI"]), ("taudit_head", ["", "", "SID", "S"])];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    use crate::db::audit::erase::{LAST_ID, NEXT_WITH_SEND};
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Worker => &[
-            export::STATEMENTS,
-            stream_server::STATEMENTS,
-            verify::STATEMENTS,
-            write::STATEMENTS,
-            &[("LAST_ID", LAST_ID), ("NEXT_WITH_SEND", NEXT_WITH_SEND)],
-        ],
-        crate::DbRole::Console => &[
-            verify::STATEMENTS,
-            &[("TIP", write::TIP), ("LAST_HEAD", write::LAST_HEAD), ("INSERT_LINKS", write::INSERT_LINKS)],
-        ],
-        crate::DbRole::Data | crate::DbRole::Network => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| (format!("CHAIN_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("taudit_chain", &[(Worker, "SID"), (Console, "SI")]),
+        ("taudit_head", &[(Worker, "SID"), (Console, "S")]),
+    ],
+    statements: by_role! {
+        Worker: export::STATEMENTS, stream_server::STATEMENTS, verify::STATEMENTS, write::STATEMENTS,
+            crate::db::audit::erase::LAST_ID, crate::db::audit::erase::NEXT_WITH_SEND;
+        Console: verify::STATEMENTS, write::TIP, write::LAST_HEAD, write::INSERT_LINKS,
+            stream_settings::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 impl ScopedStore {
     reads! {

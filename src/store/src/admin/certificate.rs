@@ -3,10 +3,10 @@
 
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::CERTIFICATE;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 
 statements! {
@@ -19,8 +19,7 @@ impl Store {
     /// Returns each node's name with the certificate chain and key of its console, as PEM.
     #[boxed]
     pub async fn certificates(&self) -> Result<Vec<(String, Secret)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading certificates", |c| {
+        read!(self, "reading certificates", |c| {
             let rows: Vec<(String, String)> = match sqlx::query_as(CERTIFICATES).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,

@@ -2,11 +2,12 @@
 
 mod commands;
 mod private_key;
-mod read;
+pub(crate) mod read;
 mod references;
 mod targets;
 pub(crate) mod usage;
 
+pub(crate) use commands::in_use;
 pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential, SaveMode};
 pub use private_key::is_private_key;
 #[cfg(feature = "testdb")]
@@ -16,10 +17,12 @@ pub(crate) use read::{load, load_for_agents, lock_for_use, lock_shared, read_one
 pub use references::{CredentialSet, is_only_references, referenced_names};
 pub use targets::AllowedTargets;
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Data};
+use crate::db::entity::Entity;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::scoped_reads;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{Owner, ScopedStore, Secret, StoreError, boxed};
 
 const MAX_NAME_BYTES: usize = 64;
@@ -67,22 +70,14 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges =
-    &[("tcredential", ["S", "", "", "SIUD"]), ("tcredential_use", ["", "", "", "SID"])];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let insert_uses = usage::INSERT_USES.sql(2);
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => {
-            &[commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS, &[("INSERT_USES", &insert_uses)]]
-        }
-        crate::DbRole::Data => &[&[("CREDENTIALS_BY_NAME", read::CREDENTIALS_BY_NAME)]],
-        crate::DbRole::Network | crate::DbRole::Worker => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tcredential", &[(Data, "S"), (Console, "SIUD")]), ("tcredential_use", &[(Console, "SID")])],
+    statements: by_role! {
+        Data: read::CREDENTIALS_BY_NAME;
+        Console: commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS, usage::INSERT_USES;
+    },
+    ..Entity::EMPTY
+};
 
 impl ScopedStore {
     scoped_reads! {

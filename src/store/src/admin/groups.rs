@@ -5,12 +5,12 @@ use crate::db::command::lookup::{self, DEFAULT_GROUP, ensure_no_cycle};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::GROUP_PASSWORD;
+use crate::db::entity::Cascade;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::alerts::bump_revision;
-use crate::{Group, Secret, StoreError};
+use crate::db::transaction::TxAbort;
+use crate::{Secret, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::pinning::parse_nodes;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line};
@@ -297,8 +297,7 @@ pub(crate) async fn update_group(
     let query = query.bind(password).bind(&after.description).bind(id.0);
     query.execute(&mut *c).await.map_err(map_duplicate_name(&after.group.name))?;
     if after.parent != before.parent {
-        // Rules and downtimes for a group also apply to its subgroups.
-        bump_revision(c).await?;
+        Cascade::GroupMoved.run(c).await?;
     }
     if let Some(previous_pins) = previous_pins {
         pinning::record_affected_agents(c, &previous_pins).await?;
@@ -346,20 +345,13 @@ impl Command for DeleteGroup {
             references => references?,
         };
         references.extend(crate::db::owner::objects_of(c, id.0).await?);
-        references.extend(crate::monitoring::incidents::active_in_group(c, id.0).await?);
-        references.extend(crate::monitoring::saved_graphs::names_in_group(c, id).await?);
-        references.extend(crate::reporting::dashboards::names_in_group(c, id).await?);
-        references.extend(crate::collection::discovery::names_in_group(c, id).await?);
-        references.extend(crate::reporting::maps::names_in_group(c, id).await?);
-        references.extend(crate::collection::export::names_in_group(c, id).await?);
-        references.extend(crate::reporting::reports::names_in_group(c, id).await?);
-        references.extend(Box::pin(crate::collection::policies::names_in_group(c, id.0)).await?);
+        references.extend(crate::db::entity::group_references(c, id).await?);
         if !references.is_empty() {
             return Err(not_deleted(format!("it is used by {}", references.join(", "))));
         }
         or_default_before_migration(sqlx::query(WAIVE_PASSWORD).bind(id.0).execute(&mut *c).await)?;
         pinning::write_group_nodes(c, id, &[]).await?;
-        crate::remote::forget_group(c, id).await?;
+        Cascade::GroupDeleted(id).run(c).await?;
         let revoked = crate::admin::access::delete_for_group(c, id.0).await?;
         if !revoked.is_empty() {
             values.push(("revoked_grants".to_owned(), revoked.join(", ")));
@@ -370,4 +362,19 @@ impl Command for DeleteGroup {
             AuditChange::new(AuditAction::Deleted, "group", id.0, &self.0).with_values(values),
         ))
     }
+}
+
+/// An agent group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// The group's id.
+    pub id: GroupId,
+    /// The group's name.
+    pub name: String,
+    /// The parent group; 0 = none.
+    pub parent: GroupId,
+    /// The password that a new agent must supply to join the group; empty = none.
+    pub password: Secret,
+    /// Whether alerts are disabled for the group.
+    pub disabled: bool,
 }

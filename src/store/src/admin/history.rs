@@ -1,20 +1,16 @@
 //! The history database: a second database server to which old samples and events are archived. The main
 //! database holds its settings ([`crate::HistorySettings`]) and the archiving progress ([`Progress`]).
 
-mod archiver;
+pub(crate) mod archiver;
 mod events;
 mod plan;
-mod read;
+pub(crate) mod read;
 pub(crate) mod settings;
 mod setup;
 mod target;
 
 pub use archiver::ArchiveStats;
-#[cfg(feature = "testdb")]
-pub(crate) use archiver::test_statements;
 pub use plan::{ArchiveState, Progress};
-#[cfg(feature = "testdb")]
-pub(crate) use read::STATEMENTS as READ_STATEMENTS;
 pub(crate) use read::{ArchiveBoundary, HistoryClient, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
 pub use setup::{
     HistoryInspection, claim_history, create_history_schema, inspect_history, set_history_retention,

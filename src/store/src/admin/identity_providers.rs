@@ -14,9 +14,11 @@ pub use read::{ProviderList, ProviderRow, ProviderUser};
 pub use summary::ProviderState;
 pub use users::{ProvisionUser, UpdateProviderUser};
 
+use crate::DbRole::{Console, Worker};
 use crate::Secret;
 use crate::admin::access::RoleGrant;
-use crate::db::grants::TablePrivileges;
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 use elpis_access::GroupId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -121,21 +123,12 @@ impl Provider {
     }
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tidentity_provider", ["", "", "S", "SIUD"])];
-
-/// Returns the name and SQL text of each statement that a database role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => &[
-            commands::STATEMENTS,
-            health::STATEMENTS,
-            read::STATEMENTS,
-            revoke::STATEMENTS,
-            users::STATEMENTS,
-        ],
-        crate::DbRole::Worker => &[summary::STATEMENTS],
-        _ => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tidentity_provider", &[(Worker, "S"), (Console, "SIUD")])],
+    statements: by_role! {
+        Worker: summary::STATEMENTS;
+        Console: commands::STATEMENTS, health::STATEMENTS, read::STATEMENTS, revoke::STATEMENTS,
+            users::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};

@@ -5,10 +5,10 @@ pub(crate) mod commands;
 
 use crate::db::bulk::truncate;
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::{fenced, write};
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::Event;
 use serde::de::DeserializeOwned;
@@ -131,8 +131,7 @@ impl Store {
     /// `None` if the schema has no table for it yet.
     #[boxed]
     pub async fn saved_state_text(&self, w: &Writer) -> Result<Option<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a job's saved state", |c| {
+        read!(self, "reading a job's saved state", |c| {
             match sqlx::query_scalar::<_, String>(LOAD_JOB_STATE).bind(w.job()).fetch_optional(&mut *c).await
             {
                 Err(error) if is_schema_outdated(&error) => Ok(None),
@@ -165,7 +164,7 @@ impl Store {
     #[boxed]
     pub async fn record_events(&self, w: &Writer, events: &[Event], saved: &str) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "writing events", |c| {
-            write::events(c, events).await?;
+            crate::db::events::events(c, events).await?;
             sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(saved).execute(&mut *c).await?;
             Ok(())
         })?)
@@ -174,8 +173,7 @@ impl Store {
     /// Returns the row of a job that has been acquired.
     #[boxed]
     pub async fn job(&self, w: &Writer) -> Result<JobRow, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a job", |c| {
+        read!(self, "reading a job", |c| {
             let row = sqlx::query(JOB_BY_NAME).bind(w.job()).fetch_optional(&mut *c).await?;
             let row =
                 row.ok_or_else(|| StoreError::NotFound(format!("row for the job {} in tjob", w.job())))?;
@@ -224,8 +222,7 @@ impl Store {
     /// Returns all jobs, or none if the schema has no job table yet.
     #[boxed]
     pub async fn jobs(&self) -> Result<Vec<JobRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading jobs", |c| {
+        read!(self, "reading jobs", |c| {
             let rows = match sqlx::query(ALL_JOBS).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,
@@ -234,3 +231,6 @@ impl Store {
         })
     }
 }
+
+/// The name of the job that reports as the built-in agent.
+pub const SELF_MONITORING_JOB: &str = "self-monitoring";

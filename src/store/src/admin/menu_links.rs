@@ -1,12 +1,13 @@
 //! Links to other websites in the console's menu. All users see the same links.
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
 use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::ungrouped_reads;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition, display};
@@ -18,8 +19,6 @@ const MAX_LINKS: usize = 20;
 const MAX_NAME_CHARS: usize = 40;
 const MAX_URL_CHARS: usize = 2000;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tlink", ["", "", "", "SIUD"])];
-
 statements! {
     LIST = "SELECT id_link, name, link FROM tlink ORDER BY name";
     LOCK = "SELECT id_link, name, link FROM tlink ORDER BY id_link FOR UPDATE";
@@ -28,12 +27,11 @@ statements! {
     DELETE = "DELETE FROM tlink WHERE id_link=?";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("MENU_LINKS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tlink", &[(Console, "SIUD")])],
+    statements: by_role! { Console: STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 /// A link in the menu.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,8 +151,7 @@ impl Store {
     /// Lists the menu links by name.
     #[boxed]
     pub async fn menu_links(&self) -> Result<Vec<MenuLink>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the menu links", |c| Ok(or_default_before_migration(read(c, LIST).await)?))
+        read!(self, "listing the menu links", |c| Ok(or_default_before_migration(read(c, LIST).await)?))
     }
 }
 

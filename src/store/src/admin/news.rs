@@ -1,12 +1,13 @@
 //! News: short announcements that all users see on the start page.
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
 use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::ungrouped_reads;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
@@ -18,8 +19,6 @@ const MAX_TITLE_CHARS: usize = 100;
 const MAX_TEXT_CHARS: usize = 1000;
 const MAX_TEXT_LINES: usize = 10;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tnews", ["", "", "", "SIUD"])];
-
 statements! {
     LIST = "SELECT id_news, subject, text, utimestamp, expires FROM tnews ORDER BY id_news DESC";
     LOCK = "SELECT id_news, subject, text, utimestamp, expires FROM tnews ORDER BY id_news FOR UPDATE";
@@ -28,12 +27,11 @@ statements! {
     DELETE = "DELETE FROM tnews WHERE id_news=?";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("NEWS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tnews", &[(Console, "SIUD")])],
+    statements: by_role! { Console: STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 /// A news item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -182,8 +180,7 @@ impl Store {
     /// Lists the news items, including expired ones, newest first.
     #[boxed]
     pub async fn news(&self) -> Result<Vec<NewsItem>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the news", |c| Ok(or_default_before_migration(read(c, LIST).await)?))
+        read!(self, "listing the news", |c| Ok(or_default_before_migration(read(c, LIST).await)?))
     }
 }
 

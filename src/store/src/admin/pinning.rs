@@ -1,24 +1,25 @@
 //! Pins, which limit the checks of an agent or a group to a set of nodes. A group's pin is a row of `tgroup_pin`, and an
 //! agent's own pin is part of its overrides.
 
+pub use crate::db::command::scope::ClusterNodes;
+
+use crate::DbRole::{Console, Data};
 use crate::admin::settings::split_node_names;
 use crate::db::agent_overrides;
+use crate::db::changes::write::record_change;
 use crate::db::command::{CommandScope, json_ids};
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::db::entity::Entity;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::agents::create::record_change;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{LoadedAgent, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::pinning::{GroupPin, GroupPins};
 use elpis_monitor::{Agent, AgentId, AgentOverrides, GroupId};
 use sqlx::mysql::MySqlConnection;
 
 const UPDATE_IN_PROGRESS: &str = "checks cannot be pinned while the cluster is being updated; try again when all nodes run the new version";
-
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tgroup_pin", ["S", "", "", "SID"])];
 
 statements! {
     HIERARCHY = "SELECT g.id_group, g.parent, g.name, COALESCE(p.nodes, '') FROM tgroup g \
@@ -33,25 +34,14 @@ statements! {
         WHERE o.own LIKE '%pinned_nodes%' AND ", in_scope!("a.id_group"), " ORDER BY a.name LIMIT 100000");
 }
 
-/// Returns the statements that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let statements = match role {
-        crate::DbRole::Data => &[("HIERARCHY", HIERARCHY)][..],
-        crate::DbRole::Console => STATEMENTS,
-        crate::DbRole::Network | crate::DbRole::Worker => &[],
-    };
-    statements.iter().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
-
-/// The nodes to which a command may pin checks.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterNodes {
-    /// The names of the cluster's members.
-    pub names: Vec<String>,
-    /// Whether all members respect pins. Nodes of earlier versions would run pinned checks themselves.
-    pub supports_pins: bool,
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tgroup_pin", &[(Data, "S"), (Console, "SID")])],
+    statements: by_role! {
+        Data: HIERARCHY;
+        Console: STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 impl ClusterNodes {
     /// Checks the nodes that a change adds to a pin. The others may have left the cluster since they were added.
@@ -184,8 +174,7 @@ impl Store {
     /// Returns the pins that are set on groups, followed by those on agents, each sorted by name.
     #[boxed]
     pub async fn pins(&self) -> Result<Vec<Pin>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let (groups, agents) = run!(conn, "reading pins", |c| {
+        let (groups, agents) = read!(self, "reading pins", |c| {
             let query = sqlx::query_as(PINNED_AGENTS).bind_scope(self.scope());
             let agents: Vec<(String, String)> = or_default_before_migration(query.fetch_all(&mut *c).await)?;
             Ok((group_pins(c).await?, agents))

@@ -9,8 +9,10 @@ pub use commands::{DeletePlugin, PLUGIN_SETTINGS, SavePlugin};
 pub use program::Program;
 pub use read::{PluginRow, PluginUse, find_plugin};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
 use crate::db::scoped::{reads, scoped_reads};
+use crate::db::statements::by_role;
 use crate::{ScopedStore, StoreError};
 use elpis_monitor::plugin::{OutputFormat, PluginDefinition, PluginSource, builtin_plugin};
 
@@ -91,19 +93,15 @@ fn not_uploaded(name: &str) -> StoreError {
     }
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tplugin", ["", "", "", "SIUD"]),
-    ("tplugin_file", ["", "", "", "SID"]),
-    ("tplugin_use", ["", "", "", "SID"]),
-];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let all = [commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS];
-    let own = all.into_iter().flatten().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("PLUGINS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tplugin", &[(Console, "SIUD")]),
+        ("tplugin_file", &[(Console, "SID")]),
+        ("tplugin_use", &[(Console, "SID")]),
+    ],
+    statements: by_role! { Console: commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 impl ScopedStore {
     scoped_reads! {

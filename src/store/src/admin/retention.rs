@@ -4,9 +4,9 @@ pub(crate) mod downsample;
 pub(crate) mod purge;
 
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{SetCompaction, Store, StoreError, boxed};
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
@@ -59,8 +59,7 @@ impl Store {
     /// Returns the retention periods. Missing or invalid values in `tconfig` fall back to their defaults.
     #[boxed]
     pub async fn retention(&self) -> Result<Retention, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the retention settings", |c| Ok(read(c).await?))
+        read!(self, "reading the retention settings", |c| Ok(read(c).await?))
     }
 }
 

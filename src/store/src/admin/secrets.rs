@@ -20,41 +20,29 @@ pub(crate) use convert::Position as ConversionPosition;
 pub use old_node::{LEVEL_ZERO_GRACE_S, OLD_NODE_WARNING};
 pub use status::{DataKeyInfo, EncryptionSchedule, SecretCounts, SecretStatus};
 
+use crate::DbRole::{Console, Data, Worker};
 pub use crate::db::encryption::codec::is_unreadable;
 pub use crate::db::encryption::placeholder::{UNREADABLE_LABEL, redact_stored_target, require_readable};
-use crate::db::grants::TablePrivileges;
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tdata_key", ["S", "", "S", "SIUD"])];
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tdata_key", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")])],
+    statements: by_role! {
+        Data | Worker: crate::db::encryption::keys::KEYS, crate::db::encryption::keys::LOCK_SHARED;
+        Worker: status::STATEMENTS, report::READ_SUMMARY;
+        Console: crate::db::encryption::keys::STATEMENTS, status::STATEMENTS, commands::STATEMENTS,
+            convert::STATEMENTS, old_node::STATEMENTS, column_statements(), report::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
-/// Returns the name and SQL text of each statement that a role executes.
 #[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    use crate::DbRole;
-    let reads = [
-        ("KEYS", crate::db::encryption::keys::KEYS),
-        ("LOCK_SHARED", crate::db::encryption::keys::LOCK_SHARED),
-    ];
-    let fixed = match role {
-        DbRole::Network => Vec::new(),
-        DbRole::Data => reads.to_vec(),
-        DbRole::Worker => [&reads, status::STATEMENTS].concat(),
-        DbRole::Console => [
-            crate::db::encryption::keys::STATEMENTS,
-            status::STATEMENTS,
-            commands::STATEMENTS,
-            convert::STATEMENTS,
-            crate::recovery::discard_secrets::STATEMENTS,
-            old_node::STATEMENTS,
-        ]
-        .concat(),
-    };
-    let mut all: Vec<_> =
-        fixed.iter().map(|(name, sql)| (format!("SECRETS_{name}"), (*sql).to_owned())).collect();
-    for column in crate::db::encryption::columns::ALL.iter().filter(|_| role == DbRole::Console) {
-        let name = format!("{}.{}", column.table, column.column);
-        all.extend([(name.clone(), scan::sql(column)), (name, convert::update_sql(column))]);
-    }
-    all
+fn column_statements() -> Vec<String> {
+    crate::db::encryption::columns::ALL
+        .iter()
+        .flat_map(|column| [scan::sql(column), convert::update_sql(column)])
+        .collect()
 }
 
 /// Returns the clear text of every value that can be decrypted, sorted.

@@ -2,7 +2,7 @@
 //! Self-monitoring writes it. It is informational: work is assigned in Raft.
 
 use crate::db::bulk::{Binder, Bulk, truncate};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
 use crate::{ServerKind, Store, StoreError, boxed};
@@ -123,8 +123,7 @@ impl Store {
     pub async fn servers(&self) -> Result<Vec<ServerRow>, StoreError> {
         type StateColumns = (String, u8, u8, u32);
         type Columns = (String, u8, String, i8, i64, i64, String, u32, u32);
-        let mut conn = self.acquire().await?;
-        let (rows, states): (Vec<Columns>, Vec<StateColumns>) = run!(conn, "reading servers", |c| {
+        let (rows, states): (Vec<Columns>, Vec<StateColumns>) = read!(self, "reading servers", |c| {
             let rows = sqlx::query_as(SERVERS).fetch_all(&mut *c).await?;
             match sqlx::query_as(SERVER_STATES).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Ok((rows, Vec::new())),

@@ -1,17 +1,18 @@
 //! General settings, which apply to all agents on every node. They are rows of `tconfig`.
 
+pub(crate) mod parse;
 pub(crate) mod remote;
 
+use crate::admin::settings::parse::parse_optional_url;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, setting};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{AGENT_PASSWORD, DELIVERY};
 use crate::db::encryption::keys::{lock as lock_keys, rewrap_for_backup};
-use crate::db::pool::run;
+use crate::db::global_settings::{SETTINGS, settings};
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::ingest::load::{SETTINGS, settings};
-use crate::monitoring::alerts::delivery::parse_optional_url;
+use crate::db::transaction::TxAbort;
 use crate::{Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::alert::{format_calendar, parse_calendar};
@@ -39,6 +40,8 @@ statements! {
     BACKUP_SECRETS = "SELECT token, value FROM tdelivery WHERE token IN ('s3_secret_key', 'sftp_key')";
     SET_BACKUP_SECRET = "INSERT INTO tdelivery (token, value) VALUES (?, ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
     SET_GENERAL = "INSERT INTO tconfig (token, value) SELECT v.token, v.value FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (token VARCHAR(100) PATH '$.t', value TEXT PATH '$.v')) v ON DUPLICATE KEY UPDATE value=v.value";
+    SET_DELIVERY = "INSERT INTO tdelivery (token, value) SELECT v.token, v.value FROM JSON_TABLE(?, '$[*]' COLUMNS \
         (token VARCHAR(100) PATH '$.t', value TEXT PATH '$.v')) v ON DUPLICATE KEY UPDATE value=v.value";
 }
 
@@ -193,7 +196,7 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
         "Agents that connect with TLS must present a certificate from one of these authorities, in PEM format; empty = \
          no certificate is required",
         |g| g.agents_ca.clone(),
-        |g, input| g.agents_ca = crate::collection::sync::commands::parse_certificates(input)?
+        |g, input| g.agents_ca = crate::admin::settings::parse::parse_certificates(input)?
     ),
     setting!(
         "unknown_interval",
@@ -570,29 +573,29 @@ impl Store {
     /// Returns the general settings.
     #[boxed]
     pub async fn general_settings(&self) -> Result<GeneralSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading general settings", |c| Ok(read(c).await?))
+        read!(self, "reading general settings", |c| Ok(read(c).await?))
     }
 
     /// Returns the default number of points in a graph.
     #[boxed]
     pub async fn graph_points(&self) -> Result<u32, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the graph resolution", |c| Ok(POINTS_PER_RESOLUTION * graph_resolution(c).await?))
+        read!(
+            self,
+            "reading the graph resolution",
+            |c| Ok(POINTS_PER_RESOLUTION * graph_resolution(c).await?)
+        )
     }
 
     /// Returns the names of the nodes whose consoles are read-only.
     #[boxed]
     pub async fn read_only_consoles(&self) -> Result<Vec<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the read-only consoles", |c| Ok(read_only_consoles(c).await?))
+        read!(self, "reading the read-only consoles", |c| Ok(read_only_consoles(c).await?))
     }
 
     /// Returns the backup settings.
     #[boxed]
     pub async fn backup_settings(&self) -> Result<BackupSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the backup settings", |c| Ok(backups(c).await?))
+        read!(self, "reading the backup settings", |c| Ok(backups(c).await?))
     }
 }
 

@@ -16,42 +16,31 @@ pub use session_list::{EndSessions, SessionOwner, SessionRow};
 pub use sessions::{ActiveSession, NewSession, OpenedSession, SessionTimes};
 pub use settings::{SIGN_IN_SETTINGS, SetSignIn, SignInSettings};
 
+use crate::DbRole::Console;
 use crate::StoreError;
-use crate::db::grants::TablePrivileges;
+use crate::db::entity::Entity;
 use crate::db::schema_state::or_default_before_migration;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use sqlx::mysql::MySqlConnection;
 
 statements! {
     DELETE_SOURCES = "DELETE FROM tsign_in_source WHERE id_user=?";
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tsign_in_failure", ["", "", "", "SIUD"]),
-    ("tsign_in_source", ["", "", "", "SIUD"]),
-    ("tuser_factor", ["", "", "", "SIUD"]),
-    ("tuser_recovery_code", ["", "", "", "SID"]),
-];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => &[
-            STATEMENTS,
-            factor_commands::STATEMENTS,
-            factors::STATEMENTS,
-            lockout_list::STATEMENTS,
-            lockouts::STATEMENTS,
-            session_list::STATEMENTS,
-            sessions::STATEMENTS,
-            settings::STATEMENTS,
-        ],
-        _ => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tsign_in_failure", &[(Console, "SIUD")]),
+        ("tsign_in_source", &[(Console, "SIUD")]),
+        ("tuser_factor", &[(Console, "SIUD")]),
+        ("tuser_recovery_code", &[(Console, "SID")]),
+    ],
+    statements: by_role! {
+        Console: STATEMENTS, factor_commands::STATEMENTS, factors::STATEMENTS, lockout_list::STATEMENTS,
+            lockouts::STATEMENTS, session_list::STATEMENTS, sessions::STATEMENTS, settings::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 /// Deletes a user's second factors, lockouts and known sources, so that a new user of the same name inherits none.
 pub(crate) async fn delete_for_user(c: &mut MySqlConnection, user: &str) -> Result<(), sqlx::Error> {

@@ -3,15 +3,13 @@
 //! Users never hold a database connection. Each statement is checked ([`classify`]), and then runs on a new connection of
 //! the node's reporting account, which can only read the views. No lock or setting therefore outlives a statement.
 
-mod access;
+pub(crate) mod access;
 mod install;
 mod query;
 mod statement;
 mod template_items;
 mod views;
 
-#[cfg(feature = "testdb")]
-pub(crate) use access::statements_for;
 pub use access::{
     AuthMethod, PasswordVerifier, SQL_ACCESS_SETTINGS, SQL_USER, SetSqlAccess, SetSqlPassword, SqlAccess,
     SqlSettings,

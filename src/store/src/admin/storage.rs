@@ -6,7 +6,7 @@ pub(crate) mod sample_counts;
 
 pub use forecast::GrowthModel;
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{SampleCounts, Store, StoreError, boxed};
 use elpis_monitor::{ModuleType, ValueKind};
@@ -103,8 +103,7 @@ impl Store {
     /// Returns the size of the stored numeric samples.
     #[boxed]
     pub async fn sample_sizes(&self) -> Result<SampleSizes, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading partition sizes", |c| {
+        read!(self, "reading partition sizes", |c| {
             let months: Vec<(i64, i64, i64)> = sqlx::query_as(PARTITION_SIZES).fetch_all(&mut *c).await?;
             let month = |(until, rows, bytes)| PartitionSize { until, rows, bytes };
             let months: Vec<PartitionSize> = months.into_iter().map(month).collect();

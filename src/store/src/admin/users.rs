@@ -2,9 +2,9 @@
 
 pub(crate) mod commands;
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
@@ -52,8 +52,7 @@ impl Store {
     /// Returns the time zones that apply to a user.
     #[boxed]
     pub async fn user_time_zones(&self, name: &str) -> Result<UserTimeZones, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a user's time zone", |c| {
+        read!(self, "reading a user's time zone", |c| {
             let user = sqlx::query_scalar(USER_TIME_ZONE).bind(name).fetch_optional(&mut *c).await;
             let user = crate::db::schema_state::or_default_before_migration(user)?.unwrap_or_default();
             let cluster = crate::db::timezone::read(c).await?.iana_name().unwrap_or_default().to_owned();
@@ -64,8 +63,7 @@ impl Store {
     /// Returns the enabled user with this name.
     #[boxed]
     pub async fn user(&self, name: &str) -> Result<Option<User>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let row: Option<(String, String, String, u8)> = run!(conn, "reading a user", |c| {
+        let row: Option<(String, String, String, u8)> = read!(self, "reading a user", |c| {
             Ok(sqlx::query_as(USER).bind(name).fetch_optional(&mut *c).await?)
         })?;
         Ok(row.map(|(name, full_name, password, admin)| User {
@@ -80,8 +78,7 @@ impl Store {
     /// because the CLI can create one before the console is set up.
     #[boxed]
     pub async fn has_admin(&self) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        let exists: i64 = run!(conn, "checking for administrators", |c| Ok(sqlx::query_scalar(HAS_ADMIN)
+        let exists: i64 = read!(self, "checking for administrators", |c| Ok(sqlx::query_scalar(HAS_ADMIN)
             .fetch_one(&mut *c)
             .await?))?;
         Ok(exists != 0)
@@ -97,8 +94,7 @@ impl Store {
     /// check.
     #[boxed]
     pub async fn first_scheduled(&self) -> Result<Option<i64>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the schedule", |c| Ok(sqlx::query_scalar(FIRST_SCHEDULED)
+        read!(self, "reading the schedule", |c| Ok(sqlx::query_scalar(FIRST_SCHEDULED)
             .fetch_one(&mut *c)
             .await?))
     }

@@ -1,7 +1,9 @@
 //! Reports that wait for approval, and the address changes, logs and inventory that reports carry, as data servers
 //! and the purge job use them. The operator's side is in [`crate::collection::agent_review`].
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Data, Worker};
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 
 pub(crate) mod expiry;
 mod lookup;
@@ -31,15 +33,6 @@ pub const MAX_INVENTORY_SECTIONS: usize = 64;
 /// Number of address changes that are stored per agent.
 pub const MAX_ADDRESS_CHANGES: usize = 100;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tagent_address_change", ["SID", "", "SD", "S"]),
-    ("tagent_inventory", ["SIUD", "", "SD", "S"]),
-    ("tagent_log", ["I", "", "SD", "S"]),
-    ("tagent_pending", ["SIUD", "", "SD", "SUD"]),
-    ("tgroup_password_required", ["S", "", "", "SID"]),
-    ("treport_held", ["SID", "", "SD", "SUD"]),
-];
-
 /// A report that is stored until its agent is approved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldReport {
@@ -64,17 +57,20 @@ pub struct HeldUsage {
     pub bytes: u64,
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let (fixed, built) = match role {
-        crate::DbRole::Data => (
-            [lookup::STATEMENTS, write::STATEMENTS].concat(),
-            [lookup::sql_texts(), write::sql_texts()].concat(),
-        ),
-        crate::DbRole::Worker => (expiry::STATEMENTS.to_vec(), Vec::new()),
-        _ => return Vec::new(),
-    };
-    let fixed = fixed.into_iter().map(|(name, sql)| (name.to_owned(), sql.to_owned()));
-    fixed.chain(built.into_iter().map(|sql| (sql.chars().take(60).collect(), sql))).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tagent_address_change", &[(Data, "SID"), (Worker, "SD"), (Console, "S")]),
+        ("tagent_inventory", &[(Data, "SIUD"), (Worker, "SD"), (Console, "S")]),
+        ("tagent_log", &[(Data, "I"), (Worker, "SD"), (Console, "S")]),
+        ("tagent_pending", &[(Data, "SIUD"), (Worker, "SD"), (Console, "SUD")]),
+        ("tgroup_password_required", &[(Data, "S"), (Console, "SID")]),
+        ("treport_held", &[(Data, "SID"), (Worker, "SD"), (Console, "SUD")]),
+    ],
+    statements: by_role! {
+        Data: lookup::STATEMENTS, write::STATEMENTS, lookup::sql_texts(), write::sql_texts();
+        Worker: expiry::STATEMENTS;
+    },
+    expiry: &expiry::BY_AGE,
+    orphans: &expiry::ORPHANS,
+    ..Entity::EMPTY
+};

@@ -17,41 +17,42 @@ pub use collections::{
 };
 pub(crate) use publish::{enrolled_agents as publish_for_enrolled_agents, md5_hex};
 pub use status::{AgentConfigRow, ConfigState, Recipient};
+pub(crate) use versions::identity_changed;
 pub use versions::{ConfigVersion, EnableAgentConfig, SaveAgentConfig};
-pub(crate) use versions::{delete_agent, identity_changed};
 
+use crate::DbRole::Console;
 use crate::StoreError;
-use crate::db::grants::TablePrivileges;
+use crate::db::entity::{Cascade, Entity};
 use crate::db::schema_state::or_default_before_migration;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use sqlx::mysql::MySqlConnection;
-
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tagent_collection", ["", "", "", "SID"]),
-    ("tagent_config", ["", "", "", "SIUD"]),
-    ("tagent_config_version", ["", "", "", "SIUD"]),
-    ("tcollection_file", ["", "", "", "SIUD"]),
-    ("tcollection_policy", ["", "", "", "SU"]),
-];
 
 statements! {
     LOCK = "SELECT approval_required, disable_requested_by FROM tcollection_policy WHERE id=1 FOR UPDATE";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let all = [
-        STATEMENTS,
-        approval::STATEMENTS,
-        collections::STATEMENTS,
-        publish::STATEMENTS,
-        status::STATEMENTS,
-        versions::STATEMENTS,
-    ];
-    let own = all.into_iter().flatten().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("AGENT_CONFIG_{name}"), (*sql).to_owned())).collect()
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tagent_collection", &[(Console, "SID")]),
+        ("tagent_config", &[(Console, "SIUD")]),
+        ("tagent_config_version", &[(Console, "SIUD")]),
+        ("tcollection_file", &[(Console, "SIUD")]),
+        ("tcollection_policy", &[(Console, "SU")]),
+    ],
+    statements: by_role! {
+        Console: STATEMENTS, approval::STATEMENTS, collections::STATEMENTS, publish::STATEMENTS,
+            status::STATEMENTS, versions::STATEMENTS;
+    },
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
+
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    if let Cascade::AgentDeleted { name, now, .. } = change {
+        versions::delete_agent(c, name, now).await?;
+    }
+    Ok(())
 }
 
 /// Waits for other changes to finish. Returns `None` if the tables do not exist yet.

@@ -12,12 +12,14 @@ pub(crate) use remotes::{purge_routes, save_routes};
 pub(crate) use uploads::delete_uploads;
 pub use uploads::{MAX_UPLOAD_BYTES, MAX_UPLOADS_PER_BATCH, NewUpload, Upload, UploadOutcome};
 
+use crate::DbRole::{Console, Worker};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::PUBLISHED_CONFIG;
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::db::entity::{Cascade, Entity};
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
-use crate::db::statements::statements;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{Store, StoreError, boxed};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -28,13 +30,6 @@ pub const MAX_FILE_BYTES: usize = 15 << 20;
 /// The size in bytes, and the number of files, at which a batch of files is complete.
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_FILES: usize = 500;
-
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tagent_file", ["", "", "S", "SIUD"]),
-    ("tagent_upload", ["", "", "SIU", "SIUD"]),
-    ("tsync_file", ["", "", "SIUD", ""]),
-    ("tsync_route", ["", "", "SIUD", ""]),
-];
 
 const INSERT: &str = "INSERT INTO tagent_file (name, agent_name, sha256, size, required_files, content) ";
 const ON_DUPLICATE: &str = " ON DUPLICATE KEY UPDATE agent_name=VALUES(agent_name), sha256=VALUES(sha256), \
@@ -56,19 +51,27 @@ statements! {
         STRAIGHT_JOIN tagent_file d ON d.agent_name=v.name WHERE d.agent_name<>''";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let publish = format!("{INSERT}VALUES (?,?,?,?,?,?){ON_DUPLICATE}");
-    let statements = match role {
-        crate::DbRole::Data | crate::DbRole::Network => return Vec::new(),
-        crate::DbRole::Worker => {
-            [remotes::STATEMENTS, &[("REVISION", REVISION), ("CONTENTS", CONTENTS)]].concat()
-        }
-        crate::DbRole::Console => [STATEMENTS, uploads::STATEMENTS, &[("PUBLISH", &publish)]].concat(),
-    };
-    let statements = statements.into_iter().map(|(name, sql)| (name.to_owned(), sql.to_owned()));
-    statements.chain(uploads::save_statements()).collect()
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tagent_file", &[(Worker, "S"), (Console, "SIUD")]),
+        ("tagent_upload", &[(Worker, "SIU"), (Console, "SIUD")]),
+        ("tsync_file", &[(Worker, "SIUD")]),
+        ("tsync_route", &[(Worker, "SIUD")]),
+    ],
+    statements: by_role! {
+        Worker: remotes::STATEMENTS, REVISION, CONTENTS;
+        Worker | Console: uploads::save_statements();
+        Console: STATEMENTS, uploads::STATEMENTS, format!("{INSERT}VALUES (?,?,?,?,?,?){ON_DUPLICATE}");
+    },
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
+
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    if let Cascade::SecretsChanged = change {
+        set_revision(c).await?;
+    }
+    Ok(())
 }
 
 /// A file to publish.
@@ -190,8 +193,7 @@ impl Store {
     /// Returns a value that changes whenever the published files do; empty = none has ever been published.
     #[boxed]
     pub async fn agent_files_revision(&self) -> Result<String, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "checking for changes of the agents' files", |c| {
+        read!(self, "checking for changes of the agents' files", |c| {
             Ok(sqlx::query_scalar::<_, String>(REVISION).fetch_optional(c).await?.unwrap_or_default())
         })
     }
@@ -199,8 +201,7 @@ impl Store {
     /// Returns all published files, sorted by name.
     #[boxed]
     pub async fn published_files(&self) -> Result<Vec<PublishedFile>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the agents' files", |c| {
+        read!(self, "listing the agents' files", |c| {
             let rows = sqlx::query_as::<_, IndexRow>(INDEX).fetch_all(c).await;
             Ok(or_default_before_migration(rows)?.into_iter().map(published_file).collect())
         })
@@ -210,8 +211,7 @@ impl Store {
     /// [`batches`].
     #[boxed]
     pub async fn published_contents(&self, names: &[&str]) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the agents' files", |c| {
+        read!(self, "reading the agents' files", |c| {
             let query = sqlx::query_as::<_, (Vec<u8>, Vec<u8>)>(CONTENTS).bind(json!(names).to_string());
             let rows = query.fetch_all(&mut *c).await?;
             let (mut contents, mut codec) = (Vec::new(), Codec::default());

@@ -4,13 +4,16 @@ mod pending;
 mod records;
 mod refusals;
 
-pub(crate) use pending::delete_agent;
 pub use pending::{Decision, PendingAgentRow, ReviewAgents, ReviewState};
 pub use records::{AddressChangeRow, InventorySectionRow, LogFilter, LogLineRow, MAX_LOG_LINES_PER_READ};
 
+use crate::db::entity::{Cascade, Entity};
 use crate::db::scoped::reads;
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{Endpoint, ScopedStore, StoreError, boxed};
 use sqlx::ConnectOptions;
+use sqlx::mysql::MySqlConnection;
 
 /// The console creates the first user as soon as the database is ready.
 const IS_UNUSED: &str = "SELECT NOT EXISTS (SELECT 1 FROM tuser) AND NOT EXISTS (SELECT 1 FROM tagent)";
@@ -41,15 +44,18 @@ pub async fn hold_new_agents_by_default(admin: &Endpoint) -> Result<(), StoreErr
     Ok(())
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let statements = match role {
-        crate::DbRole::Console => [pending::STATEMENTS, records::STATEMENTS, refusals::STATEMENTS].concat(),
-        crate::DbRole::Worker => {
-            pending::STATEMENTS.iter().copied().filter(|(name, _)| *name == "COUNT_PENDING").collect()
-        }
-        crate::DbRole::Data | crate::DbRole::Network => Vec::new(),
-    };
-    statements.into_iter().map(|(name, sql)| (name.to_owned(), sql.to_owned())).collect()
+pub(crate) const ENTITY: Entity = Entity {
+    statements: by_role! {
+        Worker: pending::COUNT_PENDING;
+        Console: pending::STATEMENTS, records::STATEMENTS, refusals::STATEMENTS;
+    },
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
+
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    if let Cascade::AgentDeleted { name, .. } = change {
+        pending::delete_agent(c, name).await?;
+    }
+    Ok(())
 }

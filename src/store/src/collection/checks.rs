@@ -2,7 +2,8 @@
 
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, GroupTargets, agent_scope, lookup};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::commands::default_agent;
 use crate::monitoring::agents::create::{COUNT_ROW, add_modules, insert_agent};
 use crate::monitoring::agents::delete::{existing_module, touch_agent};
 use crate::{ServerKind, StoreError};
@@ -125,20 +126,6 @@ fn name_conflict(existing: &Module) -> StoreError {
          name for the check, or delete that module first",
         existing.name, existing.id
     ))
-}
-
-/// Returns a default agent with this name, for agents that are created for a check or by an operator.
-pub(crate) fn default_agent(name: &str, now: i64) -> Agent {
-    Agent {
-        name: name.to_owned(),
-        alias: name.to_owned(),
-        address: name.to_owned(),
-        group: lookup::DEFAULT_GROUP,
-        interval_s: 300,
-        os: 10,
-        last_contact: now,
-        ..Agent::default()
-    }
 }
 
 /// Copies one agent's checks to another agent. A target that is the source agent's address becomes the

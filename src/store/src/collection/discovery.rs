@@ -17,42 +17,48 @@ mod snmp_access;
 mod tasks;
 
 pub use accept::{AcceptHosts, Accepted, AgentProposal, TemplateProposal};
+pub(crate) use commands::resume;
 pub use commands::{CancelScan, DeleteTask, IgnoreHosts, RequestScan, SaveTask};
-pub(crate) use commands::{names_in_group, names_using_credential, resume};
 pub use hosts::{Host, HostCounts, HostState, HostSummary, MAX_HOSTS};
 pub use known_agents::KnownAgent;
 pub use settings::{Acceptance, TASK_SETTINGS, TaskSettings};
 pub use snmp_access::SnmpAccess;
 pub use tasks::{ScanProgress, ScanState, Task, TaskStatus};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Worker};
+use crate::db::entity::{Cascade, Entity, names_in_group};
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
+use sqlx::mysql::MySqlConnection;
 
 /// The name of the worker's job.
 pub const DISCOVERY_JOB: &str = "discovery";
 
-pub(crate) const PRIVILEGES: TablePrivileges =
-    &[("tdiscovery_task", ["", "", "SU", "SIUD"]), ("tdiscovery_host", ["", "", "SIUD", "SUD"])];
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tdiscovery_task", &[(Worker, "SU"), (Console, "SIUD")]),
+        ("tdiscovery_host", &[(Worker, "SIUD"), (Console, "SUD")]),
+    ],
+    statements: by_role! {
+        Worker | Console: tasks::STATEMENTS, hosts::STATEMENTS, known_agents::STATEMENTS, accept::STATEMENTS;
+        Worker: scans::STATEMENTS, crate::db::audit::STATEMENTS, crate::db::audit::values::STATEMENTS,
+            crate::monitoring::agents::create::agent_sql_texts(),
+            crate::admin::credentials::SHARE_CREDENTIALS;
+        Console: commands::STATEMENTS;
+    },
+    group_references: Some(|c, group| names_in_group(c, commands::NAMES_IN_GROUP, group)),
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let mut lists = vec![tasks::STATEMENTS, hosts::STATEMENTS, known_agents::STATEMENTS, accept::STATEMENTS];
-    let mut texts = Vec::new();
-    match role {
-        crate::DbRole::Console => lists.push(commands::STATEMENTS),
-        crate::DbRole::Worker => {
-            lists.extend([
-                scans::STATEMENTS,
-                crate::db::audit::STATEMENTS,
-                crate::db::audit::values::STATEMENTS,
-            ]);
-            texts = crate::monitoring::agents::create::agent_sql_texts();
-            texts.push(crate::admin::credentials::SHARE_CREDENTIALS.to_owned());
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    if let Cascade::CredentialDeleted(name) = change {
+        let tasks = commands::names_using_credential(c, name).await?;
+        if !tasks.is_empty() {
+            return Err(crate::credentials::in_use(name, tasks.len() as u64, "discovery task", &tasks));
         }
-        _ => return Vec::new(),
     }
-    let fixed = lists.concat().into_iter().map(|(name, sql)| (format!("DISCOVERY_{name}"), sql.to_owned()));
-    fixed.chain(texts.into_iter().map(|sql| (sql.chars().take(60).collect(), sql))).collect()
+    Ok(())
 }
 
 /// Decodes a column that holds JSON.

@@ -13,33 +13,26 @@ pub use identities::Identity;
 pub use identity_list::{IdentityFilter, IdentityRow};
 pub use tokens::{CreateToken, RevokeToken, Token, TokenState};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Data, Worker};
+use crate::db::entity::Entity;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::scoped_reads;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tagent_authority", ["", "", "", "SIU"]),
-    ("tagent_identity", ["S", "", "S", "SIUD"]),
-    ("tenrollment_token", ["", "", "", "SIUD"]),
-];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Console => &[
-            authority::STATEMENTS,
-            commands::STATEMENTS,
-            identities::STATEMENTS,
-            identity_list::STATEMENTS,
-            tokens::STATEMENTS,
-        ],
-        crate::DbRole::Data | crate::DbRole::Network | crate::DbRole::Worker => &[],
-    };
-    lists.iter().copied().flatten().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tagent_authority", &[(Console, "SIU")]),
+        ("tagent_identity", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
+        ("tenrollment_token", &[(Console, "SIUD")]),
+    ],
+    statements: by_role! {
+        Console: authority::STATEMENTS, commands::STATEMENTS, identities::STATEMENTS,
+            identity_list::STATEMENTS, tokens::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 impl ScopedStore {
     scoped_reads! {

@@ -13,32 +13,29 @@ mod target;
 pub use pack::ExportRows;
 pub use queue::QueueHead;
 pub use selection::ExportSelection;
+pub(crate) use target::read;
 pub use target::{ExportHealth, ExportStatus, ExportTarget, ExportTargetRow, LAG_WARNING_S};
-pub(crate) use target::{names_in_group, read};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Data, Worker};
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 
 /// The name of the job that sends the queued samples.
 pub const EXPORT_JOB: &str = "export";
 /// The maximum number of targets. Data servers have one bit for each.
 pub const MAX_EXPORT_TARGETS: usize = 16;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("texport_target", ["S", "", "S", "SIUD"]),
-    ("texport_state", ["SU", "", "SU", "SIUD"]),
-    ("texport_queue", ["SID", "", "SD", "S"]),
-];
-
-/// Returns the statements that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    use crate::DbRole;
-    let fixed = match role {
-        DbRole::Data => [selection::STATEMENTS, limits::STATEMENTS].concat(),
-        DbRole::Worker => [target::STATEMENTS, queue::STATEMENTS, limits::STATEMENTS].concat(),
-        DbRole::Console => target::STATEMENTS.to_vec(),
-        DbRole::Network => Vec::new(),
-    };
-    let insert = (role == DbRole::Data).then(|| ("EXPORT_INSERT".to_owned(), pack::INSERT_ROWS.sql(2)));
-    fixed.iter().map(|(name, sql)| (format!("EXPORT_{name}"), (*sql).to_owned())).chain(insert).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("texport_target", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
+        ("texport_state", &[(Data, "SU"), (Worker, "SU"), (Console, "SIUD")]),
+        ("texport_queue", &[(Data, "SID"), (Worker, "SD"), (Console, "S")]),
+    ],
+    statements: by_role! {
+        Data: selection::STATEMENTS, limits::STATEMENTS, pack::INSERT_ROWS;
+        Worker: target::STATEMENTS, queue::STATEMENTS, limits::STATEMENTS;
+        Console: target::STATEMENTS, commands::STATEMENTS;
+    },
+    group_references: Some(|c, group| Box::pin(target::names_in_group(c, group))),
+    ..Entity::EMPTY
+};

@@ -1,11 +1,12 @@
 //! Uploaded MIB files. They belong to no group, because every check and trap may use their names.
 
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::DbRole::{Console, Worker};
+use crate::db::entity::Entity;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::ungrouped_reads;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
@@ -17,8 +18,6 @@ const MAX_TOTAL_BYTES: usize = 32 << 20;
 const MAX_NAME_BYTES: usize = 128;
 const KIND: &str = "MIB file";
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tmib_file", ["", "", "S", "SIUD"])];
-
 statements! {
     LIST = "SELECT CAST(name AS CHAR), sha256, size, utimestamp FROM tmib_file ORDER BY name";
     CONTENTS = "SELECT CAST(name AS CHAR), content FROM tmib_file ORDER BY name";
@@ -28,15 +27,14 @@ statements! {
     DELETE = "DELETE FROM tmib_file WHERE name=?";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let is_own = |sql: &str| {
-        role == crate::DbRole::Console || role == crate::DbRole::Worker && [LIST, CONTENTS].contains(&sql)
-    };
-    let own = STATEMENTS.iter().filter(|(_, sql)| is_own(sql));
-    own.map(|(name, sql)| (format!("MIBS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tmib_file", &[(Worker, "S"), (Console, "SIUD")])],
+    statements: by_role! {
+        Worker: LIST, CONTENTS;
+        Console: STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 /// A MIB file without its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -170,8 +168,7 @@ impl Store {
     /// Lists the MIB files by name.
     #[boxed]
     pub async fn mib_list(&self) -> Result<Vec<MibFileRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the MIB files", |c| Ok(read_rows(c).await?.unwrap_or_default()))
+        read!(self, "listing the MIB files", |c| Ok(read_rows(c).await?.unwrap_or_default()))
     }
 
     /// Returns a text that identifies the names and contents of all MIB files; empty = there are none.
@@ -183,8 +180,7 @@ impl Store {
     /// Returns the name and content of all MIB files, by name.
     #[boxed]
     pub async fn mib_files(&self) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the MIB files", |c| {
+        read!(self, "reading the MIB files", |c| {
             Ok(or_default_before_migration(
                 sqlx::query_as::<_, (String, Vec<u8>)>(CONTENTS).fetch_all(c).await,
             )?)
@@ -194,8 +190,7 @@ impl Store {
     /// Returns the content of a MIB file.
     #[boxed]
     pub async fn mib_content(&self, name: &str) -> Result<Vec<u8>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a MIB file", |c| {
+        read!(self, "reading a MIB file", |c| {
             let content = sqlx::query_scalar::<_, Vec<u8>>(CONTENT).bind(name).fetch_optional(c).await;
             or_default_before_migration(content)?.ok_or_else(|| not_found(name))
         })

@@ -23,7 +23,7 @@ mod walks;
 
 pub use assign::TemplateGrant;
 pub(crate) use assign::assign_templates;
-pub(crate) use catalog::{Catalog, names_in_group, names_using_credential};
+pub(crate) use catalog::Catalog;
 pub(crate) use commands::follow_template;
 pub use commands::{DeletePolicy, RefreshPolicy, SavePolicy};
 pub use conditional::{IfUnchanged, outdated};
@@ -34,11 +34,14 @@ pub use overrides::{CheckOverride, ExportedOverride, ImportOverrides};
 pub use preview::{Preview, PreviewGroup, PreviewItem};
 pub use read::{ItemCounts, ModuleOrigin, PolicyAgent, PolicyItem, PolicyManaged, PolicyRow, SettingOrigin};
 pub use reconciler::Reconciler;
-pub(crate) use rules::resolve_policy_agents;
 pub use walks::{DueWalk, WalkId};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Data, Worker};
+use crate::db::entity::{Cascade, Entity};
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use serde::{Deserialize, Serialize};
+use sqlx::mysql::MySqlConnection;
 
 /// The name of the worker job that applies policies.
 pub const POLICIES_JOB: &str = "policies";
@@ -89,93 +92,64 @@ pub struct PolicySpec {
     pub disabled: bool,
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tpolicy", ["S", "", "SIUD", "SIU"]),
-    ("tpolicy_agent", ["S", "", "SID", "S"]),
-    ("tpolicy_item", ["", "", "SID", "SID"]),
-    ("tpolicy_member", ["", "", "SID", "SID"]),
-    ("tpolicy_revision", ["", "", "SU", "SU"]),
-    ("tpolicy_template", ["", "", "S", "SIUD"]),
-    ("tpolicy_walk", ["", "", "SID", "S"]),
-    // The worker creates and changes modules and rules with the code of the commands.
-    ("tagent_count", ["", "", "I", ""]),
-    ("tagent_module", ["", "", "IU", ""]),
-    ("tagent_own", ["", "", "IU", ""]),
-    ("talert_template_fields", ["", "", "ID", ""]),
-    ("talert_templates", ["", "", "IUD", ""]),
-    ("tchange", ["", "", "I", ""]),
-    ("tconfig", ["", "", "IU", ""]),
-    ("tcredential", ["", "", "S", ""]),
-    ("tcredential_use", ["", "", "SID", ""]),
-    ("tdisabled_period", ["", "", "IU", ""]),
-    ("tgroup_pin", ["", "", "S", ""]),
-    ("tmodule_state", ["", "", "IU", ""]),
-    ("tplugin", ["", "", "S", ""]),
-    ("tplugin_use", ["", "", "SID", ""]),
-    ("trun_schedule", ["", "", "I", ""]),
-];
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tpolicy", &[(Data, "S"), (Worker, "SIUD"), (Console, "SIU")]),
+        ("tpolicy_agent", &[(Data, "S"), (Worker, "SID"), (Console, "S")]),
+        ("tpolicy_item", &[(Worker, "SID"), (Console, "SID")]),
+        ("tpolicy_member", &[(Worker, "SID"), (Console, "SID")]),
+        ("tpolicy_revision", &[(Worker, "SU"), (Console, "SU")]),
+        ("tpolicy_template", &[(Worker, "S"), (Console, "SIUD")]),
+        ("tpolicy_walk", &[(Worker, "SID"), (Console, "S")]),
+        // The worker creates and changes modules and rules with the code of the commands.
+        ("tagent_count", &[(Worker, "I")]),
+        ("tagent_module", &[(Worker, "IU")]),
+        ("tagent_own", &[(Worker, "IU")]),
+        ("talert_template_fields", &[(Worker, "ID")]),
+        ("talert_templates", &[(Worker, "IUD")]),
+        ("tchange", &[(Worker, "I")]),
+        ("tconfig", &[(Worker, "IU")]),
+        ("tcredential", &[(Worker, "S")]),
+        ("tcredential_use", &[(Worker, "SID")]),
+        ("tdisabled_period", &[(Worker, "IU")]),
+        ("tgroup_pin", &[(Worker, "S")]),
+        ("tmodule_state", &[(Worker, "IU")]),
+        ("tplugin", &[(Worker, "S")]),
+        ("tplugin_use", &[(Worker, "SID")]),
+        ("trun_schedule", &[(Worker, "I")]),
+    ],
+    statements: by_role! {
+        Worker | Console: catalog::STATEMENTS, rules::STATEMENTS, state::STATEMENTS, catalog::INSERT_MEMBERS,
+            apply::INSERT_ITEMS;
+        Worker: apply::STATEMENTS, health::STATEMENTS, status::STATEMENTS, walks::STATEMENTS,
+            walks::INSERT_WALKS, crate::collection::templates::ALL,
+            crate::monitoring::agents::create::STATEMENTS,
+            crate::monitoring::agents::delete::MARK_LISTED_DELETED,
+            crate::monitoring::agents::delete::DELETE_LISTED_STATES,
+            crate::monitoring::modules::commands::STATEMENTS, crate::monitoring::modules::commands::UPDATE,
+            crate::monitoring::alerts::rules::commands::STATEMENTS,
+            crate::monitoring::alerts::rules::BUMP_REVISION,
+            crate::monitoring::availability::disabled::STATEMENTS,
+            crate::admin::credentials::usage::STATEMENTS, crate::admin::credentials::usage::INSERT_USES,
+            crate::admin::plugins::usage::STATEMENTS, crate::admin::plugins::read::SHARE_ALL,
+            crate::admin::pinning::HIERARCHY, crate::db::changes::STATEMENTS,
+            crate::db::changes::write::CHANGES, crate::db::changes::write::SCHEDULE,
+            crate::db::agent_overrides::operator_statements();
+        Console: by_agent::STATEMENTS, item_commands::STATEMENTS, overrides::STATEMENTS, read::STATEMENTS,
+            crate::collection::templates::STATEMENTS, apply::DELETE_ITEMS;
+    },
+    group_references: Some(|c, group| Box::pin(catalog::names_in_group(c, group.0))),
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    use crate::DbRole;
-    let shared = [catalog::STATEMENTS, rules::STATEMENTS, state::STATEMENTS];
-    type Statements = &'static [(&'static str, &'static str)];
-    let (own, built): (Vec<Statements>, Vec<String>) = match role {
-        DbRole::Data => (vec![&[("POLICY_AGENTS", rules::POLICY_AGENTS)]], Vec::new()),
-        DbRole::Network => Default::default(),
-        DbRole::Console => {
-            let own: [Statements; 6] = [
-                by_agent::STATEMENTS,
-                item_commands::STATEMENTS,
-                overrides::STATEMENTS,
-                read::STATEMENTS,
-                crate::collection::templates::STATEMENTS,
-                &[("DELETE_ITEMS", apply::DELETE_ITEMS)],
-            ];
-            ([&shared[..], &own].concat(), vec![catalog::INSERT_MEMBERS.sql(2), apply::INSERT_ITEMS.sql(2)])
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    if let Cascade::CredentialDeleted(name) = change {
+        let policies = catalog::names_using_credential(c, name).await?;
+        if !policies.is_empty() {
+            let text = format!("the credential {name} is used by {}; change that first", policies.join(", "));
+            return Err(crate::StoreError::Conflict(text).into());
         }
-        DbRole::Worker => {
-            let own: &[&[(&str, &str)]] = &[
-                apply::STATEMENTS,
-                health::STATEMENTS,
-                status::STATEMENTS,
-                walks::STATEMENTS,
-                crate::monitoring::agents::create::STATEMENTS,
-                crate::monitoring::modules::commands::STATEMENTS,
-                crate::monitoring::alerts::rules::commands::STATEMENTS,
-                crate::admin::credentials::usage::STATEMENTS,
-                crate::monitoring::availability::DISABLED_STATEMENTS,
-                crate::db::changes::STATEMENTS,
-                crate::admin::plugins::usage::STATEMENTS,
-                &[
-                    ("TEMPLATES", crate::collection::templates::ALL),
-                    ("DELETE_MODULES", crate::monitoring::agents::delete::MARK_LISTED_DELETED),
-                    ("DELETE_STATES", crate::monitoring::agents::delete::DELETE_LISTED_STATES),
-                    ("BUMP_ALERTS", crate::monitoring::alerts::BUMP_REVISION),
-                    ("PINS", crate::admin::pinning::HIERARCHY),
-                    ("PLUGINS", crate::admin::plugins::read::SHARE_ALL),
-                ],
-            ];
-            let bulks = [
-                apply::INSERT_ITEMS,
-                catalog::INSERT_MEMBERS,
-                walks::INSERT_WALKS,
-                crate::monitoring::modules::commands::UPDATE,
-                crate::admin::credentials::usage::INSERT_USES,
-                crate::monitoring::agents::create::CHANGES,
-                crate::monitoring::agents::create::SCHEDULE,
-            ];
-            let built = [
-                crate::ingest::batch::write::operator_statements(),
-                crate::db::agent_overrides::operator_statements(),
-            ];
-            (
-                [&shared[..], own].concat(),
-                bulks.iter().map(|bulk| bulk.sql(2)).chain(built.concat()).collect(),
-            )
-        }
-    };
-    let own = own.into_iter().flatten().map(|(name, sql)| (format!("POLICIES_{name}"), (*sql).to_owned()));
-    own.chain(built.into_iter().map(|sql| (sql.chars().take(60).collect(), sql))).collect()
+    }
+    Ok(())
 }

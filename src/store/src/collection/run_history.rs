@@ -1,6 +1,6 @@
 //! The run history: compares the recorded check runs with those that were due.
 
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{ModuleId, schedule};
@@ -62,8 +62,7 @@ pub fn unpack_runs(packed: &[u8]) -> Option<Vec<(ModuleId, i64)>> {
 impl Store {
     /// Returns whether this flush of the writer is committed.
     pub(crate) async fn is_recorded(&self, w: &crate::Writer, number: u64) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: i64 = run!(conn, "checking whether a batch was committed", |c| {
+        let rows: i64 = read!(self, "checking whether a batch was committed", |c| {
             let query = sqlx::query_scalar(FLUSH_EXISTS).bind(&w.name).bind(w.incarnation).bind(number);
             Ok(query.fetch_one(&mut *c).await?)
         })?;
@@ -108,8 +107,7 @@ impl Store {
                 }
             }
         }
-        let mut conn = self.acquire().await?;
-        let segments: Vec<(u32, i64, u32)> = run!(conn, "reading the schedule", |c| {
+        let segments: Vec<(u32, i64, u32)> = read!(self, "reading the schedule", |c| {
             Ok(sqlx::query_as(SEGMENTS).bind(to.saturating_add(IN_FLIGHT_S)).fetch_all(&mut *c).await?)
         })?;
         Ok(RunHistoryReport { by_node, ..compare(from, to, runs, &segments) })

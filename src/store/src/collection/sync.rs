@@ -6,10 +6,10 @@ pub(crate) mod commands;
 use crate::db::columns::Reader;
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{SYNC_KEY, SYNC_PASSWORD};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -249,8 +249,7 @@ impl Store {
     /// Returns all remotes, sorted by name.
     #[boxed]
     pub async fn sync_remotes(&self) -> Result<Vec<SyncRemoteRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the sync remotes", |c| Ok(read(c).await?))
+        read!(self, "reading the sync remotes", |c| Ok(read(c).await?))
     }
 
     /// Stores the statuses of remotes, and which agents report through them.

@@ -3,10 +3,10 @@
 use crate::collection::policies::{self, Catalog};
 use crate::db::command::{CommandScope, GroupTargets, name_unavailable, top_group, writable_group};
 use crate::db::named_object::{Audited, explain_duplicate, invalid};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::scoped_reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{
     Applied, AuditAction, Command, RULE_SETTINGS, RuleSettings, Scope, ScopedStore, Store, StoreError, boxed,
 };
@@ -269,8 +269,7 @@ impl Store {
     /// Returns the shipped and custom templates, sorted by name.
     #[boxed]
     pub async fn templates(&self) -> Result<Vec<TemplateRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let catalog = run!(conn, "reading templates", |c| Catalog::load(c).await)?;
+        let catalog = read!(self, "reading templates", |c| Catalog::load(c).await)?;
         let visible = catalog.templates.iter().filter(|one| catalog.is_template_visible(one, self.scope()));
         Ok(visible.map(|one| to_row(&catalog, one, self.scope())).collect())
     }
@@ -278,8 +277,7 @@ impl Store {
     /// Returns the template with this name, ignoring case.
     #[boxed]
     pub async fn template(&self, name: &str) -> Result<TemplateRow, StoreError> {
-        let mut conn = self.acquire().await?;
-        let catalog = run!(conn, "reading a template", |c| Catalog::load(c).await)?;
+        let catalog = read!(self, "reading a template", |c| Catalog::load(c).await)?;
         Ok(to_row(&catalog, catalog.visible_template(name, self.scope())?, self.scope()))
     }
 }

@@ -5,7 +5,7 @@ use crate::StoreError;
 use crate::config::ApplyConfig;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, lookup};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::compound::commands::PutCompound;
 use crate::monitoring::alerts::compounds;
 use crate::monitoring::module_alerts::commands::{AlertMode, SetAlertMode};

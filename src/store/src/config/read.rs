@@ -1,10 +1,11 @@
 //! Reads that only the configuration export needs.
 
 use super::ConfigAlertMode;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::reads;
 use crate::db::statements::statements;
-use crate::{AlertMode, GroupSettings, Store, StoreError, boxed};
+use crate::{AlertMode, GroupSettings, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::{Agent, GroupId};
 use std::collections::HashMap;
 
@@ -50,8 +51,7 @@ impl Store {
     pub async fn all_alert_modes(&self) -> Result<Vec<(ConfigAlertMode, bool)>, StoreError> {
         type Row = (String, String, u32, String, u32, u8, u8);
         let rules = self.alerting(None).await?.unwrap_or_default().rules;
-        let mut conn = self.acquire().await?;
-        let rows: Vec<Row> = run!(conn, "reading alert modes", |c| {
+        let rows: Vec<Row> = read!(self, "reading alert modes", |c| {
             Ok(or_default_before_migration(sqlx::query_as(ALL_ALERT_MODES).fetch_all(&mut *c).await)?)
         })?;
         let mode = |(name, alias, group, module, rule, disabled, standby): Row| {
@@ -65,5 +65,12 @@ impl Store {
             ))
         };
         Ok(rows.into_iter().filter_map(mode).collect())
+    }
+}
+
+impl ScopedStore {
+    reads! {
+        Store, |store| store;
+        all_alert_modes() -> Result<Vec<(ConfigAlertMode, bool)>, StoreError>;
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::StoreError;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;

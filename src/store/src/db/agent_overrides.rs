@@ -1,13 +1,12 @@
 //! Agent overrides: the settings that operators make beyond the agent's row. The table was added in schema 4;
 //! see [`crate::monitoring::agents::info`] for how a missing table is handled.
 
-use crate::db::bulk::{Binder, Bulk};
+use crate::db::bulk::{Binder, Bulk, KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{BindScope, agent_in_scope};
 use crate::db::statements::statements;
-use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{AgentId, AgentOverrides};
 use sqlx::AssertSqlSafe;
@@ -103,8 +102,7 @@ impl Store {
     /// Returns the overrides of all agents.
     #[boxed]
     pub async fn all_agent_overrides(&self) -> Result<HashMap<AgentId, AgentOverrides>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading agents", |c| Ok(read_or_empty(
+        read!(self, "reading agents", |c| Ok(read_or_empty(
             sqlx::query(ALL).bind_scope(self.scope()).fetch_all(&mut *c).await
         )?))
     }

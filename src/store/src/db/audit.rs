@@ -8,11 +8,11 @@ use crate::db::bulk::truncate;
 use crate::db::columns::Reader;
 use crate::db::command::{AuditAction, AuditChange};
 use crate::db::error::{DUPLICATE, number};
-use crate::db::pool::run;
+use crate::db::like::contains_pattern;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::queries::contains_pattern;
+use crate::db::transaction::TxAbort;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::setting::compat::current_name;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection};
@@ -256,7 +256,7 @@ impl Store {
         why: &str,
         now: i64,
     ) -> Result<(), CommitError> {
-        Ok(crate::ingest::batch::fenced!(self, w, "recording a rejected operation", |c| {
+        Ok(crate::db::transaction::fenced!(self, w, "recording a rejected operation", |c| {
             write(c, w, context, (0, why, ""), true, now).await?;
             Ok(())
         })?)
@@ -271,7 +271,7 @@ impl Store {
         description: &str,
         now: i64,
     ) -> Result<(), CommitError> {
-        Ok(crate::ingest::batch::fenced!(self, w, "recording an operation", |c| {
+        Ok(crate::db::transaction::fenced!(self, w, "recording an operation", |c| {
             write(c, w, context, (1, description, ""), false, now).await?;
             Ok(())
         })?)
@@ -280,8 +280,7 @@ impl Store {
     /// Returns audit log entries, newest first.
     #[boxed]
     pub async fn audit(&self, f: &AuditFilter) -> Result<Vec<AuditRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the audit log", |c| {
+        read!(self, "reading the audit log", |c| {
             let query = f.bind(LIST).bind(f.limit.clamp(1, MAX_ROWS)).bind(f.offset);
             let rows = match query.fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
@@ -309,8 +308,7 @@ impl Store {
     /// Returns the number of audit log entries that match, regardless of the limit and the offset.
     #[boxed]
     pub async fn audit_count(&self, f: &AuditFilter) -> Result<u64, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "counting audit log entries", |c| match f.bind(COUNT).fetch_one(&mut *c).await {
+        read!(self, "counting audit log entries", |c| match f.bind(COUNT).fetch_one(&mut *c).await {
             Err(error) if is_schema_outdated(&error) => Ok(0),
             row => Ok(Reader::new(&row?).take::<i64>()?.unsigned_abs()),
         })
@@ -319,8 +317,7 @@ impl Store {
     /// Returns the objects that the command of this entry affected, with their changes.
     #[boxed]
     pub async fn audit_detail(&self, id: u64) -> Result<Vec<AuditChange>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the audit log", |c| detail(c, id).await)
+        read!(self, "reading the audit log", |c| detail(c, id).await)
     }
 }
 

@@ -128,6 +128,28 @@ impl From<sqlx::error::BoxDynError> for StoreError {
     }
 }
 
+/// Number of keys per query. Shorter lists are padded by repeating the last key, so that only a few distinct
+/// statements are prepared.
+pub(crate) const KEYS_PER_QUERY: usize = 256;
+
+pub(crate) fn in_list_sql(head: &str, column: &str, keys: usize) -> String {
+    let open = if column.is_empty() { "" } else { " IN (" };
+    format!("{head}{column}{open}{})", placeholders(keys))
+}
+
+/// Yields the keys, padded to `n` by repeating the last one.
+pub(crate) fn pad_keys<T>(keys: &[T], n: usize) -> impl Iterator<Item = &T> {
+    keys.iter().chain(keys.last().into_iter().cycle()).take(n)
+}
+
+pub(crate) fn delete_samples_sql(table: &str) -> String {
+    format!(
+        "DELETE d FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]', \
+         n SMALLINT UNSIGNED PATH '$[2]')) v STRAIGHT_JOIN {table} d \
+         ON d.id_agent_module=v.id AND d.utimestamp=v.t AND d.n=v.n"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,8 @@
 //! The feed of configuration changes (`tchange`), read by sequence number.
 
-use crate::db::pool::run;
+pub(crate) mod write;
+
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
@@ -37,9 +39,8 @@ impl Store {
     /// missed.
     #[boxed]
     pub async fn last_change(&self) -> Result<u64, StoreError> {
-        let mut conn = self.acquire().await?;
         let newest: u64 =
-            run!(conn, "reading changes", |c| Ok(sqlx::query_scalar(NEWEST).fetch_one(&mut *c).await?))?;
+            read!(self, "reading changes", |c| Ok(sqlx::query_scalar(NEWEST).fetch_one(&mut *c).await?))?;
         Ok(self.changes_since(newest.saturating_sub(1000)).await?.last_seq)
     }
 
@@ -54,8 +55,7 @@ impl Store {
     /// Like [`Store::changes_since`], but omits the changes that an earlier call returned (`delivered`).
     #[boxed]
     pub async fn changes_after(&self, seq: u64, delivered: &[u64]) -> Result<Changes, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(u64, u16, u32, bool)> = run!(conn, "reading changes", |c| Ok(sqlx::query_as(SINCE)
+        let rows: Vec<(u64, u16, u32, bool)> = read!(self, "reading changes", |c| Ok(sqlx::query_as(SINCE)
             .bind(seq)
             .fetch_all(&mut *c)
             .await?))?;

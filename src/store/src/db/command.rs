@@ -60,8 +60,7 @@ pub(crate) use scope::{CommandScope, denied, name_unavailable};
 
 use crate::StoreError;
 use crate::db::audit;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::agents::create::record_change;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::SettingChange;

@@ -1,8 +1,8 @@
 //! Write fencing: one row for each writer determines which session and process may write.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Store, StoreError, boxed};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
@@ -77,8 +77,7 @@ impl Store {
     }
 
     async fn register_once(&self, w: &Writer) -> Result<(u64, u64), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "registering the writer", |c| {
+        read!(self, "registering the writer", |c| {
             sqlx::query(REGISTER).bind(&w.name).bind(w.session).bind(w.incarnation).execute(&mut *c).await?;
             Ok(sqlx::query_as(CURRENT_ROW).bind(&w.name).fetch_one(&mut *c).await?)
         })
@@ -105,8 +104,7 @@ impl Store {
     }
 
     async fn raise_once(&self, writer: &str, session: u64) -> Result<(), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "fencing the previous writer", |c| {
+        read!(self, "fencing the previous writer", |c| {
             sqlx::query(RAISE).bind(writer).bind(session).execute(&mut *c).await?;
             Ok(())
         })

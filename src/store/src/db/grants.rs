@@ -1,111 +1,67 @@
-//! Table privileges for each role: exactly those that its statements need. `tests/access.rs` runs each role's
+//! Table privileges for each role: exactly those that its statements need. A test runs each role's
 //! statements under such an account, and revokes each privilege in turn to check that a statement then fails.
 
-use crate::admin::database::accounts::DbRole;
+use crate::DbRole::{Console, Data, Network, Worker};
 
-/// Each table with the privileges of the data server, network server, worker and console, in that order: S =
-/// select, I = insert, U = update, D = delete, P = manage partitions.
-pub(crate) type TablePrivileges = &'static [(&'static str, [&'static str; 4])];
+/// Tables, each with the privileges of the roles that use it: S = select, I = insert, U = update, D = delete, P = manage
+/// partitions.
+pub(crate) type Grants = &'static [(&'static str, &'static [(DbRole, &'static str)])];
 
-/// The privileges of all tables. Entities with their own module declare theirs beside their statements.
-const ALL_PRIVILEGES: &[TablePrivileges] = &[
-    TABLE_PRIVILEGES,
-    crate::admin::access::PRIVILEGES,
-    crate::collection::admission::PRIVILEGES,
-    crate::collection::agent_config::PRIVILEGES,
-    crate::monitoring::agent_contacts::PRIVILEGES,
-    crate::collection::agent_files::PRIVILEGES,
-    crate::admin::api_tokens::PRIVILEGES,
-    crate::admin::audit_integrity::PRIVILEGES,
-    crate::monitoring::availability::PRIVILEGES,
-    crate::admin::credentials::PRIVILEGES,
-    crate::collection::discovery::PRIVILEGES,
-    crate::collection::enrollment::PRIVILEGES,
-    crate::collection::export::PRIVILEGES,
-    crate::admin::identity_providers::PRIVILEGES,
-    crate::monitoring::incidents::PRIVILEGES,
-    crate::admin::pinning::PRIVILEGES,
-    crate::collection::mibs::PRIVILEGES,
-    crate::monitoring::custom_fields::PRIVILEGES,
-    crate::reporting::maps::PRIVILEGES,
-    crate::admin::menu_links::PRIVILEGES,
-    crate::admin::news::PRIVILEGES,
-    crate::monitoring::saved_graphs::PRIVILEGES,
-    crate::reporting::dashboards::PRIVILEGES,
-    crate::monitoring::derived::PRIVILEGES,
-    crate::reporting::reports::PRIVILEGES,
-    crate::admin::plugins::PRIVILEGES,
-    crate::collection::policies::PRIVILEGES,
-    crate::remote::PRIVILEGES,
-    crate::reporting::report_schedules::PRIVILEGES,
-    crate::admin::storage::sample_counts::PRIVILEGES,
-    crate::admin::secrets::PRIVILEGES,
-    crate::reporting::share_links::PRIVILEGES,
-    crate::admin::sign_in::PRIVILEGES,
-    crate::admin::identity_providers::sso_requests::PRIVILEGES,
-    crate::monitoring::traps::PRIVILEGES,
-];
-
-const TABLE_PRIVILEGES: TablePrivileges = &[
-    ("_sqlx_migrations", ["", "", "", "S"]),
-    ("cluster_fence", ["SIU", "SIU", "SIU", "SIU"]),
-    ("tagent", ["SIU", "SU", "SIU", "SIUD"]),
-    ("tagent_contact", ["SIU", "SIU", "SD", "SD"]),
-    ("tagent_count", ["SIU", "SIU", "SUD", "SIUD"]),
-    ("tagent_creation", ["SIUD", "", "", ""]),
-    ("tagent_data", ["SIUD", "SIU", "SIDP", "S"]),
-    ("tagent_data_inc", ["SIU", "SIU", "SD", "S"]),
-    ("tagent_data_string", ["SIUD", "SIU", "SD", "S"]),
-    ("tagent_info", ["SIU", "", "SD", "S"]),
-    ("tagent_own", ["S", "", "SD", "SIU"]),
-    ("tagent_module", ["SIU", "SU", "SD", "SIU"]),
-    ("talert_action_intervals", ["S", "", "S", "SID"]),
-    ("talert_action_limits", ["", "", "S", "SIUD"]),
-    ("talert_actions", ["", "", "S", "SIUD"]),
-    ("talert_compound", ["S", "", "", "SID"]),
-    ("talert_compound_elements", ["S", "", "", "SID"]),
-    ("talert_state", ["SIU", "", "SD", ""]),
-    ("talert_template_fields", ["S", "", "S", "SID"]),
-    ("talert_template_modules", ["SIU", "", "SD", "SIUD"]),
-    ("talert_templates", ["S", "", "S", "SIUD"]),
-    ("taudit", ["", "", "SID", "SIU"]),
-    ("tchange", ["SI", "S", "SD", "SI"]),
-    ("tconfig", ["S", "S", "S", "SIU"]),
-    ("tconfig_os", ["", "", "", "S"]),
-    ("tdelivery", ["", "", "S", "SIU"]),
-    ("tevent", ["SIU", "SIU", "SID", "SIU"]),
-    ("tevent_note", ["", "", "SD", "SI"]),
-    ("tgroup", ["S", "", "S", "SIUD"]),
-    ("tjob", ["", "", "SIU", "SU"]),
-    ("tjob_memory", ["", "", "SIU", "S"]),
-    ("tlimit_hit", ["SIUD", "", "S", ""]),
-    ("tmessage", ["I", "", "SIUD", "SIU"]),
-    ("tmodule_state", ["SIU", "SIU", "SD", "SIUD"]),
-    ("ton_call_override", ["", "", "S", "SID"]),
-    ("tplanned_downtime", ["S", "", "S", "SID"]),
-    ("tproblem", ["SD", "", "SD", "SIUD"]),
-    ("treport_crash", ["SID", "", "", ""]),
-    ("treport_done", ["SID", "", "SD", ""]),
-    ("trun_ledger", ["SI", "I", "SD", "S"]),
-    ("trun_schedule", ["I", "", "SD", "SI"]),
-    ("tserver", ["", "", "SIUD", "S"]),
-    ("tserver_state", ["", "", "SIUD", "S"]),
-    ("tsession", ["", "", "", "SIUD"]),
-    ("tsync_agent", ["S", "", "SIUD", "S"]),
-    ("tsync_remote", ["S", "", "S", "SIUD"]),
-    ("tsync_state", ["S", "", "SIUD", "SU"]),
-    ("tuser", ["", "", "", "SIU"]),
+/// The tables that no single entity owns.
+pub(crate) const CORE_TABLES: Grants = &[
+    ("_sqlx_migrations", &[(Console, "S")]),
+    ("cluster_fence", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SIU"), (Console, "SIU")]),
+    ("tagent", &[(Data, "SIU"), (Network, "SU"), (Worker, "SIU"), (Console, "SIUD")]),
+    ("tagent_contact", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SD"), (Console, "SD")]),
+    ("tagent_count", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SUD"), (Console, "SIUD")]),
+    ("tagent_creation", &[(Data, "SIUD")]),
+    ("tagent_data", &[(Data, "SIUD"), (Network, "SIU"), (Worker, "SIDP"), (Console, "S")]),
+    ("tagent_data_inc", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SD"), (Console, "S")]),
+    ("tagent_data_string", &[(Data, "SIUD"), (Network, "SIU"), (Worker, "SD"), (Console, "S")]),
+    ("tagent_info", &[(Data, "SIU"), (Worker, "SD"), (Console, "S")]),
+    ("tagent_own", &[(Data, "S"), (Worker, "SD"), (Console, "SIU")]),
+    ("tagent_module", &[(Data, "SIU"), (Network, "SU"), (Worker, "SD"), (Console, "SIU")]),
+    ("talert_action_intervals", &[(Data, "S"), (Worker, "S"), (Console, "SID")]),
+    ("talert_action_limits", &[(Worker, "S"), (Console, "SIUD")]),
+    ("talert_actions", &[(Worker, "S"), (Console, "SIUD")]),
+    ("talert_compound", &[(Data, "S"), (Console, "SID")]),
+    ("talert_compound_elements", &[(Data, "S"), (Console, "SID")]),
+    ("talert_state", &[(Data, "SIU"), (Worker, "SD")]),
+    ("talert_template_fields", &[(Data, "S"), (Worker, "S"), (Console, "SID")]),
+    ("talert_template_modules", &[(Data, "SIU"), (Worker, "SD"), (Console, "SIUD")]),
+    ("talert_templates", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
+    ("taudit", &[(Worker, "SID"), (Console, "SIU")]),
+    ("tchange", &[(Data, "SI"), (Network, "S"), (Worker, "SD"), (Console, "SI")]),
+    ("tconfig", &[(Data, "S"), (Network, "S"), (Worker, "S"), (Console, "SIU")]),
+    ("tconfig_os", &[(Console, "S")]),
+    ("tdelivery", &[(Worker, "S"), (Console, "SIU")]),
+    ("tevent", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SID"), (Console, "SIU")]),
+    ("tevent_note", &[(Worker, "SD"), (Console, "SI")]),
+    ("tgroup", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
+    ("tjob", &[(Worker, "SIU"), (Console, "SU")]),
+    ("tjob_memory", &[(Worker, "SIU"), (Console, "S")]),
+    ("tlimit_hit", &[(Data, "SIUD"), (Worker, "S")]),
+    ("tmessage", &[(Data, "I"), (Worker, "SIUD"), (Console, "SIU")]),
+    ("tmodule_state", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SD"), (Console, "SIUD")]),
+    ("ton_call_override", &[(Worker, "S"), (Console, "SID")]),
+    ("tplanned_downtime", &[(Data, "S"), (Worker, "S"), (Console, "SID")]),
+    ("tproblem", &[(Data, "SD"), (Worker, "SD"), (Console, "SIUD")]),
+    ("treport_crash", &[(Data, "SID")]),
+    ("treport_done", &[(Data, "SID"), (Worker, "SD")]),
+    ("trun_ledger", &[(Data, "SI"), (Network, "I"), (Worker, "SD"), (Console, "S")]),
+    ("trun_schedule", &[(Data, "I"), (Worker, "SD"), (Console, "SI")]),
+    ("tserver", &[(Worker, "SIUD"), (Console, "S")]),
+    ("tserver_state", &[(Worker, "SIUD"), (Console, "S")]),
+    ("tsession", &[(Console, "SIUD")]),
+    ("tsync_agent", &[(Data, "S"), (Worker, "SIUD"), (Console, "S")]),
+    ("tsync_remote", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
+    ("tsync_state", &[(Data, "S"), (Worker, "SIUD"), (Console, "SU")]),
+    ("tuser", &[(Console, "SIU")]),
 ];
 
 fn letters(role: DbRole) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let column = DbRole::ALL.into_iter().position(|one| one == role);
-    ALL_PRIVILEGES
-        .iter()
-        .flat_map(|tables| tables.iter())
-        .map(move |(table, letters)| {
-            (*table, column.and_then(|index| letters.get(index)).copied().unwrap_or_default())
-        })
-        .filter(|(_, letters)| !letters.is_empty())
+    let tables = crate::registry::entities().flat_map(|entity| entity.grants);
+    tables.filter_map(move |(table, roles)| Some((*table, roles.iter().find(|(one, _)| *one == role)?.1)))
 }
 
 fn sql_privileges(letter: char) -> &'static [&'static str] {
@@ -135,4 +91,22 @@ pub(crate) fn privileges(role: DbRole) -> Vec<(&'static str, &'static str)> {
             letters.chars().flat_map(sql_privileges).map(move |privilege| (table, *privilege))
         })
         .collect()
+}
+
+/// The purpose of an account. Its privileges are those that the role's SQL statements need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum DbRole {
+    /// Data server.
+    Data,
+    /// Network server of version 0.1.0. Later versions do not use the database.
+    Network,
+    /// Worker, which runs cluster-wide jobs such as the purge.
+    Worker,
+    /// Console.
+    Console,
+}
+
+impl DbRole {
+    /// All roles.
+    pub const ALL: [DbRole; 4] = [DbRole::Data, DbRole::Network, DbRole::Worker, DbRole::Console];
 }

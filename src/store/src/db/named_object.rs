@@ -3,7 +3,7 @@
 use crate::db::audit::values::Values;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::schema_state::or_default_before_migration;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{AuditAction, AuditChange, StoreError};
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::setting::parse_line;

@@ -5,7 +5,7 @@ use crate::StoreError;
 use crate::db::command::{CommandScope, writable_group};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 

@@ -8,8 +8,8 @@ mod work;
 pub use primary::Routing;
 pub(crate) use primary::ServerState;
 
-use crate::admin::secrets::ConversionPosition;
 use crate::db::encryption::key_cache::KeyCache;
+use crate::registry::EntityState;
 use crate::{Endpoint, Scope, StoreError, boxed};
 use connections::{Pool, Pooled};
 use parking_lot::{Mutex, RwLock};
@@ -52,12 +52,8 @@ pub(crate) struct Inner {
     /// Whether values packed into the agents' contact rows are supported: by all versions that read this
     /// database, and by its schema.
     packing_supported: [AtomicBool; 2],
-    pub(crate) missed_infos: crate::monitoring::agents::info::MissedInfos,
-    pub(crate) sample_counts: crate::admin::storage::sample_counts::PendingCounts,
-    pub(crate) history: crate::admin::history::HistoryClient,
-    pub(crate) module_names: tokio::sync::Mutex<Option<crate::monitoring::modules::names::NameCache>>,
     pub(crate) key_cache: Arc<KeyCache>,
-    pub(crate) conversion: Mutex<ConversionPosition>,
+    pub(crate) entities: EntityState,
 }
 
 impl std::fmt::Debug for Store {
@@ -111,12 +107,8 @@ impl Store {
             lease_check,
             list_runs: AtomicBool::new(true),
             packing_supported: Default::default(),
-            missed_infos: crate::monitoring::agents::info::MissedInfos::default(),
-            sample_counts: crate::admin::storage::sample_counts::PendingCounts::default(),
-            history: crate::admin::history::HistoryClient::default(),
-            module_names: tokio::sync::Mutex::default(),
             key_cache: Arc::default(),
-            conversion: Mutex::default(),
+            entities: EntityState::default(),
         };
         let store = Store(Arc::new(inner), Scope::All);
         store.ping().await?;
@@ -303,3 +295,12 @@ impl Drop for Conn {
         }
     }
 }
+
+/// `read!(store, "activity", |c| work)` acquires a connection and runs the work on it.
+macro_rules! read {
+    ($store:expr, $doing:expr, |$c:ident| $body:expr) => {{
+        let mut conn = $store.acquire().await?;
+        $crate::db::pool::run!(conn, $doing, |$c| $body)
+    }};
+}
+pub(crate) use read;

@@ -3,7 +3,7 @@
 //! Every command of every release writes an audit record, so the revision needs no counter that commands would have to
 //! lock, and it works while older nodes are running. Other audit records, such as sign-ins, change it too.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -24,8 +24,7 @@ impl Store {
     /// Returns the revision of the configuration, or `None` until the database has been migrated to have an audit log.
     #[boxed]
     pub async fn config_revision(&self) -> Result<Option<ConfigRevision>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the configuration's revision", |c| {
+        read!(self, "reading the configuration's revision", |c| {
             Ok(or_default_before_migration(sqlx::query_as(REVISION).fetch_optional(c).await)?
                 .map(ConfigRevision))
         })

@@ -6,6 +6,7 @@
 
 use crate::db::error::{DENIED, NO_COLUMN, NO_TABLE, number};
 use crate::db::grants::for_role as grants_of;
+use crate::db::statements::statements;
 use crate::{DbRole, Endpoint, StoreError, boxed};
 use sqlx::ConnectOptions;
 use sqlx::mysql::MySqlConnection;
@@ -41,7 +42,7 @@ tokio::task_local! {
 pub async fn record_schema_complete(admin: &Endpoint) -> Result<(), StoreError> {
     let mut conn = admin.options()?.connect().await?;
     let version: Option<i64> =
-        sqlx::query_scalar(crate::admin::database::diagnostics::SCHEMA_VERSION).fetch_one(&mut conn).await?;
+        sqlx::query_scalar(crate::db::schema_state::SCHEMA_VERSION).fetch_one(&mut conn).await?;
     let latest = elpis_migrations::MAIN.last().map(|(version, ..)| *version);
     if version == latest && time_since_completion(&mut conn).await?.is_none() {
         sqlx::query(WRITE_RECORD).bind(&*FINGERPRINT).execute(&mut conn).await?;
@@ -87,4 +88,8 @@ fn tolerate(error: &sqlx::Error, numbers: &[u16]) -> bool {
     let message = error.as_database_error().map(|error| error.message().to_owned());
     number(error).is_some_and(|number| numbers.contains(&number))
         && TOLERATED.try_with(|tolerated| tolerated.set(message)).is_ok()
+}
+
+statements! {
+    SCHEMA_VERSION = "SELECT CAST(MAX(version) AS SIGNED) FROM _sqlx_migrations WHERE success";
 }

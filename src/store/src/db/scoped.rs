@@ -3,18 +3,14 @@
 
 pub(crate) mod sql;
 
-use crate::admin::pinning::ClusterNodes;
 use crate::db::command::CommandScope;
+use crate::db::command::scope::ClusterNodes;
 use crate::{
-    Applied, AuditChange, AuditContext, AuditFilter, AuditRow, BackupSettings, CommandResult, CommitError,
-    CompactionSettings, DatabaseDiagnostics, DeliverySettings, DynCommand, GeneralSettings, GroupTargets,
-    HistoryProgress, HistorySettings, JobRow, LinkedProblem, ModuleRow, PurgeCount, PurgeSelection,
-    RestorePause, Retention, RunHistoryReport, SampleSizes, Secret, ServerRow, Store, StoreError, User,
-    Writer, boxed,
+    Applied, AuditContext, CommandResult, CommitError, DynCommand, GroupTargets, Store, StoreError, Writer,
+    boxed,
 };
 use elpis_access::{Access, Permission};
 use jiff::tz::TimeZone;
-use std::collections::HashMap;
 use std::sync::Arc;
 
 pub(crate) type Result<T, E = StoreError> = std::result::Result<T, E>;
@@ -154,38 +150,5 @@ impl ScopedStore {
         let scope = CommandScope { view, write, managed_credentials, editable_alerts, user_access, cluster };
         scope.admit(targets).map_err(CommitError::NotCommitted)?;
         Ok(scope)
-    }
-
-    reads! {
-        Store, |store| store;
-        aliases_by_address(addresses: &[&str]) -> Result<HashMap<String, String>>;
-        all_alert_modes() -> Result<Vec<(crate::ConfigAlertMode, bool)>>;
-        audit(filter: &AuditFilter) -> Result<Vec<AuditRow>>;
-        audit_count(filter: &AuditFilter) -> Result<u64>;
-        audit_detail(id: u64) -> Result<Vec<AuditChange>>;
-        backup_settings() -> Result<BackupSettings>;
-        certificates() -> Result<Vec<(String, Secret)>>;
-        check_run_history(from: i64, to: i64) -> Result<RunHistoryReport>;
-        compaction() -> Result<CompactionSettings>;
-        compound_modules() -> Result<Vec<ModuleRow>>;
-        count_purge(selection: &PurgeSelection) -> Result<PurgeCount>;
-        data_sources() -> Result<crate::DataSources>;
-        delivery_settings() -> Result<DeliverySettings>;
-        diagnostics() -> Result<DatabaseDiagnostics>;
-        export_targets() -> Result<Vec<crate::collection::export::ExportTargetRow>>;
-        first_scheduled() -> Result<Option<i64>>;
-        general_settings() -> Result<GeneralSettings>;
-        history_progress(history: &HistorySettings) -> Result<HistoryProgress>;
-        history_settings() -> Result<HistorySettings>;
-        host_name() -> Result<String>;
-        jobs() -> Result<Vec<JobRow>>;
-        linked_problems(token: &str) -> Result<Option<(String, Vec<LinkedProblem>)>>;
-        restore_pause() -> Result<RestorePause>;
-        retention() -> Result<Retention>;
-        sample_sizes() -> Result<SampleSizes>;
-        saved_state_text(writer: &Writer) -> Result<Option<String>>;
-        sync_remotes() -> Result<Vec<crate::SyncRemoteRow>>;
-        servers() -> Result<Vec<ServerRow>>;
-        user(name: &str) -> Result<Option<User>>;
     }
 }

@@ -6,8 +6,10 @@
 //! times of the last sample, and the value and time of the last stored sample. If a value is in both rows,
 //! the one with the later time wins.
 
+pub(crate) mod write;
+
 use crate::ServerKind;
-use crate::ingest::batch::write::StateRow;
+use crate::db::states::write::StateRow;
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleState};
 use foldhash::HashMap;
 use std::collections::BTreeMap;

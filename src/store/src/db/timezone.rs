@@ -1,7 +1,7 @@
 //! The time zone for local times: the cluster's, or the machine's if none is configured.
 
-use crate::db::pool::run;
-use crate::ingest::load::{SETTINGS, settings};
+use crate::db::global_settings::{SETTINGS, settings};
+use crate::db::pool::read;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::GlobalSettings;
 use elpis_monitor::time::offset_at;
@@ -37,7 +37,6 @@ impl Store {
     /// Returns the cluster's time zone.
     #[boxed]
     pub async fn time_zone(&self) -> Result<TimeZone, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the time zone", |c| Ok(read(c).await?))
+        read!(self, "reading the time zone", |c| Ok(read(c).await?))
     }
 }

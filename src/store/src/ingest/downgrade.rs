@@ -2,7 +2,7 @@
 //! expect them.
 
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, Writer, boxed};
 
 statements! {

@@ -5,10 +5,10 @@
 //! agents are not limited.
 
 use crate::db::bulk::{Bulk, truncate};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{AgentId, GlobalSettings};
 use serde::{Deserialize, Serialize};
@@ -120,8 +120,7 @@ impl Store {
     /// Returns the recent crashes on all nodes.
     #[boxed]
     pub async fn report_crashes(&self, now: i64) -> Result<Vec<ReportCrash>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(Vec<u8>, u64, i64)> = run!(conn, "reading crashes", |c| {
+        let rows: Vec<(Vec<u8>, u64, i64)> = read!(self, "reading crashes", |c| {
             match sqlx::query_as(CRASHES).bind(now - CRASH_RETENTION_S).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),
@@ -164,8 +163,7 @@ impl Store {
     #[boxed]
     pub async fn limit_hits(&self, now: i64) -> Result<Vec<LimitHit>, StoreError> {
         let settings = self.settings().await?;
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(u32, String, u32, i64)> = run!(conn, "reading limit hits", |c| {
+        let rows: Vec<(u32, String, u32, i64)> = read!(self, "reading limit hits", |c| {
             match sqlx::query_as(LIMIT_HITS).bind(now).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 rows => Ok(rows?),

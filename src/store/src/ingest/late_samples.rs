@@ -1,8 +1,8 @@
 //! Reads the stored samples around late samples, which must be merged into the existing series.
 
+use crate::db::bulk::{delete_samples_sql, pad_keys};
 use crate::db::pool::run;
 use crate::db::schema_state::is_schema_outdated;
-use crate::ingest::load::pad_keys;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{ModuleId, Value};
 use sqlx::AssertSqlSafe;
@@ -28,14 +28,6 @@ fn adjacent_samples_sql(table: &str, max_rows: u32) -> String {
          FROM {table} WHERE id_agent_module=? AND utimestamp>? ORDER BY utimestamp, n LIMIT {max_rows})"
     );
     vec![per_module.as_str(); MODULES_PER_QUERY].join(" UNION ALL ")
-}
-
-pub(crate) fn delete_samples_sql(table: &str) -> String {
-    format!(
-        "DELETE d FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]', \
-         n SMALLINT UNSIGNED PATH '$[2]')) v STRAIGHT_JOIN {table} d \
-         ON d.id_agent_module=v.id AND d.utimestamp=v.t AND d.n=v.n"
-    )
 }
 
 #[cfg(feature = "testdb")]

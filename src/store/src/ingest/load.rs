@@ -1,19 +1,16 @@
 //! Loads the data that the owner of a shard needs. It is read from the primary, after the previous owner has
 //! been fenced.
 
+use crate::db::bulk::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::db::columns::{self, Reader, agent_columns, module_columns, state_columns};
+use crate::db::global_settings::SETTINGS;
 use crate::db::pool::run;
 use crate::{LastSamples, LoadedAgent, ServerKind, Store, StoreError, boxed};
-use elpis_monitor::alert::parse_calendar;
-use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, GlobalSettings, ModuleId};
+use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, ModuleId};
 use futures_util::TryStreamExt;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Row};
 use std::collections::{BTreeMap, HashMap, HashSet};
-
-/// Number of keys per query. Shorter lists are padded by repeating the last key, so that only a few distinct
-/// statements are prepared.
-pub(crate) const KEYS_PER_QUERY: usize = 256;
 
 const AGENTS: &str = concat!("SELECT ", agent_columns!(), " FROM tagent a WHERE ");
 const CONTACTS: &str = "SELECT c.id_agent, c.server_type, c.seen FROM tagent a \
@@ -37,10 +34,6 @@ const MAX_ORDINALS: [&str; 2] = [
 ];
 /// Number of (module, second) pairs per query.
 const SECONDS_PER_QUERY: usize = 64;
-pub(crate) const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('unknown_interval', 'unknown_events', \
-    'async_recovery', 'event_auto_validation', 'dataserver_lifo', 'graph_precision', 'text_going_down_normal', \
-    'text_going_up_critical', 'text_going_up_warning', 'text_going_down_warning', 'text_going_unknown', 'timezone', 'special_days', \
-    'values_in_agent_rows', 'max_modules_per_agent', 'max_new_agents_per_hour', 'new_agents', 'agentaccess')";
 
 /// Returns this file's SQL texts, for the tests that prepare them.
 #[cfg(feature = "testdb")]
@@ -61,11 +54,6 @@ pub(crate) fn report_statements() -> Vec<String> {
     sql_texts.extend(crate::monitoring::agents::info::sql_texts());
     sql_texts.extend(crate::db::agent_overrides::load_statements());
     sql_texts
-}
-
-pub(crate) fn in_list_sql(head: &str, column: &str, keys: usize) -> String {
-    let open = if column.is_empty() { "" } else { " IN (" };
-    format!("{head}{column}{open}{})", crate::db::bulk::placeholders(keys))
 }
 
 fn max_ordinals_sql(head: &str) -> String {
@@ -160,22 +148,6 @@ impl Store {
         }
         Ok(next)
     }
-
-    /// Returns the cluster-wide monitoring settings. Missing or invalid values in `tconfig` fall back to
-    /// their defaults.
-    #[boxed]
-    pub async fn settings(&self) -> Result<GlobalSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(String, String)> =
-            run!(conn, "reading settings", |c| Ok(sqlx::query_as(SETTINGS).fetch_all(&mut *c).await?))?;
-        self.set_schema_supports_packing(rows.iter().any(|(token, _)| token == "values_in_agent_rows"));
-        Ok(settings(rows))
-    }
-}
-
-/// Yields the keys, padded to `n` by repeating the last one.
-pub(crate) fn pad_keys<T>(keys: &[T], n: usize) -> impl Iterator<Item = &T> {
-    keys.iter().chain(keys.last().into_iter().cycle()).take(n)
 }
 
 async fn load_chunk(
@@ -261,35 +233,4 @@ async fn load_chunk(
     crate::admin::credentials::load_for_agents(c, &mut agents).await?;
     crate::admin::pinning::load_for_agents(c, &mut agents).await?;
     Ok(agents)
-}
-
-pub(crate) fn settings(rows: Vec<(String, String)>) -> GlobalSettings {
-    let rows: HashMap<String, String> = rows.into_iter().collect();
-    let defaults = GlobalSettings::default();
-    let number = |token: &str| rows.get(token).and_then(|value| value.trim().parse::<u32>().ok());
-    let flag = |token: &str, default: bool| number(token).map_or(default, |n| n != 0);
-    let text = |token: &str, default: &str| {
-        rows.get(token).filter(|value| !value.is_empty()).cloned().unwrap_or_else(|| default.to_owned())
-    };
-    GlobalSettings {
-        timezone: text("timezone", ""),
-        // The value was validated when it was entered, so errors are not reported here.
-        calendar: parse_calendar(&text("special_days", "")).unwrap_or_default(),
-        unknown_interval: number("unknown_interval").filter(|n| *n > 0).unwrap_or(defaults.unknown_interval),
-        unknown_events: flag("unknown_events", defaults.unknown_events),
-        async_recovery: flag("async_recovery", defaults.async_recovery),
-        event_auto_validation: flag("event_auto_validation", defaults.event_auto_validation),
-        lifo: flag("dataserver_lifo", defaults.lifo),
-        record_contacts: flag("agentaccess", defaults.record_contacts),
-        max_modules_per_agent: number("max_modules_per_agent").unwrap_or(defaults.max_modules_per_agent),
-        max_new_agents_per_hour: number("max_new_agents_per_hour")
-            .unwrap_or(defaults.max_new_agents_per_hour),
-        new_agents: elpis_monitor::NewAgentPolicy::from_name(&text("new_agents", "")).unwrap_or_default(),
-        graph_precision: number("graph_precision").map_or(defaults.graph_precision, |n| n.min(10) as usize),
-        text_normal: text("text_going_down_normal", &defaults.text_normal),
-        text_critical: text("text_going_up_critical", &defaults.text_critical),
-        text_up_warning: text("text_going_up_warning", &defaults.text_up_warning),
-        text_down_warning: text("text_going_down_warning", &defaults.text_down_warning),
-        text_unknown: text("text_going_unknown", &defaults.text_unknown),
-    }
 }

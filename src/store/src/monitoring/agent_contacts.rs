@@ -1,11 +1,13 @@
 //! The minutes in which each agent was in contact (`tagent_access_hour`, and the view `tagent_access`). Until a rolling
 //! update has created the table, nothing is recorded.
 
+use crate::DbRole::{Console, Data, Worker};
 use crate::db::bulk::Bulk;
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::db::entity::Entity;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
-use crate::ingest::batch::fenced;
+use crate::db::statements::by_role;
+use crate::db::transaction::fenced;
 use crate::{CommitError, ServerKind, Store, StoreError, Writer, boxed};
 use elpis_monitor::AgentId;
 use sqlx::mysql::MySqlConnection;
@@ -17,8 +19,6 @@ pub const CONTACT_RETENTION_DAYS: u32 = 7;
 const HOUR_S: i64 = 3600;
 /// The rows of this agent have the minutes in which the whole cluster was recording.
 const CLUSTER: AgentId = AgentId(0);
-
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tagent_access_hour", ["SIU", "", "SIUD", "SD"])];
 
 const ADD: Bulk = Bulk {
     head: "INSERT INTO tagent_access_hour (utimestamp, id_agent, report_minutes, check_minutes) VALUES ",
@@ -33,18 +33,16 @@ const DELETE_AGENT: &str = "DELETE FROM tagent_access_hour WHERE id_agent=?";
 pub(crate) const DELETE_EXPIRED: &str =
     "DELETE FROM tagent_access_hour WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let add = ADD.sql(2);
-    let statements: &[&str] = match role {
-        crate::DbRole::Data => &[add.as_str()],
-        crate::DbRole::Network => &[],
-        crate::DbRole::Worker => &[add.as_str(), DELETE_EXPIRED],
-        crate::DbRole::Console => &[READ, DELETE_AGENT],
-    };
-    statements.iter().map(|sql| (sql.chars().take(60).collect(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tagent_access_hour", &[(Data, "SIU"), (Worker, "SIUD"), (Console, "SD")])],
+    statements: by_role! {
+        Data | Worker: ADD;
+        Worker: DELETE_EXPIRED;
+        Console: READ, DELETE_AGENT;
+    },
+    expiry: &[("tagent_access_hour", DELETE_EXPIRED, CONTACT_RETENTION_DAYS)],
+    ..Entity::EMPTY
+};
 
 /// A batch's contacts. Writing them twice has no further effect.
 #[derive(Clone, Debug, Default)]
@@ -109,8 +107,7 @@ impl Store {
     pub async fn agent_contacts(&self, agent: AgentId, now: i64) -> Result<StoredContacts, StoreError> {
         let period = now - i64::from(CONTACT_RETENTION_DAYS) * 24 * HOUR_S..now;
         let is_enabled = self.settings().await?.record_contacts;
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an agent's contacts", |c| {
+        read!(self, "reading an agent's contacts", |c| {
             let query = sqlx::query_as(READ).bind(agent.0).bind(period.start).bind(period.end);
             let rows: Vec<(u32, i64, u64, u64)> =
                 or_default_before_migration(query.fetch_all(&mut *c).await)?;

@@ -17,14 +17,41 @@ mod scoped;
 pub(crate) mod sparklines;
 pub(crate) mod state;
 
+use crate::db::entity::{Cascade, Entity};
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
+use sqlx::mysql::MySqlConnection;
+
 pub use aggregates::MAX_AGGREGATE_MODULES;
 pub use compound::CompoundAlert;
 pub(crate) use compound::read_all as compounds;
 pub use elpis_monitor::alert::AlertingConfig;
 pub(crate) use outbox::read_channels;
 pub use outbox::{DeliveryResult, DeliveryState, NotificationChannel, QueuedNotification};
+#[cfg(feature = "testdb")]
+pub(crate) use rules::BUMP_REVISION;
 pub(crate) use rules::{GROUP_TREE, bump_revision, load_alerting, subtree, with_descendants};
 pub use state::{AlertChanges, NewNotification, NotificationKind};
 pub(crate) use state::{enqueue_notifications, load, write};
-#[cfg(feature = "testdb")]
-pub(crate) use {outbox::CHANNEL_LIMITS, outbox::CHANNELS, rules::BUMP_REVISION};
+
+pub(crate) const ENTITY: Entity = Entity {
+    statements: by_role! {
+        Data: cascade::STATEMENTS, compound::STATEMENTS, rules::STATEMENTS, state::for_results();
+        Worker: delivery::READ_DELIVERY, outbox::STATEMENTS, resolves::STATEMENTS, rules::STATEMENTS,
+            sparklines::samples_sql();
+        Console: compound::commands::STATEMENTS, delivery::STATEMENTS, rules::commands::STATEMENTS,
+            channels::STATEMENTS, rules::STATEMENTS, compound::STATEMENTS, rules::BUMP_REVISION,
+            outbox::CHANNELS, outbox::CHANNEL_LIMITS, cascade::STATEMENTS, scope_coverage::STATEMENTS,
+            state::for_operators(), compound::commands::INSERT_ELEMENTS;
+    },
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
+
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    // Rules and downtimes for a group also apply to its subgroups.
+    if let Cascade::GroupMoved = change {
+        bump_revision(c).await?;
+    }
+    Ok(())
+}

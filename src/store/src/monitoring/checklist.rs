@@ -1,9 +1,7 @@
 //! What a new installation monitors so far.
 
-use crate::db::scoped::BindScope;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::monitoring::queries::read;
-use crate::monitoring::queries::rows::{self, agent, agents, modules};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 

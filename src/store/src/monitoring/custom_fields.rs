@@ -1,12 +1,13 @@
 //! The types of custom fields. A definition belongs to no group, because it applies to every agent's field with its
 //! name.
 
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::ungrouped_reads;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::custom_field::{
@@ -17,20 +18,17 @@ use sqlx::mysql::MySqlConnection;
 const MAX_DEFINITIONS: usize = 200;
 const KIND: &str = "custom field";
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tcustom_field", ["", "", "", "SIUD"])];
-
 statements! {
     LIST = "SELECT CAST(name AS CHAR), field_type FROM tcustom_field ORDER BY LOWER(name)";
     SAVE = "INSERT INTO tcustom_field (name, field_type) VALUES (?,?) ON DUPLICATE KEY UPDATE field_type=VALUES(field_type)";
     DELETE = "DELETE FROM tcustom_field WHERE name=?";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("CUSTOM_FIELDS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tcustom_field", &[(Console, "SIUD")])],
+    statements: by_role! { Console: STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 /// Returns `None` if the table does not exist yet.
 async fn read_definitions(c: &mut MySqlConnection) -> Result<Option<Vec<FieldDefinition>>, sqlx::Error> {
@@ -141,8 +139,7 @@ impl Store {
     /// Lists the definitions of custom fields by name.
     #[boxed]
     pub async fn custom_field_definitions(&self) -> Result<Vec<FieldDefinition>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the custom fields", |c| Ok(read_definitions(c).await?.unwrap_or_default()))
+        read!(self, "listing the custom fields", |c| Ok(read_definitions(c).await?.unwrap_or_default()))
     }
 }
 

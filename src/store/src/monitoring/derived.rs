@@ -9,26 +9,26 @@ mod view;
 pub use command::{DeleteDerived, MODULE_KEYS, SaveDerived};
 pub use view::{DerivedModule, ServiceTree, TreeRow};
 
+use crate::DbRole::{Console, Worker};
 use crate::StoreError;
-use crate::db::grants::TablePrivileges;
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 use elpis_derived::Kind;
 
 /// Name of the job that calculates derived modules.
 pub const DERIVED_JOB: &str = "derived";
 
-pub(crate) const PRIVILEGES: TablePrivileges =
-    &[("tderived_module", ["", "", "S", "SIUD"]), ("tderived_revision", ["", "", "S", "SIU"])];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists: &[&[(&str, &str)]] = match role {
-        crate::DbRole::Worker => &[inputs::STATEMENTS],
-        crate::DbRole::Console => &[inputs::STATEMENTS, names::STATEMENTS, command::STATEMENTS],
-        _ => &[],
-    };
-    lists.concat().into_iter().map(|(name, sql)| (format!("DERIVED_{name}"), sql.to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tderived_module", &[(Worker, "S"), (Console, "SIUD")]),
+        ("tderived_revision", &[(Worker, "S"), (Console, "SIU")]),
+    ],
+    statements: by_role! {
+        Worker: inputs::STATEMENTS;
+        Console: inputs::STATEMENTS, names::STATEMENTS, command::STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 /// Returns the error for an ID that no visible derived module of this type has.
 pub fn not_found(kind: Kind, id: &str) -> StoreError {

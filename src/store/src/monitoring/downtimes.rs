@@ -1,14 +1,12 @@
 //! Commands that schedule and end downtimes.
 
-mod edit;
+pub(crate) mod edit;
 
-#[cfg(feature = "testdb")]
-pub(crate) use edit::STATEMENTS as EDIT_STATEMENTS;
 pub use edit::{EndOccurrence, ExtendDowntime, SetDowntime};
 
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, lookup};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::{bump_revision, scope_coverage, subtree};
 use crate::{StoreError, limiting_group};
 use async_trait::async_trait;

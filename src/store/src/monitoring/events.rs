@@ -4,12 +4,11 @@ pub(crate) mod commands;
 
 use crate::admin::history::query_history;
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::like::contains_pattern;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::monitoring::queries::rows::{self, agent, agents, module, severity};
-use crate::monitoring::queries::{contains_pattern, read};
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::{AgentId, GroupId, ModuleId, Status};
 use sqlx::AssertSqlSafe;

@@ -19,26 +19,18 @@ pub use read::{IncidentFilter, IncidentRecord, RelatedEvent, RelatedNotification
 pub use settings::{CLOSED, INCIDENT_SETTINGS, IncidentRow, PRIORITIES, STATUSES};
 pub use sources::{AddSource, DeleteSource};
 
+use crate::DbRole::Console;
 use crate::db::command::CommandScope;
-use crate::db::grants::TablePrivileges;
-use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
+use crate::db::entity::{Entity, names_in_group};
+use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{scoped_reads, ungrouped_reads};
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of change log entries per incident. Older ones remain only in the audit log.
 const MAX_LOG_ENTRIES: u32 = 500;
-
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("tattachment", ["", "", "", "SID"]),
-    ("tincidence", ["", "", "", "SIUD"]),
-    ("tincidence_link", ["", "", "", "SID"]),
-    ("tincidence_log", ["", "", "", "SID"]),
-    ("tnote", ["", "", "", "SID"]),
-    ("tsource", ["", "", "", "SID"]),
-];
 
 statements! {
     LOCK = "SELECT id_group, title FROM tincidence WHERE id_incidence=? FOR UPDATE";
@@ -49,21 +41,22 @@ statements! {
     ACTIVE_IN_GROUP = "SELECT CONCAT('incident ', id_incidence) FROM tincidence WHERE id_group=? AND status<>'closed' LIMIT 20";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let all = [
-        STATEMENTS,
-        attachments::STATEMENTS,
-        commands::STATEMENTS,
-        links::STATEMENTS,
-        notes::STATEMENTS,
-        read::STATEMENTS,
-        sources::STATEMENTS,
-    ];
-    let own = all.into_iter().flatten().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("INCIDENTS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("tattachment", &[(Console, "SID")]),
+        ("tincidence", &[(Console, "SIUD")]),
+        ("tincidence_link", &[(Console, "SID")]),
+        ("tincidence_log", &[(Console, "SID")]),
+        ("tnote", &[(Console, "SID")]),
+        ("tsource", &[(Console, "SID")]),
+    ],
+    statements: by_role! {
+        Console: STATEMENTS, attachments::STATEMENTS, commands::STATEMENTS, links::STATEMENTS,
+            notes::STATEMENTS, read::STATEMENTS, sources::STATEMENTS;
+    },
+    group_references: Some(|c, group| names_in_group(c, ACTIVE_IN_GROUP, group)),
+    ..Entity::EMPTY
+};
 
 /// Converts the error of an operation's first statement, and explains a missing table.
 fn schema_error(error: sqlx::Error) -> StoreError {
@@ -125,11 +118,6 @@ async fn log_change(
         sqlx::query(TRIM_LOG).bind(id).bind(excess).execute(&mut *c).await?;
     }
     touch(c, id, now).await
-}
-
-/// Names the first incidents of a group that are not closed.
-pub(crate) async fn active_in_group(c: &mut MySqlConnection, group: u32) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(ACTIVE_IN_GROUP).bind(group).fetch_all(c).await)
 }
 
 impl ScopedStore {

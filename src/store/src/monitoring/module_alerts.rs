@@ -2,11 +2,10 @@
 
 pub(crate) mod commands;
 
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
-use crate::db::scoped::BindScope;
 use crate::db::statements::statements;
-use crate::monitoring::queries::read;
-use crate::monitoring::queries::rows::{self, ModuleRow, agent, fired, module};
+use crate::monitoring::queries::rows::ModuleRow;
 use crate::{AlertMode, Store, StoreError, boxed};
 use elpis_monitor::alert::Rule;
 

@@ -3,7 +3,7 @@
 use crate::db::columns::Reader;
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::CHANNEL_TARGET;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
 use crate::{NotificationKind, Store, StoreError, boxed};
@@ -233,8 +233,7 @@ impl Store {
         filter: &NotificationFilter,
         limit: u32,
     ) -> Result<Vec<NotificationRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading notifications", |c| {
+        read!(self, "reading notifications", |c| {
             let scope = NotificationScope::read(c, self.scope()).await?;
             let rows = if filter.modules.is_empty() {
                 let query = sqlx::query(LIST_NOTIFICATIONS)

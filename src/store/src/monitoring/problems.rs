@@ -11,15 +11,15 @@ mod filter;
 pub use deliveries::{Coverage, DeliveryStatus, ProblemDelivery};
 pub use filter::{PROBLEM_SEVERITIES, ProblemFilter};
 
-use crate::db::columns::{self, Reader};
+use crate::admin::groups::Group;
+use crate::db::columns::Reader;
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
 use crate::monitoring::alerts::channel_access::limiting_group;
-use crate::monitoring::queries::rows::{
-    self, Group, ModuleRow, agent, agents, by_agent, counts, fired, module, modules, parse_modules, severity,
-};
-use crate::monitoring::queries::{FAILING_BEFORE_UNKNOWN, module_select, read};
-use crate::{NotificationFilter, NotificationRow, Scope, Secret, Store, StoreError, boxed};
+use crate::monitoring::queries::rows::{self, ModuleRow};
+use crate::monitoring::queries::{FAILING_BEFORE_UNKNOWN, module_select};
+use crate::{NotificationFilter, NotificationRow, Scope, Store, StoreError, boxed};
 use collect::{Collector, collect};
 use elpis_monitor::alert::{
     AlertingConfig, CascadeNode, Condition, Downtime, Rule, find_suppressing_ancestor,

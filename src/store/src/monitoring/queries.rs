@@ -1,15 +1,14 @@
 //! Queries for the console pages, the API and the CLI.
 
-use crate::db::columns::{self, Reader, agent_columns, module_columns, state_columns};
+use crate::db::columns::{self, Reader};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::GROUP_PASSWORD;
-use crate::db::pool::run;
-use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
+use crate::db::like::{contains_pattern, glob_pattern};
+use crate::db::pool::read;
+use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::{Scope, Secret, Store, StoreError, boxed};
-use elpis_monitor::{
-    Agent, AgentId, GroupId, Module, ModuleId, ModuleState, RollupStatus, Status, StatusCounts,
-};
+use crate::{Group, Scope, Secret, Store, StoreError, boxed};
+use elpis_monitor::{Agent, AgentId, GroupId, Module, ModuleId, ModuleState, RollupStatus, StatusCounts};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -107,27 +106,9 @@ statements! {
         FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0 AND ", in_scope!("a.id_group"));
 }
 
-/// `read!(store, "activity", |c| work)` acquires a connection and runs the work on it.
-macro_rules! read {
-    ($store:expr, $doing:expr, |$c:ident| $body:expr) => {{
-        let mut conn = $store.acquire().await?;
-        $crate::db::pool::run!(conn, $doing, |$c| $body)
-    }};
-}
-pub(crate) use {agent_select, agent_tables, fired, module_select, read, shown_agent};
-
-/// Builds a LIKE pattern that matches any text containing `text`. Wildcards in `text` are escaped.
-pub(crate) fn contains_pattern(text: &str) -> String {
-    format!("%{}%", text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_"))
-}
-
-/// Converts a glob such as `disk*` to a LIKE pattern. All other wildcards are escaped.
-pub(crate) fn glob_pattern(text: &str) -> String {
-    text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_").replace('*', "%")
-}
+pub(crate) use module_select;
 
 pub(crate) mod rows;
-use crate::monitoring::agents::list::WordMatches;
 pub use rows::*;
 
 /// Reads one module with its state.

@@ -5,12 +5,13 @@ mod command;
 
 pub use command::{DeleteGraph, GraphModules, SaveGraph};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::{Entity, names_in_group};
 use crate::db::named_object::Audited;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
-use crate::db::statements::statements;
+use crate::db::statements::{by_role, statements};
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::{GroupId, ModuleId};
 use sqlx::mysql::MySqlConnection;
@@ -20,9 +21,6 @@ use std::collections::HashMap;
 pub const MAX_MODULES: usize = 9;
 /// The time range of a graph that is saved without one, in seconds.
 pub const DEFAULT_RANGE_S: u32 = 6 * 3600;
-
-pub(crate) const PRIVILEGES: TablePrivileges =
-    &[("tgraph", ["", "", "", "SIUD"]), ("tgraph_source", ["", "", "", "SID"])];
 
 statements! {
     GRAPHS = concat!("SELECT s.id_graph, s.name, s.id_group, g.name, s.`period` FROM tgraph s \
@@ -34,12 +32,12 @@ statements! {
     NAMES_IN_GROUP = "SELECT CONCAT('saved graph ', name) FROM tgraph WHERE id_group=? LIMIT 20";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().chain(command::STATEMENTS).filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("SAVED_GRAPHS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tgraph", &[(Console, "SIUD")]), ("tgraph_source", &[(Console, "SID")])],
+    statements: by_role! { Console: STATEMENTS, command::STATEMENTS; },
+    group_references: Some(|c, group| names_in_group(c, NAMES_IN_GROUP, group)),
+    ..Entity::EMPTY
+};
 
 /// A saved graph, as one reader may see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,20 +147,11 @@ async fn read(
     Ok(graphs)
 }
 
-/// Describes the first graphs that belong to a group.
-pub(crate) async fn names_in_group(
-    c: &mut MySqlConnection,
-    group: GroupId,
-) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.0).fetch_all(c).await)
-}
-
 impl Store {
     /// Lists the saved graphs by name.
     #[boxed]
     pub async fn saved_graphs(&self) -> Result<Vec<SavedGraph>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the saved graphs", |c| {
+        read!(self, "listing the saved graphs", |c| {
             Ok(or_default_before_migration(read(c, self.scope(), None).await)?)
         })
     }
@@ -170,8 +159,7 @@ impl Store {
     /// Returns the saved graph with this ID.
     #[boxed]
     pub async fn saved_graph(&self, id: u32) -> Result<Option<SavedGraph>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a saved graph", |c| {
+        read!(self, "reading a saved graph", |c| {
             Ok(or_default_before_migration(read(c, self.scope(), Some(id)).await)?.pop())
         })
     }

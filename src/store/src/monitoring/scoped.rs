@@ -3,15 +3,15 @@
 //! An agent's modules, samples and inventory are in the scope of its current group. An event stays in the group in which
 //! it was recorded, even after its agent has been moved or deleted.
 
-use crate::collection::agent_review::{AddressChangeRow, InventorySectionRow, LogFilter, LogLineRow};
-use crate::db::pool::run;
-use crate::db::scoped::{BindScope, Result, in_scope, scoped_reads, ungrouped_reads};
+use crate::db::pool::{read, run};
+use crate::db::scoped::{BindScope, Result, in_scope, reads, scoped_reads, ungrouped_reads};
 use crate::db::statements::statements;
 use crate::monitoring::agent_contacts::StoredContacts;
 use crate::{
-    AgentFilter, AgentRow, AgentSummary, EventFilter, EventList, EventRow, Group, GroupSettings, ModuleEvent,
-    ModuleFilter, ModuleHistory, ModulePattern, ModuleRow, ModuleSearch, NameMatches, Overview, Problem,
-    ProblemFilter, ProblemPage, ProblemQuery, Samples, ScopedStore, StoreError, WordMatches, boxed,
+    AgentFilter, AgentRow, AgentSummary, DataSources, DeliverySettings, EventFilter, EventList, EventRow,
+    Group, GroupSettings, LinkedProblem, ModuleEvent, ModuleFilter, ModuleHistory, ModulePattern, ModuleRow,
+    ModuleSearch, NameMatches, Overview, Problem, ProblemFilter, ProblemPage, ProblemQuery, Samples,
+    ScopedStore, StoreError, WordMatches, boxed,
 };
 use elpis_monitor::graph::{Graph, Window};
 use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, Module, ModuleId, Value};
@@ -39,8 +39,18 @@ macro_rules! agent_reads {
         }
     )+};
 }
+pub(crate) use agent_reads;
 
 impl ScopedStore {
+    reads! {
+        Store, |store| store;
+        aliases_by_address(addresses: &[&str]) -> Result<HashMap<String, String>>;
+        compound_modules() -> Result<Vec<ModuleRow>>;
+        data_sources() -> Result<DataSources>;
+        delivery_settings() -> Result<DeliverySettings>;
+        linked_problems(token: &str) -> Result<Option<(String, Vec<LinkedProblem>)>>;
+    }
+
     ungrouped_reads! {
         Store, |store| store;
         graph_points() -> Result<u32>;
@@ -89,14 +99,11 @@ impl ScopedStore {
 
     agent_reads! {
         Store, |store| store;
-        address_history(agent: AgentId) of agent => Result<Vec<AddressChangeRow>>;
         agent_contacts(agent: AgentId, now: i64) of agent => Result<StoredContacts>;
         agent_info(agent: AgentId) of agent => Result<AgentInfo>;
-        agent_log_lines(agent: AgentId, filter: &LogFilter) of agent => Result<(Vec<LogLineRow>, u64)>;
         agent_overrides(agent: AgentId) of agent => Result<AgentOverrides>;
         history(module: &Module, from: i64, to: i64, limit: u32) of module.agent => Result<Vec<(i64, Value)>>;
         inventory_items(agent: AgentId, section: &str) of agent => Result<Option<Vec<String>>>;
-        inventory_sections(agent: AgentId) of agent => Result<Vec<InventorySectionRow>>;
         samples(module: &Module, from: i64, to: i64, max: u32) of module.agent => Result<Samples>;
     }
 
@@ -131,9 +138,8 @@ impl ScopedStore {
         self.store.sparklines(&modules, window).await
     }
 
-    async fn check_agent_in_scope(&self, agent: AgentId) -> Result<()> {
-        let mut conn = self.store.acquire().await?;
-        run!(conn, "checking an agent's group", |c| {
+    pub(crate) async fn check_agent_in_scope(&self, agent: AgentId) -> Result<()> {
+        read!(self.store, "checking an agent's group", |c| {
             let query = sqlx::query(AGENT_IN_SCOPE).bind(agent.0).bind_scope(&self.scope);
             match query.fetch_optional(&mut *c).await? {
                 Some(_) => Ok(()),

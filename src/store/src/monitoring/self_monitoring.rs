@@ -1,13 +1,13 @@
 //! The state that self-monitoring stores besides the built-in agent's samples, and its queries about other
 //! components.
 
-use crate::admin::jobs::{LOAD_JOB_STATE, SAVE_JOB_STATE};
+use crate::admin::jobs::{LOAD_JOB_STATE, SAVE_JOB_STATE, SELF_MONITORING_JOB};
 use crate::db::columns::{self, Reader, agent_columns, module_columns};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::{fenced, write};
+use crate::db::transaction::fenced;
 use crate::{CommitError, ServerRow, Store, StoreError, Writer, boxed};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_monitor::{Agent, Event, Module};
@@ -15,9 +15,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
-
-/// The name of the job that reports as the built-in agent.
-pub const SELF_MONITORING_JOB: &str = "self-monitoring";
 
 /// Milliseconds after its due time or first attempt at which a notification becomes overdue.
 const OVERDUE_MS: i64 = 120_000;
@@ -100,8 +97,7 @@ impl Store {
     /// Returns the saved state of any job; empty if it has none.
     #[boxed]
     pub async fn job_state_text(&self, job: &str) -> Result<String, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a job's saved state", |c| {
+        read!(self, "reading a job's saved state", |c| {
             match sqlx::query_scalar::<_, String>(LOAD_JOB_STATE).bind(job).fetch_optional(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Ok(String::new()),
                 saved => Ok(saved?.unwrap_or_default()),
@@ -131,7 +127,7 @@ impl Store {
         let state = serde_json::to_string(state).map_err(invalid)?;
         Ok(fenced!(self, w, "recording the cluster's health", |c| {
             if let Some((period, event)) = outage {
-                write::events(c, std::slice::from_ref(event)).await?;
+                crate::db::events::events(c, std::slice::from_ref(event)).await?;
                 crate::monitoring::availability::record_monitoring_outage(c, period).await?;
             }
             sqlx::query(SAVE_JOB_STATE).bind(SELF_MONITORING_JOB).bind(&state).execute(&mut *c).await?;
@@ -146,8 +142,7 @@ impl Store {
     /// agent does not exist.
     #[boxed]
     pub async fn built_in_agent(&self) -> Result<Option<(Agent, Vec<Module>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the built-in agent", |c| {
+        read!(self, "reading the built-in agent", |c| {
             let Some(row) = sqlx::query(BUILT_IN_AGENT).bind(AGENT_NAME).fetch_optional(&mut *c).await?
             else {
                 return Ok(None);
@@ -164,8 +159,7 @@ impl Store {
     /// Returns whether any agent other than the built-in one has a module.
     #[boxed]
     pub async fn monitors_anything(&self) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "checking for modules", |c| {
+        read!(self, "checking for modules", |c| {
             Ok(sqlx::query(OTHER_MODULES)
                 .bind(AGENT_NAME)
                 .bind_scope(self.scope())

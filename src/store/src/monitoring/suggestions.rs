@@ -1,6 +1,6 @@
 //! Finds modules for pickers by parts of their names.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::{Scope, Store, StoreError, boxed};
@@ -40,8 +40,7 @@ impl Store {
         words: &[&str],
     ) -> Result<Vec<(ModuleId, String, String)>, StoreError> {
         let [first, second, rest] = &search_terms(words);
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(u32, String, String)> = run!(conn, "finding modules", |c| {
+        let rows: Vec<(u32, String, String)> = read!(self, "finding modules", |c| {
             Ok(sqlx::query_as(MODULES)
                 .bind(first)
                 .bind(second)
@@ -57,8 +56,7 @@ impl Store {
     #[boxed]
     pub async fn suggest_module_names(&self, words: &[&str]) -> Result<Vec<String>, StoreError> {
         let [first, second, rest] = &search_terms(words);
-        let mut conn = self.acquire().await?;
-        run!(conn, "finding module names", |c| {
+        read!(self, "finding module names", |c| {
             let query = match self.scope() {
                 Scope::All => sqlx::query_scalar(MODULE_NAMES),
                 scope => sqlx::query_scalar(MODULE_NAMES_IN_SCOPE).bind_scope(scope),

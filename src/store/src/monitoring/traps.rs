@@ -18,58 +18,37 @@ pub use evaluation::{EvaluatedTraps, QueuedUpdate};
 pub use insert::{TrapNodeRow, TrapNodeUpdate};
 pub use list::{MAX_COUNTED_TRAPS, MAX_TRAP_PAGE, TrapCount, TrapPage, TrapQuery, TrapRow};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Worker};
+use crate::db::entity::Entity;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{reads, scoped_reads};
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{ScopedStore, StoreError};
 use elpis_monitor::trap::{TrapFilter, TrapReceiverSettings, TrapUser};
 
 /// The name of the job that evaluates trap rules.
 pub const TRAPS_JOB: &str = "traps";
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("talert_snmp", ["", "", "S", "SIUD"]),
-    ("tsnmp_filter", ["", "", "S", "SIUD"]),
-    ("ttrap", ["", "", "SIUD", "SUD"]),
-    ("ttrap_alert", ["", "", "SIUD", ""]),
-    ("ttrap_node", ["", "", "SIUD", "S"]),
-    ("ttrap_receiver", ["", "", "S", "SIU"]),
-    ("ttrap_update", ["", "", "SID", "I"]),
-    ("ttrap_user", ["", "", "S", "SIUD"]),
-];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let (fixed, built) = match role {
-        crate::DbRole::Console => (
-            [
-                config::STATEMENTS,
-                clear::STATEMENTS,
-                commands::STATEMENTS,
-                list::STATEMENTS,
-                &[("NODES", insert::NODES)],
-            ]
-            .concat(),
-            list::sql_texts(),
-        ),
-        crate::DbRole::Worker => (
-            [
-                config::STATEMENTS,
-                evaluation::STATEMENTS,
-                insert::STATEMENTS,
-                retention::STATEMENTS,
-                &[("ID_RANGE", list::ID_RANGE)],
-            ]
-            .concat(),
-            vec![insert::TRAPS.sql(2), evaluation::ALERTS.sql(2), evaluation::UPDATES.sql(2)],
-        ),
-        crate::DbRole::Data | crate::DbRole::Network => return Vec::new(),
-    };
-    let fixed = fixed.into_iter().map(|(name, sql)| (name.to_owned(), sql.to_owned()));
-    fixed.chain(built.into_iter().map(|sql| (sql.chars().take(60).collect(), sql))).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("talert_snmp", &[(Worker, "S"), (Console, "SIUD")]),
+        ("tsnmp_filter", &[(Worker, "S"), (Console, "SIUD")]),
+        ("ttrap", &[(Worker, "SIUD"), (Console, "SUD")]),
+        ("ttrap_alert", &[(Worker, "SIUD")]),
+        ("ttrap_node", &[(Worker, "SIUD"), (Console, "S")]),
+        ("ttrap_receiver", &[(Worker, "S"), (Console, "SIU")]),
+        ("ttrap_update", &[(Worker, "SID"), (Console, "I")]),
+        ("ttrap_user", &[(Worker, "S"), (Console, "SIUD")]),
+    ],
+    statements: by_role! {
+        Worker: config::STATEMENTS, evaluation::STATEMENTS, insert::STATEMENTS, retention::STATEMENTS,
+            list::ID_RANGE, insert::TRAPS, evaluation::ALERTS, evaluation::UPDATES;
+        Console: config::STATEMENTS, clear::STATEMENTS, commands::STATEMENTS, list::STATEMENTS, insert::NODES,
+            list::sql_texts();
+    },
+    ..Entity::EMPTY
+};
 
 impl ScopedStore {
     scoped_reads! {

@@ -7,7 +7,7 @@ use crate::db::command::{
 };
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, ModuleId, SettingValues};
 use sqlx::mysql::MySqlConnection;

@@ -8,7 +8,7 @@ use crate::db::encryption::columns::{
 };
 use crate::db::encryption::keys::{self, StoredKey};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, Command, StoreError};
 use async_trait::async_trait;
 use serde_json::json;

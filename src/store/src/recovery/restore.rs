@@ -3,11 +3,12 @@
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::DELIVERY;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
+use crate::db::scoped::reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::{Store, StoreError, boxed};
+use crate::db::transaction::TxAbort;
+use crate::{ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use serde::Deserialize;
 use sqlx::mysql::MySqlConnection;
@@ -99,8 +100,7 @@ impl Store {
     /// Returns the clusters that queued the notifications of restored backups.
     #[boxed]
     pub async fn notification_origins(&self) -> Result<NotificationOrigins, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the origins of restored notifications", |c| {
+        read!(self, "reading the origins of restored notifications", |c| {
             let rows: Vec<(String, String)> = sqlx::query_as(NOTIFICATION_ORIGINS).fetch_all(&mut *c).await?;
             let origin =
                 |(token, uuid): (String, String)| Some((token.split_once(':')?.1.parse().ok()?, uuid));
@@ -113,8 +113,7 @@ impl Store {
     /// Returns the parts of alerting that are still paused after a restore.
     #[boxed]
     pub async fn restore_pause(&self) -> Result<RestorePause, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading what a restore has paused", |c| Ok(read(c).await?))
+        read!(self, "reading what a restore has paused", |c| Ok(read(c).await?))
     }
 }
 
@@ -191,5 +190,12 @@ impl Command for ResumeAfterRestore {
             output: (),
             affected: if audit_change.changes.is_empty() { Vec::new() } else { vec![audit_change] },
         })
+    }
+}
+
+impl ScopedStore {
+    reads! {
+        Store, |store| store;
+        restore_pause() -> Result<RestorePause, StoreError>;
     }
 }

@@ -1,10 +1,10 @@
 //! The status of each node's gateway, as its console last saw it.
 
 use crate::db::bulk::truncate;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 
 /// The age in seconds beyond which a status says nothing about the gateway. Consoles must save it more often.
@@ -50,8 +50,7 @@ impl Store {
     /// Returns the last status of every gateway, sorted by node. It may include nodes that have left the cluster.
     #[boxed]
     pub async fn remote_gateways(&self) -> Result<Vec<GatewayStatus>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(String, i64, u32, String)> = run!(conn, "reading the remote gateways", |c| {
+        let rows: Vec<(String, i64, u32, String)> = read!(self, "reading the remote gateways", |c| {
             Ok(or_default_before_migration(sqlx::query_as(GATEWAYS).fetch_all(&mut *c).await)?)
         })?;
         let status =

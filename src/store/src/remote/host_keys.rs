@@ -5,7 +5,7 @@ use super::target_commands::{CLEAR_HOST_KEY, audit_change, lock_existing, requir
 use crate::admin::credentials;
 use crate::db::command::denied;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{Applied, AuditAction, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed};
 use async_trait::async_trait;
 use elpis_monitor::setting::SettingChange;

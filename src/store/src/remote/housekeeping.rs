@@ -6,7 +6,7 @@ use super::session_list::{decode, session_columns};
 use crate::db::pool::run;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, PurgeOutcome, Store, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 

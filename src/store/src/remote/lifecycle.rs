@@ -4,7 +4,7 @@ use super::RemoteSession;
 use super::session_list::{decode, not_found, session_columns};
 use crate::db::bulk::truncate;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{AuditAction, AuditChange, CommitError, Store, Writer, boxed};
 use elpis_monitor::GroupId;
 use elpis_monitor::time::format_duration;

@@ -3,10 +3,10 @@
 use super::{require_migrated, session_list};
 use crate::db::bulk::{Binder, Bulk};
 use crate::db::command::writable_group;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Store, StoreError, Writer, boxed,
 };
@@ -113,8 +113,7 @@ impl Store {
     /// Returns for every group whether its sessions are recorded, sorted by name.
     #[boxed]
     pub async fn group_recordings(&self) -> Result<Vec<GroupRecording>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let mut groups = run!(conn, "reading the recorded groups", |c| Ok(read_groups(c).await?))?;
+        let mut groups = read!(self, "reading the recorded groups", |c| Ok(read_groups(c).await?))?;
         groups.retain(|one| self.scope().contains(one.group.0));
         Ok(groups)
     }
@@ -150,8 +149,7 @@ impl Store {
     /// bytes that earlier calls have returned.
     #[boxed]
     pub async fn remote_recording(&self, session: u64, offset: u64) -> Result<Vec<u8>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let chunks: Vec<(u64, Vec<u8>)> = run!(conn, "reading a recording", |c| {
+        let chunks: Vec<(u64, Vec<u8>)> = read!(self, "reading a recording", |c| {
             session_list::find(c, session, self.scope()).await?;
             Ok(sqlx::query_as(READ_CHUNKS).bind(session).bind(offset).fetch_all(&mut *c).await?)
         })?;

@@ -1,16 +1,17 @@
 //! Lists sessions, and requests their end. A session belongs to its agent's current group or, once the agent is deleted,
 //! to the group in which it began.
 
-use super::{SESSION_STALE_AFTER_S, decode_protocol};
+use super::SESSION_STALE_AFTER_S;
+use crate::admin::credentials::read::decode_protocol;
 use crate::db::bulk::truncate;
 use crate::db::columns::Reader;
 use crate::db::command::CommandScope;
-use crate::db::pool::run;
+use crate::db::like::contains_pattern;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::queries::contains_pattern;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, GroupId};
@@ -261,8 +262,7 @@ impl Store {
         &self,
         filter: &SessionFilter,
     ) -> Result<(Vec<RemoteSession>, u64), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading remote sessions", |c| {
+        read!(self, "reading remote sessions", |c| {
             let query = filter.bind(LIST_SESSIONS, self.scope()).bind(filter.limit.clamp(1, MAX_ROWS));
             let rows = or_default_before_migration(query.bind(filter.offset).fetch_all(&mut *c).await)?;
             let count = filter.bind(COUNT_SESSIONS, self.scope()).fetch_one(&mut *c).await;
@@ -274,8 +274,7 @@ impl Store {
     /// Returns a session, or [`StoreError::NotFound`].
     #[boxed]
     pub async fn remote_session(&self, id: u64) -> Result<RemoteSession, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a remote session", |c| find(c, id, self.scope()).await)
+        read!(self, "reading a remote session", |c| find(c, id, self.scope()).await)
     }
 }
 

@@ -6,7 +6,7 @@ use crate::admin::credentials::Credential;
 use crate::db::command::{CommandScope, denied, writable_agent};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, SettingValues};

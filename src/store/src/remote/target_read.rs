@@ -1,20 +1,18 @@
 //! Reads remote targets.
 
-use super::{ConnectionMethod, RemoteTarget, decode_protocol};
+use super::{ConnectionMethod, RemoteTarget};
+use crate::admin::credentials::read::decode_protocol;
 use crate::db::columns::Reader;
 use crate::db::command::json_ids;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::{Scope, Store, StoreError, boxed};
+use crate::{Store, StoreError, boxed};
 use elpis_monitor::{AgentId, GroupId};
 use elpis_remote_protocol::{HostKey, Protocol};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::HashMap;
-
-/// Number of targets that are listed for one credential.
-const MAX_LISTED_TARGETS: u32 = 20;
 
 macro_rules! select {
     () => {
@@ -33,11 +31,6 @@ statements! {
     PROTOCOLS = concat!("SELECT t.id_agent, t.protocol FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tremote_target t ON t.id_agent=v.id JOIN tagent a ON a.id_agent=t.id_agent WHERE ",
         in_scope!("a.id_group"), " ORDER BY t.protocol");
-    TARGETS_OF_CREDENTIALS = concat!("SELECT r.id_credential, r.total, r.id_agent, r.alias, r.protocol FROM \
-        (SELECT t.id_credential, t.id_agent, a.alias, t.protocol, COUNT(*) OVER (PARTITION BY t.id_credential) total, \
-        ROW_NUMBER() OVER (PARTITION BY t.id_credential ORDER BY t.id) n FROM tremote_target t \
-        JOIN tagent a ON a.id_agent=t.id_agent WHERE t.id_credential BETWEEN ? AND ? AND ", in_scope!("a.id_group"),
-        ") r WHERE r.n<=? ORDER BY r.id_credential, r.n");
 }
 
 fn decode(row: &MySqlRow) -> Result<RemoteTarget, sqlx::Error> {
@@ -85,30 +78,11 @@ pub(super) async fn lock(
     }
 }
 
-/// Returns the number of targets in `scope` and the first of them, for each credential that has any or `only` for one.
-pub(crate) async fn credential_uses(
-    c: &mut MySqlConnection,
-    only: Option<u32>,
-    scope: &Scope,
-) -> Result<HashMap<u32, (u64, Vec<crate::admin::credentials::TargetUse>)>, sqlx::Error> {
-    let query = sqlx::query_as(TARGETS_OF_CREDENTIALS).bind(only.unwrap_or(1)).bind(only.unwrap_or(u32::MAX));
-    let rows: Vec<(u32, i64, u32, String, String)> =
-        or_default_before_migration(query.bind_scope(scope).bind(MAX_LISTED_TARGETS).fetch_all(c).await)?;
-    let mut uses = HashMap::new();
-    for (credential, count, agent, alias, protocol) in rows {
-        let (_, targets) = uses.entry(credential).or_insert((count.unsigned_abs(), Vec::new()));
-        let protocol = decode_protocol(&protocol)?;
-        targets.push(crate::admin::credentials::TargetUse { agent: AgentId(agent), alias, protocol });
-    }
-    Ok(uses)
-}
-
 impl Store {
     /// Returns an agent's remote targets, in the order of [`Protocol::ALL`].
     #[boxed]
     pub async fn remote_targets(&self, agent: AgentId) -> Result<Vec<RemoteTarget>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading remote targets", |c| {
+        read!(self, "reading remote targets", |c| {
             let query = sqlx::query(TARGETS_OF_AGENT).bind(agent.0).bind_scope(self.scope());
             let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
             Ok(rows.iter().map(decode).collect::<Result<_, _>>()?)
@@ -118,8 +92,7 @@ impl Store {
     /// Returns all remote targets, sorted by agent name and protocol.
     #[boxed]
     pub async fn all_remote_targets(&self) -> Result<Vec<RemoteTarget>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading remote targets", |c| {
+        read!(self, "reading remote targets", |c| {
             let query = sqlx::query(ALL_TARGETS).bind_scope(self.scope());
             let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
             Ok(rows.iter().map(decode).collect::<Result<_, _>>()?)

@@ -7,7 +7,7 @@ use crate::admin::settings::remote::RemoteSettings;
 use crate::db::bulk::truncate;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, GroupTargets, Scope, Store, StoreError, Writer,
     boxed,

@@ -8,11 +8,12 @@ pub use command::{DeleteDashboard, SaveDashboard};
 pub(crate) use edit::{Container, Editor};
 pub use edit::{WidgetChange, WidgetContent, WidgetInput};
 
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::DbRole::Console;
+use crate::db::entity::{Entity, names_in_group};
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
-use crate::db::statements::statements;
+use crate::db::statements::{by_role, statements};
 use crate::reporting::widgets::{SourceNames, SourceResolver, WidgetSource};
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
@@ -32,8 +33,6 @@ pub const RANGES_S: RangeInclusive<u32> = 60..=31 * 86_400;
 /// The time range of a dashboard that is saved without one, in seconds.
 pub const DEFAULT_RANGE_S: u32 = 86_400;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tdashboard", ["", "", "", "SIUD"])];
-
 statements! {
     SUMMARIES = concat!("SELECT d.id_dashboard, d.name, d.id_group, g.name, d.`period`, \
         CAST(COALESCE(JSON_LENGTH(d.widgets), 0) AS SIGNED) FROM tdashboard d LEFT JOIN tgroup g ON g.id_group=d.id_group \
@@ -44,13 +43,12 @@ statements! {
     NAMES_IN_GROUP = "SELECT CONCAT('dashboard ', name) FROM tdashboard WHERE id_group=? LIMIT 20";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().chain(command::STATEMENTS).chain(crate::reporting::widgets::STATEMENTS);
-    let own = own.filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("DASHBOARD_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tdashboard", &[(Console, "SIUD")])],
+    statements: by_role! { Console: STATEMENTS, command::STATEMENTS, super::widgets::STATEMENTS; },
+    group_references: Some(|c, group| names_in_group(c, NAMES_IN_GROUP, group)),
+    ..Entity::EMPTY
+};
 
 /// A dashboard without its widgets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -145,20 +143,11 @@ async fn read(
     Ok((dashboards, resolver))
 }
 
-/// Describes the first dashboards that belong to a group.
-pub(crate) async fn names_in_group(
-    c: &mut MySqlConnection,
-    group: GroupId,
-) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.0).fetch_all(c).await)
-}
-
 impl Store {
     /// Lists the dashboards by name; `None` = their table does not exist yet.
     #[boxed]
     pub async fn dashboard_summaries(&self) -> Result<Option<Vec<DashboardSummary>>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Option<Vec<Row<i64>>> = run!(conn, "listing the dashboards", |c| {
+        let rows: Option<Vec<Row<i64>>> = read!(self, "listing the dashboards", |c| {
             let rows = sqlx::query_as(SUMMARIES).bind_scope(self.scope()).fetch_all(&mut *c).await;
             Ok(or_default_before_migration(rows.map(Some))?)
         })?;
@@ -171,8 +160,7 @@ impl Store {
     /// Returns all dashboards with their widgets, or only the one with this ID.
     #[boxed]
     pub async fn dashboards(&self, id: Option<u32>) -> Result<Vec<Dashboard>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading dashboards", |c| Ok(read(c, self.scope(), id).await?.0))
+        read!(self, "reading dashboards", |c| Ok(read(c, self.scope(), id).await?.0))
     }
 }
 

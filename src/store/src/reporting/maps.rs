@@ -10,11 +10,12 @@ pub use command::{DeleteMap, ItemEdit, MapKey, SaveMap};
 pub use image::{Image, MAX_IMAGE_BYTES};
 pub use item::{ICONS, ITEM_KEYS, Item, ItemKind, ObjectNames};
 
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::DbRole::Console;
+use crate::db::entity::{Entity, names_in_group};
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
-use crate::db::statements::statements;
+use crate::db::statements::{by_role, statements};
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use serde_json::Value;
@@ -26,9 +27,6 @@ use std::collections::BTreeMap;
 pub const DEFAULT_SIZE: (u16, u16) = (1200, 600);
 /// Maximum width, height and coordinate.
 const MAX_COORDINATE: u16 = 4000;
-
-pub(crate) const PRIVILEGES: TablePrivileges =
-    &[("tlayout", ["", "", "", "SIUD"]), ("tlayout_data", ["", "", "", "SID"])];
 
 statements! {
     MAPS = concat!("SELECT l.id_layout, l.name, l.id_group, g.name, l.width, l.height, l.background_sha256, l.last_item \
@@ -48,13 +46,12 @@ statements! {
     NAMES_IN_GROUP = "SELECT CONCAT('map ', name) FROM tlayout WHERE id_group=? LIMIT 20";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = STATEMENTS.iter().chain(command::STATEMENTS).chain(lookup::STATEMENTS);
-    let own = own.filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("MAPS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tlayout", &[(Console, "SIUD")]), ("tlayout_data", &[(Console, "SID")])],
+    statements: by_role! { Console: STATEMENTS, command::STATEMENTS, lookup::STATEMENTS; },
+    group_references: Some(|c, group| names_in_group(c, NAMES_IN_GROUP, group)),
+    ..Entity::EMPTY
+};
 
 /// A map, as one reader may see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -177,20 +174,11 @@ async fn read(c: &mut MySqlConnection, scope: &Scope, root: Option<u32>) -> Resu
     Ok(maps)
 }
 
-/// Describes the first maps that belong to a group.
-pub(crate) async fn names_in_group(
-    c: &mut MySqlConnection,
-    group: GroupId,
-) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.0).fetch_all(c).await)
-}
-
 impl Store {
     /// Returns all maps by name, or the map `root` followed by those nested in it. `None` = the schema has no maps yet.
     #[boxed]
     pub async fn maps(&self, root: Option<u32>) -> Result<Option<Vec<Map>>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading maps", |c| {
+        read!(self, "reading maps", |c| {
             Ok(or_default_before_migration(Box::pin(read(c, self.scope(), root)).await.map(Some))?)
         })
     }
@@ -198,8 +186,7 @@ impl Store {
     /// Returns all maps by name, without their items.
     #[boxed]
     pub async fn map_headers(&self) -> Result<Vec<Map>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing maps", |c| {
+        read!(self, "listing maps", |c| {
             Ok(or_default_before_migration(Box::pin(read_headers(c, self.scope())).await)?)
         })
     }
@@ -207,8 +194,7 @@ impl Store {
     /// Returns the media type and the content of a map's background image.
     #[boxed]
     pub async fn map_background(&self, id: u32) -> Result<Option<(String, Vec<u8>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a map's background image", |c| {
+        read!(self, "reading a map's background image", |c| {
             let query = sqlx::query_as(BACKGROUND).bind(id).bind_scope(self.scope());
             Ok(or_default_before_migration(query.fetch_optional(&mut *c).await)?)
         })
@@ -220,8 +206,7 @@ impl Store {
         &self,
         max_bytes: u32,
     ) -> Result<BTreeMap<u32, Vec<u8>>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the background images of maps", |c| {
+        read!(self, "reading the background images of maps", |c| {
             let query = sqlx::query_as::<_, (u32, Vec<u8>)>(SMALLEST_BACKGROUNDS).bind_scope(self.scope());
             Ok(or_default_before_migration(query.bind(max_bytes).fetch_all(&mut *c).await)?
                 .into_iter()

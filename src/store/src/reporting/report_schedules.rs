@@ -21,7 +21,9 @@ pub use commands::{DeleteSchedule, SaveSchedule, SendNow};
 pub use read::{Requester, Run, ScheduleStatus, not_found};
 pub use report_name::portable_report_name;
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Worker};
+use crate::db::entity::Entity;
+use crate::db::statements::by_role;
 use calendar::Recurrence;
 use jiff::civil::Date;
 
@@ -32,27 +34,18 @@ pub const OVERDUE_AFTER_S: i64 = 1800;
 /// The file formats of a report.
 pub const FORMATS: [&str; 3] = ["pdf", "csv", "html"];
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("treport_schedule", ["", "", "SU", "SIUD"]),
-    ("treport_run", ["", "", "SIUD", "SIUD"]),
-    ("treport_email", ["", "", "SD", "SI"]),
-];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let lists = match role {
-        crate::DbRole::Console => vec![
-            read::STATEMENTS,
-            commands::STATEMENTS,
-            generation::STATEMENTS,
-            &[("IS_IN_USE", planning::IS_IN_USE)],
-        ],
-        crate::DbRole::Worker => vec![planning::STATEMENTS, delivery::STATEMENTS],
-        _ => Vec::new(),
-    };
-    lists.concat().iter().map(|(name, sql)| (format!("REPORT_SCHEDULE_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("treport_schedule", &[(Worker, "SU"), (Console, "SIUD")]),
+        ("treport_run", &[(Worker, "SIUD"), (Console, "SIUD")]),
+        ("treport_email", &[(Worker, "SD"), (Console, "SI")]),
+    ],
+    statements: by_role! {
+        Worker: planning::STATEMENTS, delivery::STATEMENTS;
+        Console: read::STATEMENTS, commands::STATEMENTS, generation::STATEMENTS, planning::IS_IN_USE;
+    },
+    ..Entity::EMPTY
+};
 
 /// The SQL list of the states of a run that has not ended.
 macro_rules! unfinished {

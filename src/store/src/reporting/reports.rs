@@ -9,12 +9,13 @@ pub use crate::monitoring::notifications::period::PeriodNotifications;
 pub use command::{DeleteReport, SaveReport};
 pub use inventory::InventoryLines;
 
+use crate::DbRole::Console;
 use crate::admin::history::query_history;
-use crate::db::grants::TablePrivileges;
-use crate::db::pool::run;
+use crate::db::entity::{Entity, names_in_group};
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads, ungrouped_reads};
-use crate::db::statements::statements;
+use crate::db::statements::{by_role, statements};
 use crate::reporting::dashboards::Widget;
 use crate::reporting::widgets::SourceResolver;
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
@@ -28,12 +29,6 @@ pub const ITEM_SIZE: (u32, u32) = (12, 2);
 /// Runs in the history database.
 const ARCHIVED_EVENT_RETENTION: &str = "SELECT value FROM tconfig WHERE token='event_purge'";
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[
-    ("treport", ["", "", "", "SIUD"]),
-    ("treport_content", ["", "", "", "SID"]),
-    ("treport_content_sla_combined", ["", "", "", "SID"]),
-];
-
 statements! {
     SUMMARIES = concat!("SELECT r.id_report, r.name, r.description, r.id_group, g.name, r.`period`, \
         (SELECT COUNT(*) FROM treport_content i WHERE i.id_report=r.id_report) \
@@ -42,19 +37,19 @@ statements! {
     NAMES_IN_GROUP = "SELECT CONCAT('report ', name) FROM treport WHERE id_group=? LIMIT 20";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = [
-        STATEMENTS,
-        command::STATEMENTS,
-        inventory::STATEMENTS,
-        items::STATEMENTS,
-        crate::monitoring::notifications::period::STATEMENTS,
-    ];
-    let own = own.into_iter().flatten().filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("CUSTOM_REPORT_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[
+        ("treport", &[(Console, "SIUD")]),
+        ("treport_content", &[(Console, "SID")]),
+        ("treport_content_sla_combined", &[(Console, "SID")]),
+    ],
+    statements: by_role! {
+        Console: STATEMENTS, command::STATEMENTS, inventory::STATEMENTS, items::STATEMENTS,
+            crate::monitoring::notifications::period::STATEMENTS;
+    },
+    group_references: Some(|c, group| names_in_group(c, NAMES_IN_GROUP, group)),
+    ..Entity::EMPTY
+};
 
 /// A report without its items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -130,20 +125,11 @@ async fn read(
     Ok((summaries.into_iter().map(report).collect(), resolver))
 }
 
-/// Describes the first reports that belong to a group.
-pub(crate) async fn names_in_group(
-    c: &mut MySqlConnection,
-    group: GroupId,
-) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.0).fetch_all(c).await)
-}
-
 impl Store {
     /// Lists the custom reports by name. The list is empty until their table exists.
     #[boxed]
     pub async fn report_summaries(&self) -> Result<Vec<ReportSummary>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the custom reports", |c| {
+        read!(self, "listing the custom reports", |c| {
             Ok(or_default_before_migration(read_summaries(c, self.scope(), None).await)?)
         })
     }
@@ -151,8 +137,7 @@ impl Store {
     /// Returns all custom reports with their items, or only the one with this ID.
     #[boxed]
     pub async fn custom_reports(&self, id: Option<u32>) -> Result<Vec<Report>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading custom reports", |c| Ok(read(c, self.scope(), id).await?.0))
+        read!(self, "reading custom reports", |c| Ok(read(c, self.scope(), id).await?.0))
     }
 
     /// Returns the number of days for which events are retained; 0 = forever. While events are archived, that is the history

@@ -23,22 +23,32 @@ mod commands;
 mod edits;
 mod read;
 
+pub(crate) use commands::delete_for_object;
 pub use commands::{CreateShareLink, RevokeShareLink};
-pub(crate) use commands::{delete_for_object, delete_for_provider, delete_for_user};
 pub(crate) use edits::{ObjectEdit, limit_to_editor};
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::Console;
+use crate::db::entity::{Cascade, Entity};
+use crate::db::statements::by_role;
+use crate::db::transaction::TxAbort;
 use crate::{Scope, StoreError};
 use elpis_monitor::GroupId;
+use sqlx::mysql::MySqlConnection;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tshare_link", ["", "", "", "SIUD"])];
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tshare_link", &[(Console, "SIUD")])],
+    statements: by_role! { Console: commands::STATEMENTS, edits::STATEMENTS, read::STATEMENTS; },
+    cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    ..Entity::EMPTY
+};
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let own = [commands::STATEMENTS, edits::STATEMENTS, read::STATEMENTS].into_iter().flatten();
-    let own = own.filter(|_| role == crate::DbRole::Console);
-    own.map(|(name, sql)| (format!("SHARE_LINKS_{name}"), (*sql).to_owned())).collect()
+async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    match change {
+        Cascade::UserRevoked(user) => commands::delete_for_user(c, user).await?,
+        Cascade::ProviderRevoked(provider) => commands::delete_for_provider(c, provider).await?,
+        _ => {}
+    }
+    Ok(())
 }
 
 /// The object that a link shows.

@@ -58,12 +58,12 @@ fn writer(database_name: &str) -> Writer {
 }
 
 /// Returns the statements that the server denies to the connection's account.
-async fn denied_statements(conn: &mut MySqlConnection, statements: &[(String, String)]) -> Vec<String> {
+async fn denied_statements(conn: &mut MySqlConnection, statements: &[String]) -> Vec<String> {
     let mut denied_statements = Vec::new();
-    for (name, sql) in statements {
+    for sql in statements {
         // Prepare each statement again every time, so that the server rechecks the privileges.
         if let Err(error) = conn.prepare(AssertSqlSafe(sql.clone()).into_sql_str()).await {
-            denied_statements.push(format!("{name}: {error}"));
+            denied_statements.push(format!("{sql}: {error}"));
         }
     }
     denied_statements
@@ -84,7 +84,7 @@ async fn role_may_run_all_its_statements_and_has_no_unused_privileges() {
             };
             db.execute(&change("REVOKE", "FROM")).await.unwrap();
             let table_statements: Vec<_> =
-                statements.iter().filter(|(_, sql)| sql.contains(table)).cloned().collect();
+                statements.iter().filter(|sql| sql.contains(table)).cloned().collect();
             let mut conn = connect(&db, user, account.password.expose()).await.unwrap();
             if denied_statements(&mut conn, &table_statements).await.is_empty() {
                 unused.push((table, privilege));

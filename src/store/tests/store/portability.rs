@@ -60,12 +60,11 @@ async fn a_half_migrated_database_is_repaired_and_every_statement_prepares_as_on
         let account = account(&db, db_role);
         provision_accounts(&endpoint, std::slice::from_ref(&account), &[]).await.unwrap();
         let mut mysql = connect(&db, &account.user, account.password.expose()).await.unwrap();
-        for (name, sql) in role(db_role).0 {
+        for sql in role(db_role).0 {
             let (actual, expected) =
                 (result_types(&mut mysql, &sql).await, result_types(&mut mariadb, &sql).await);
             if actual != expected {
-                differences
-                    .push(format!("{db_role:?} {name}: MySQL {actual:?}, MariaDB {expected:?}\n{sql}"));
+                differences.push(format!("{db_role:?}: MySQL {actual:?}, MariaDB {expected:?}\n{sql}"));
             }
         }
     }

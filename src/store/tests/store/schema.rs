@@ -10,9 +10,9 @@ async fn every_statement_prepares() {
     let mut conn = db.connection().await.unwrap();
     let all = statements();
     assert!(all.len() > 20);
-    for (name, sql) in all {
+    for sql in all {
         let prepared = conn.prepare(AssertSqlSafe(sql.clone()).into_sql_str()).await;
-        assert!(prepared.is_ok(), "{name}: {}\n{sql}", prepared.err().unwrap());
+        assert!(prepared.is_ok(), "{}\n{sql}", prepared.err().unwrap());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Account, Catalog, RoleGrant, load};
 use crate::StoreError;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_access::{Access, Permission};
 use elpis_monitor::format::ellipsize;
 use sqlx::mysql::MySqlConnection;

@@ -4,7 +4,7 @@ use super::checks::{check_manageable, ensure_may_grant, lock_manageable, no_such
 use super::{Account, Catalog, NamedGrant, RoleGrant, load, write};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_access::{Access, GroupId, Permission};

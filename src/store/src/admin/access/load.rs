@@ -1,7 +1,7 @@
 //! Reads users, grants, roles and groups. Before the migration, every user is a viewer or an administrator.
 
 use super::{Account, Catalog, Role, RoleGrant};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{ScopedStore, Store, StoreError, UserAccess, boxed};
@@ -195,8 +195,7 @@ impl Store {
     /// Returns what a user's roles add up to, in at most three queries.
     #[boxed]
     pub async fn user_access(&self, name: &str) -> Result<UserAccess, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a user's roles", |c| Ok(user_access(c, name).await?))
+        read!(self, "reading a user's roles", |c| Ok(user_access(c, name).await?))
     }
 
     /// Returns the access of those of these users who are active, in three queries however many there are.
@@ -210,13 +209,11 @@ impl Store {
     /// Returns the presets, followed by the custom roles by name.
     #[boxed]
     pub async fn roles(&self) -> Result<Vec<Role>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading roles", |c| Ok(roles(c, ROLES).await?))
+        read!(self, "reading roles", |c| Ok(roles(c, ROLES).await?))
     }
 
     async fn directory(&self) -> Result<Directory, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading users and their roles", |c| Ok(Directory::read(c, ROLES).await?))
+        read!(self, "reading users and their roles", |c| Ok(Directory::read(c, ROLES).await?))
     }
 }
 

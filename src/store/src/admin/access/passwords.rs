@@ -1,9 +1,9 @@
 //! The password policy, which is stored in `tconfig`, and the age and history of passwords.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Secret, SettingsUpdate, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_access::{MAX_PASSWORD_CHARS, PasswordPolicy};
@@ -130,15 +130,13 @@ impl Store {
     /// Returns the password policy.
     #[boxed]
     pub async fn password_policy(&self) -> Result<PasswordPolicy, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the password policy", |c| read_policy(c).await)
+        read!(self, "reading the password policy", |c| read_policy(c).await)
     }
 
     /// Returns whether a local user's password is older than the policy allows.
     #[boxed]
     pub async fn is_password_expired(&self, user: &str, now: i64) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the age of a password", |c| {
+        read!(self, "reading the age of a password", |c| {
             let policy = read_policy(c).await?;
             if policy.max_age_days == 0 {
                 return Ok(false);
@@ -159,8 +157,7 @@ impl Store {
         if policy.history == 0 {
             return Ok(Vec::new());
         }
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a password history", |c| {
+        read!(self, "reading a password history", |c| {
             let current: Option<String> =
                 sqlx::query_scalar(CURRENT_PASSWORD).bind(user).fetch_optional(&mut *c).await?;
             let earlier = earlier_passwords(c, user, policy).await?.into_iter().map(|(_, hash)| hash);

@@ -4,7 +4,7 @@ use super::load::{self, Directory};
 use super::{Account, Role, explain_outdated_schema, write};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
 use elpis_access::{Access, Permission};

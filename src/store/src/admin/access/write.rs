@@ -4,7 +4,7 @@ use super::checks::no_such_user;
 use super::{Account, Catalog, RoleGrant, explain_outdated_schema, load};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_access::GroupId;
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;

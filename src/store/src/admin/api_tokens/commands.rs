@@ -6,7 +6,7 @@ use crate::db::bulk::truncate;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_access::{GroupId, Permission};

@@ -3,7 +3,7 @@
 use super::{ApiToken, TokenActor, TokenLimit};
 use crate::db::columns::Reader;
 use crate::db::command::json_ids;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{ScopedStore, Store, StoreError, boxed};
@@ -119,8 +119,7 @@ impl Store {
     /// Returns the token with this hash, even if it has expired, and what it currently allows.
     #[boxed]
     pub async fn api_token(&self, hash: &[u8; 32]) -> Result<Option<(ApiToken, Access)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an API token", |c| find(c, hash).await)
+        read!(self, "reading an API token", |c| find(c, hash).await)
     }
 }
 
@@ -128,7 +127,6 @@ impl ScopedStore {
     /// Returns the tokens that `actor` may manage, each with the names of those of its groups that `actor` may view.
     #[boxed]
     pub async fn api_tokens(&self, actor: &TokenActor) -> Result<Vec<(ApiToken, Vec<String>)>, StoreError> {
-        let mut conn = self.store.acquire().await?;
-        run!(conn, "reading the API tokens", |c| list(c, actor).await)
+        read!(self.store, "reading the API tokens", |c| list(c, actor).await)
     }
 }

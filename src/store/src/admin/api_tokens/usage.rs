@@ -4,7 +4,7 @@ use crate::admin::secrets::report::system_event;
 use crate::db::command::json_ids;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use serde_json::{Value, json};
@@ -67,7 +67,7 @@ async fn record(c: &mut MySqlConnection, uses: &[ApiTokenUse], now: i64) -> Resu
     if sqlx::query(MARK_WARNED).bind(ids).execute(&mut *c).await?.rows_affected() > 0 {
         let events: Vec<Event> =
             expiring.iter().map(|(_, user, name, expires)| expiry_event(user, name, *expires, now)).collect();
-        write::events(c, &events).await?;
+        crate::db::events::events(c, &events).await?;
     }
     Ok(())
 }

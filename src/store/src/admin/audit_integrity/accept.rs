@@ -4,7 +4,7 @@ use super::checkpoint::{Checkpoint, CheckpointEvent};
 use super::finding::{Finding, FindingKind};
 use super::key::ChainKey;
 use super::write::{LAST_HEAD, insert_links, read_tip};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::setting::parse_line;

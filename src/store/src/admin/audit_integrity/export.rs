@@ -2,7 +2,7 @@
 
 use super::link::{Link, RecordDigest, digest_columns, link_columns};
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use serde_json::{Value, json};
@@ -83,8 +83,7 @@ impl Store {
     /// Returns a batch of the links after this sequence number.
     #[boxed]
     pub async fn export_audit_links(&self, after: u64) -> Result<Vec<ExportedLink>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading audit records for streaming", |c| {
+        read!(self, "reading audit records for streaming", |c| {
             let sizes: Vec<(u64, u64)> =
                 sqlx::query_as(SIZES).bind(after).bind(MAX_BATCH_LINKS).fetch_all(&mut *c).await?;
             let (mut last, mut total) = (after, 0);

@@ -1,6 +1,6 @@
 //! Finds the syslog server that the audit log says a user has chosen.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{AuditChange, Store, StoreError, boxed};
 
@@ -16,8 +16,7 @@ impl Store {
     #[boxed]
     pub async fn audited_stream_server(&self) -> Result<Option<String>, StoreError> {
         let pattern = format!(r#"%"name":"{OBJECT_NAME}"%["server",%"#);
-        let mut conn = self.acquire().await?;
-        let detail: Option<String> = run!(conn, "searching the audit log for changes of its stream", |c| {
+        let detail: Option<String> = read!(self, "searching the audit log for changes of its stream", |c| {
             Ok(sqlx::query_scalar(LAST_SERVER_CHANGE).bind(&pattern).fetch_optional(&mut *c).await?)
         })?;
         // A record that cannot be parsed explains no change.

@@ -1,13 +1,13 @@
 //! The settings for streaming the audit log to a syslog server. They are rows of `tdelivery`.
 
-use crate::collection::sync::commands::{normalize_pem, parse_address, parse_certificates};
+use crate::admin::settings::parse::{normalize_pem, parse_address, parse_certificates};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, setting};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::DELIVERY;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes};
@@ -117,8 +117,7 @@ impl Store {
     /// Returns the settings of the audit log's stream.
     #[boxed]
     pub async fn audit_stream_settings(&self) -> Result<AuditStreamSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the audit stream's settings", |c| Ok(read(c).await?))
+        read!(self, "reading the audit stream's settings", |c| Ok(read(c).await?))
     }
 }
 

@@ -6,7 +6,7 @@ use super::key::{ChainKey, SignedHead};
 use super::link::{Link, RecordDigest, digest_columns, link_columns};
 use super::verifier::{Verification, Verifier};
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use sqlx::mysql::MySqlRow;
@@ -152,8 +152,7 @@ impl Store {
         parameters: &[u64],
         read: fn(&mut Reader<'_>) -> Result<T, sqlx::Error>,
     ) -> Result<Vec<T>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<MySqlRow> = run!(conn, "verifying the audit log", |c| {
+        let rows: Vec<MySqlRow> = read!(self, "verifying the audit log", |c| {
             let query = parameters.iter().fold(sqlx::query(sql), |query, parameter| query.bind(*parameter));
             Ok(query.bind(BATCH_ROWS as u64).fetch_all(&mut *c).await?)
         })?;

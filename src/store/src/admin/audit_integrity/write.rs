@@ -9,10 +9,10 @@ use super::recovery::find_unexplained_loss;
 use super::verify::read_head;
 use crate::db::columns::Reader;
 use crate::db::error::{DUPLICATE, number};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
@@ -121,8 +121,7 @@ impl Store {
     /// Returns the end of the chain, or `None` if the schema has no chain yet.
     #[boxed]
     pub async fn audit_chain_tip(&self) -> Result<Option<ChainTip>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the audit log's chain", |c| match read_tip(c).await {
+        read!(self, "reading the audit log's chain", |c| match read_tip(c).await {
             Err(error) if is_schema_outdated(&error) => Ok(None),
             tip => Ok(Some(tip?)),
         })
@@ -131,8 +130,7 @@ impl Store {
     /// Returns the first committed records with an ID above `after_id` that have no link.
     #[boxed]
     pub async fn unchained_audit_records(&self, after_id: u64) -> Result<UnchainedRecords, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading new audit records", |c| {
+        read!(self, "reading new audit records", |c| {
             let rows =
                 sqlx::query(UNCHAINED).bind(after_id).bind(BATCH_ROWS as u64).fetch_all(&mut *c).await?;
             let records = rows.iter().filter_map(|row| RecordDigest::read(&mut Reader::new(row)).transpose());
@@ -162,8 +160,7 @@ impl Store {
     /// Returns whether every record with an ID above `after_id` and up to `last_id` is committed and chained.
     #[boxed]
     pub async fn is_audit_range_settled(&self, after_id: u64, last_id: u64) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        let count: Result<i64, StoreError> = run!(conn, "counting unchained audit records", |c| {
+        let count: Result<i64, StoreError> = read!(self, "counting unchained audit records", |c| {
             Ok(sqlx::query_scalar(COUNT_UNCHAINED).bind(after_id).bind(last_id).fetch_one(&mut *c).await?)
         });
         match count {
@@ -181,8 +178,7 @@ impl Store {
     /// Returns whether another cluster was the last to sign the chain.
     #[boxed]
     pub async fn is_foreign_audit_chain(&self, key: &ChainKey) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        let (signer, _) = run!(conn, "reading the audit log's chain", |c| Ok(last_signer(c).await?))?;
+        let (signer, _) = read!(self, "reading the audit log's chain", |c| Ok(last_signer(c).await?))?;
         Ok(signer.is_some_and(|signer| signer != key.public_key()))
     }
 

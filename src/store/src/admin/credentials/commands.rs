@@ -7,13 +7,13 @@ use super::{AllowedTargets, Credential, MAX_NAME_BYTES, explain_outdated_schema,
 use crate::db::command::{CommandScope, denied, name_unavailable, with_default_group};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::CREDENTIAL_SECRET;
+use crate::db::entity::Cascade;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::owner;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{
     Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Secret, SettingsUpdate, StoreError,
-    remote,
 };
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
@@ -198,8 +198,8 @@ async fn require_no_outside_use(c: &mut MySqlConnection, id: u32) -> Result<(), 
     if !scope.is_limited() {
         return Ok(());
     }
-    let targets = remote::credential_uses(c, Some(id), &Scope::All).await?;
-    if targets != remote::credential_uses(c, Some(id), &scope.write).await? {
+    let targets = super::read::credential_uses(c, Some(id), &Scope::All).await?;
+    if targets != super::read::credential_uses(c, Some(id), &scope.write).await? {
         return Err(denied("remote targets outside your groups use this credential").into());
     }
     let all = read::uses(c, Some(id), &Scope::All).await?;
@@ -263,7 +263,7 @@ impl Command for SaveCredential {
             is_secret_changed || before.user != credential.user || !credential.targets.covers(&before.targets)
         });
         if is_withdrawn {
-            remote::end_sessions_of_credential(c, credential.id).await?;
+            Cascade::CredentialWithdrawn(credential.id).run(c).await?;
         }
         usage::announce_change(c, credential.id).await?;
         let action = if stored.is_none() { AuditAction::Added } else { AuditAction::Changed };
@@ -275,7 +275,7 @@ impl Command for SaveCredential {
 }
 
 /// Returns the error for deleting a credential that `count` objects use, the first of which have these names.
-fn in_use(credential: &str, count: u64, noun: &str, names: &[String]) -> TxAbort {
+pub(crate) fn in_use(credential: &str, count: u64, noun: &str, names: &[String]) -> TxAbort {
     let more = if count > names.len() as u64 { ", …" } else { "" };
     StoreError::Conflict(format!(
         "the credential {credential} was not deleted, because it is in use; first change or delete {}: {}{more}",
@@ -311,20 +311,14 @@ impl Command for DeleteCredential {
                 checks.iter().map(|one| format!("{} on {}", one.name, one.agent)).collect();
             return Err(in_use(&name, count, "check", &names));
         }
-        if let Some((count, targets)) = remote::credential_uses(c, Some(id), &Scope::All).await?.remove(&id) {
+        if let Some((count, targets)) =
+            super::read::credential_uses(c, Some(id), &Scope::All).await?.remove(&id)
+        {
             let names: Vec<String> =
                 targets.iter().map(|one| format!("{} on {}", one.protocol.label(), one.alias)).collect();
             return Err(in_use(&name, count, "remote target", &names));
         }
-        let tasks = crate::collection::discovery::names_using_credential(c, &name).await?;
-        if !tasks.is_empty() {
-            return Err(in_use(&name, tasks.len() as u64, "discovery task", &tasks));
-        }
-        let policies = Box::pin(crate::collection::policies::names_using_credential(c, &name)).await?;
-        if !policies.is_empty() {
-            let text = format!("the credential {name} is used by {}; change that first", policies.join(", "));
-            return Err(StoreError::Conflict(text).into());
-        }
+        Cascade::CredentialDeleted(&name).run(c).await?;
         sqlx::query(DELETE_CREDENTIAL).bind(id).execute(&mut *c).await?;
         Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, id, &name).with_values(values)))
     }

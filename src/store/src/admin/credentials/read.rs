@@ -5,8 +5,8 @@ use crate::db::command::CommandScope;
 use crate::db::encryption::codec::{Codec, is_unreadable};
 use crate::db::encryption::columns::CREDENTIAL_SECRET;
 use crate::db::owner;
-use crate::db::pool::run;
-use crate::db::schema_state::is_schema_outdated;
+use crate::db::pool::{read, run};
+use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::{LoadedAgent, Owner, Scope, Secret, Store, StoreError, boxed};
@@ -43,6 +43,11 @@ statements! {
         ROW_NUMBER() OVER (PARTITION BY u.id_credential ORDER BY u.id_agent_module) n FROM tcredential_use u \
         JOIN tagent_module m ON m.id_agent_module=u.id_agent_module JOIN tagent a ON a.id_agent=m.id_agent \
         WHERE u.id_credential BETWEEN ? AND ? AND ", in_scope!("a.id_group"), ") r WHERE r.n<=? ORDER BY r.id_credential, r.n");
+    TARGETS_OF_CREDENTIALS = concat!("SELECT r.id_credential, r.total, r.id_agent, r.alias, r.protocol FROM \
+        (SELECT t.id_credential, t.id_agent, a.alias, t.protocol, COUNT(*) OVER (PARTITION BY t.id_credential) total, \
+        ROW_NUMBER() OVER (PARTITION BY t.id_credential ORDER BY t.id) n FROM tremote_target t \
+        JOIN tagent a ON a.id_agent=t.id_agent WHERE t.id_credential BETWEEN ? AND ? AND ", in_scope!("a.id_group"),
+        ") r WHERE r.n<=? ORDER BY r.id_credential, r.n");
 }
 
 /// A check that refers to a credential.
@@ -233,7 +238,7 @@ async fn list(c: &mut MySqlConnection, scope: &Scope) -> Result<Vec<CredentialRo
     let credentials = empty_if_outdated(fetch(c, ALL_CREDENTIALS, None).await)?;
     let credentials = within(c, credentials, scope).await?;
     let mut uses = if credentials.is_empty() { HashMap::new() } else { uses(c, None, scope).await? };
-    let mut targets = crate::remote::credential_uses(c, None, scope).await?;
+    let mut targets = crate::admin::credentials::read::credential_uses(c, None, scope).await?;
     let row = |credential: Credential| {
         let (check_count, checks) = uses.remove(&credential.id).unwrap_or_default();
         let (remote_target_count, remote_targets) = targets.remove(&credential.id).unwrap_or_default();
@@ -246,8 +251,7 @@ impl Store {
     /// Returns all credentials, sorted by name.
     #[boxed]
     pub async fn credentials(&self) -> Result<Vec<CredentialRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading credentials", |c| list(c, self.scope()).await)
+        read!(self, "reading credentials", |c| list(c, self.scope()).await)
     }
 
     /// Returns the credentials that a check refers to.
@@ -256,4 +260,33 @@ impl Store {
         let (names, mut conn) = (referenced_names(check), self.acquire().await?);
         run!(conn, "reading credentials", |c| load(c, &names, self.scope()).await)
     }
+}
+
+/// Parses a stored protocol name.
+pub(crate) fn decode_protocol(name: &str) -> Result<Protocol, sqlx::Error> {
+    Protocol::from_name(name).ok_or_else(|| sqlx::Error::ColumnDecode {
+        index: "protocol".to_owned(),
+        source: format!("unknown protocol {name:?}").into(),
+    })
+}
+
+/// Number of targets that are listed for one credential.
+const MAX_LISTED_TARGETS: u32 = 20;
+
+/// Returns the number of targets in `scope` and the first of them, for each credential that has any or `only` for one.
+pub(crate) async fn credential_uses(
+    c: &mut MySqlConnection,
+    only: Option<u32>,
+    scope: &Scope,
+) -> Result<HashMap<u32, (u64, Vec<crate::admin::credentials::TargetUse>)>, sqlx::Error> {
+    let query = sqlx::query_as(TARGETS_OF_CREDENTIALS).bind(only.unwrap_or(1)).bind(only.unwrap_or(u32::MAX));
+    let rows: Vec<(u32, i64, u32, String, String)> =
+        or_default_before_migration(query.bind_scope(scope).bind(MAX_LISTED_TARGETS).fetch_all(c).await)?;
+    let mut uses = HashMap::new();
+    for (credential, count, agent, alias, protocol) in rows {
+        let (_, targets) = uses.entry(credential).or_insert((count.unsigned_abs(), Vec::new()));
+        let protocol = decode_protocol(&protocol)?;
+        targets.push(crate::admin::credentials::TargetUse { agent: AgentId(agent), alias, protocol });
+    }
+    Ok(uses)
 }

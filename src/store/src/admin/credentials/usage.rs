@@ -4,13 +4,13 @@ use super::references::{has_references, referenced_names};
 use super::{explain_outdated_schema, read};
 use crate::StoreError;
 use crate::db::bulk::Bulk;
+use crate::db::changes::write::record_change;
 use crate::db::columns::{self, Reader, agent_columns};
 use crate::db::command::{CommandScope, denied};
 use crate::db::encryption::codec::is_unreadable;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::agents::create::record_change;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::{Agent, Check, Module, ModuleId};
 use sqlx::mysql::MySqlConnection;
 

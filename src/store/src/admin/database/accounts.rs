@@ -10,6 +10,7 @@ pub use error::DbAccountError;
 pub(crate) use reporting::{provision_reporting_accounts, reporting_login};
 
 use crate::db::error::number;
+use crate::db::grants::DbRole;
 use crate::{Endpoint, Secret, boxed};
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use error::Step;
@@ -30,24 +31,6 @@ const HAS_NATIVE_PLUGIN: &str = "SELECT COUNT(*) FROM information_schema.PLUGINS
 const READ_FINGERPRINT: &str = "SELECT value FROM tconfig WHERE token='database_access'";
 const WRITE_FINGERPRINT: &str = "INSERT INTO tconfig (token, value) VALUES ('database_access', ?) \
      ON DUPLICATE KEY UPDATE value=VALUES(value)";
-
-/// The purpose of an account. Its privileges are those that the role's SQL statements need.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum DbRole {
-    /// Data server.
-    Data,
-    /// Network server of version 0.1.0. Later versions do not use the database.
-    Network,
-    /// Worker, which runs cluster-wide jobs such as the purge.
-    Worker,
-    /// Console.
-    Console,
-}
-
-impl DbRole {
-    /// All roles.
-    pub const ALL: [DbRole; 4] = [DbRole::Data, DbRole::Network, DbRole::Worker, DbRole::Console];
-}
 
 /// A database account to create.
 #[derive(Clone, Debug, PartialEq, Eq)]

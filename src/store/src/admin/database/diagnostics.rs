@@ -1,12 +1,12 @@
 //! Database diagnostics for a support bundle: the server version, the schema version and table sizes.
 
 use crate::db::pool::run;
+use crate::db::schema_state::SCHEMA_VERSION;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 
 statements! {
     SERVER_VERSION = "SELECT VERSION()";
-    SCHEMA_VERSION = "SELECT CAST(MAX(version) AS SIGNED) FROM _sqlx_migrations WHERE success";
     TABLE_SIZES = "SELECT TABLE_NAME, CAST(COALESCE(TABLE_ROWS, 0) AS SIGNED), \
         CAST(COALESCE(DATA_LENGTH, 0) AS SIGNED), CAST(COALESCE(INDEX_LENGTH, 0) AS SIGNED) \
         FROM information_schema.TABLES WHERE TABLE_SCHEMA=DATABASE() ORDER BY TABLE_NAME";

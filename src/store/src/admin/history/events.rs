@@ -12,7 +12,7 @@ use crate::admin::retention::purge::EVENTS as TOO_OLD;
 use crate::db::bulk::{Binder, Bulk};
 use crate::db::columns::Reader;
 use crate::db::pool::run;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, HistorySettings, Store, StoreError, Writer};
 use sqlx::mysql::MySqlRow;
 use std::collections::HashMap;

@@ -6,7 +6,7 @@
 
 use super::explain_error;
 use super::plan::{ArchiveState, Progress};
-use crate::db::pool::{Conn, run};
+use crate::db::pool::{Conn, read};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
 use crate::{HistorySettings, Store, StoreError, boxed};
@@ -97,8 +97,7 @@ impl Store {
     /// archiving.
     #[boxed]
     pub async fn history_progress(&self, history: &HistorySettings) -> Result<Progress, StoreError> {
-        let mut conn = self.acquire().await?;
-        let json: Option<String> = run!(conn, "reading the archiving progress", |c| {
+        let json: Option<String> = read!(self, "reading the archiving progress", |c| {
             match sqlx::query_scalar(READ_PROGRESS).fetch_optional(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Ok(None),
                 json => Ok(json?),
@@ -117,8 +116,7 @@ impl Store {
     /// Returns the host name that the main database's server reports.
     #[boxed]
     pub async fn host_name(&self) -> Result<String, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the server's host name", |c| Ok(sqlx::query_scalar(HOST)
+        read!(self, "reading the server's host name", |c| Ok(sqlx::query_scalar(HOST)
             .fetch_one(&mut *c)
             .await?))
     }
@@ -142,7 +140,7 @@ impl Store {
         state: impl Fn(&Progress) -> &ArchiveState + Send,
         is_archiving: impl Fn(&HistorySettings) -> bool + Send,
     ) -> Result<ArchiveBoundary, StoreError> {
-        let mut guard = self.0.history.settings.lock().await;
+        let mut guard = self.0.entities.history.settings.lock().await;
         let cached = guard.as_ref().filter(|(since, _)| since.elapsed() < SETTINGS_TTL);
         let history = match cached {
             Some((_, history)) => history.clone(),
@@ -170,7 +168,7 @@ impl Store {
     pub(crate) async fn history_connection(&self, boundary: &ArchiveBoundary) -> Option<Conn> {
         let history = boundary.history.as_ref()?;
         let store = self.history_pool(history).await?;
-        let permits = self.0.history.permits.clone();
+        let permits = self.0.entities.history.permits.clone();
         let Ok(Ok(permit)) = timeout(CONNECT_TIMEOUT, permits.acquire_owned()).await else {
             tracing::info!(
                 "too many concurrent reads of the history database; some archived data is not shown"
@@ -194,7 +192,7 @@ impl Store {
     /// Returns the history database's connection pool, which the first caller creates; `None` = the database
     /// recently failed to respond.
     async fn history_pool(&self, history: &HistorySettings) -> Option<Store> {
-        let mut guard = self.0.history.pool.lock().await;
+        let mut guard = self.0.entities.history.pool.lock().await;
         if guard.unreachable_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
@@ -225,7 +223,7 @@ impl Store {
         if let Some(history) = &boundary.history {
             tracing::warn!(error = %explain_error(history, error), "archived samples and events are not shown");
         }
-        let mut guard = self.0.history.pool.lock().await;
+        let mut guard = self.0.entities.history.pool.lock().await;
         (guard.store, guard.unreachable_until) = (None, Some(Instant::now() + RETRY_DELAY));
     }
 }

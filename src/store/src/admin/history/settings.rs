@@ -11,11 +11,10 @@ use crate::admin::settings;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, setting};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::DELIVERY;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::alerts::delivery;
+use crate::db::transaction::TxAbort;
 use crate::{Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
@@ -314,8 +313,7 @@ impl Store {
     /// Returns the history database's settings.
     #[boxed]
     pub async fn history_settings(&self) -> Result<HistorySettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        let history = run!(conn, "reading the history settings", |c| Ok(read(c).await?))?;
+        let history = read!(self, "reading the history settings", |c| Ok(read(c).await?))?;
         Ok(HistorySettings { proxy_socket: ProxySocket::next_to(self.socket()), ..history })
     }
 }
@@ -373,7 +371,7 @@ impl SetHistory {
         let password =
             Codec::default().encrypt(c, &DELIVERY, PASSWORD_TOKEN, history.password.expose()).await?;
         let password = json!([{ "t": PASSWORD_TOKEN, "v": password }]);
-        sqlx::query(delivery::SET_DELIVERY).bind(password.to_string()).execute(&mut *c).await?;
+        sqlx::query(crate::admin::settings::SET_DELIVERY).bind(password.to_string()).execute(&mut *c).await?;
         let mut changes: Vec<(String, String, String)> = Vec::new();
         let mut record = |name: &str, is_secret: bool, before: String, after: String| {
             if before != after {

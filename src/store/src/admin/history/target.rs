@@ -3,9 +3,8 @@
 use super::archiver::{Sample, SampleKey, keys_json, parse_sample, table};
 use super::explain_error;
 use crate::admin::retention::purge::{EVENTS as PURGE_EVENTS, TEXTS as PURGE_TEXTS, partitions};
-use crate::db::bulk::{Binder, Bulk};
+use crate::db::bulk::{Binder, Bulk, delete_samples_sql};
 use crate::db::pool::run;
-use crate::ingest::late_samples::delete_samples_sql;
 use crate::{CommitError, HistoryRetention, HistorySettings, Store, StoreError};
 use elpis_monitor::Value;
 use sqlx::AssertSqlSafe;

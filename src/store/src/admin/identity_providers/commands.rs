@@ -7,7 +7,7 @@ use crate::db::encryption::columns::PROVIDER_SECRET;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, HIDDEN_VALUE, StoreError};
 use async_trait::async_trait;
 use elpis_access::{Access, Permission};

@@ -2,7 +2,7 @@
 
 use super::Provider;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, Writer, boxed};
 use elpis_monitor::format::ellipsize;
 

@@ -4,7 +4,7 @@ use super::{Provider, ProviderType};
 use crate::admin::access::{Catalog, ROLES, RoleGrant, load_catalog};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::PROVIDER_SECRET;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{ScopedStore, Secret, Store, StoreError, boxed};
@@ -162,15 +162,13 @@ impl Store {
     /// Returns all identity providers, by name.
     #[boxed]
     pub async fn identity_providers(&self) -> Result<Vec<ProviderRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading identity providers", |c| fetch(c, ALL_PROVIDERS, None).await)
+        read!(self, "reading identity providers", |c| fetch(c, ALL_PROVIDERS, None).await)
     }
 
     /// Returns all identity providers, with what their mappings refer to.
     #[boxed]
     pub async fn provider_list(&self) -> Result<ProviderList, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading identity providers", |c| {
+        read!(self, "reading identity providers", |c| {
             let counts: Vec<(String, i64)> = or_default_before_migration(
                 sqlx::query_as(COUNT_USERS_BY_PROVIDER).fetch_all(&mut *c).await,
             )?;
@@ -182,8 +180,7 @@ impl Store {
     /// Returns the users of a provider, by name.
     #[boxed]
     pub async fn provider_users(&self, provider: &str) -> Result<Vec<ProviderUser>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an identity provider's users", |c| Ok(users(c, provider).await?))
+        read!(self, "reading an identity provider's users", |c| Ok(users(c, provider).await?))
     }
 }
 

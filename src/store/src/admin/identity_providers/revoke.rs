@@ -1,7 +1,9 @@
 //! Revokes the access of all of a provider's users at once.
 
 use super::Mapping;
+use crate::db::entity::Cascade;
 use crate::db::statements::statements;
+use crate::db::transaction::TxAbort;
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
 
@@ -40,14 +42,15 @@ pub(super) async fn revoke_mappings(
 }
 
 /// Ends the users' sessions and deletes their API tokens and share links.
-pub(super) async fn sign_out_users(c: &mut MySqlConnection, provider: &str) -> Result<(), sqlx::Error> {
+pub(super) async fn sign_out_users(c: &mut MySqlConnection, provider: &str) -> Result<(), TxAbort> {
     sqlx::query(DELETE_PROVIDER_SESSIONS).bind(provider).execute(&mut *c).await?;
-    crate::reporting::share_links::delete_for_provider(c, provider).await?;
-    sqlx::query(DELETE_PROVIDER_TOKENS).bind(provider).execute(c).await.map(drop)
+    Cascade::ProviderRevoked(provider).run(c).await?;
+    sqlx::query(DELETE_PROVIDER_TOKENS).bind(provider).execute(c).await?;
+    Ok(())
 }
 
 /// Deletes the users, so that a later provider with the same name does not inherit them. Returns their number.
-pub(super) async fn delete_users(c: &mut MySqlConnection, provider: &str) -> Result<u64, sqlx::Error> {
+pub(super) async fn delete_users(c: &mut MySqlConnection, provider: &str) -> Result<u64, TxAbort> {
     sign_out_users(c, provider).await?;
     for sql in [
         DELETE_PROVIDER_GRANTS,

@@ -1,9 +1,10 @@
 //! Completed single sign-on requests. They are recorded until they expire, so that a provider's response opens only
 //! one session in the whole cluster.
 
-use crate::db::grants::TablePrivileges;
-use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::DbRole::Console;
+use crate::db::entity::Entity;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
@@ -13,14 +14,11 @@ statements! {
     IS_OWN_SSO_REQUEST = "SELECT EXISTS (SELECT 1 FROM tsso_request WHERE id=? AND attempt=?)";
 }
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tsso_request", ["", "", "", "SID"])];
-
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let statements = if role == crate::DbRole::Console { STATEMENTS } else { &[] };
-    statements.iter().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tsso_request", &[(Console, "SID")])],
+    statements: by_role! { Console: STATEMENTS; },
+    ..Entity::EMPTY
+};
 
 impl Store {
     /// Records the request `id` as completed. Returns `false` if another attempt has completed it. `attempt` is a

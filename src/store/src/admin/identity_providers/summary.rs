@@ -1,6 +1,6 @@
 //! The state of the enabled providers, for self-monitoring.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -22,8 +22,7 @@ impl Store {
     /// Returns the state of each enabled provider, by name. Before the migration, there are none.
     #[boxed]
     pub async fn provider_states(&self) -> Result<Vec<ProviderState>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the state of identity providers", |c| {
+        read!(self, "reading the state of identity providers", |c| {
             let rows: Vec<(String, String)> =
                 or_default_before_migration(sqlx::query_as(PROVIDER_STATES).fetch_all(&mut *c).await)?;
             let state =

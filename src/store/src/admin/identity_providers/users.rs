@@ -2,9 +2,10 @@
 
 use super::{Mapping, Provider, read};
 use crate::admin::access::replace_provider_grants;
+use crate::db::entity::Cascade;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
@@ -62,7 +63,7 @@ async fn apply_mappings(
     if count == 0 {
         sqlx::query(END_EXTERNAL_SESSIONS).bind(&user).execute(&mut *c).await?;
         crate::admin::api_tokens::delete_for_user(c, &user).await?;
-        crate::reporting::share_links::delete_for_user(c, &user).await?;
+        Cascade::UserRevoked(&user).run(c).await?;
     }
     Ok(count > 0)
 }

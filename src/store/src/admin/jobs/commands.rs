@@ -4,7 +4,7 @@ use crate::StoreError;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 

@@ -3,7 +3,7 @@
 use super::{Plugin, PluginFile, Program, not_uploaded, parse_output, read};
 use crate::admin::credentials::SaveMode;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Scope, SettingsUpdate, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::format::count_of;

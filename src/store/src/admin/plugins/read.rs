@@ -1,11 +1,11 @@
 //! Reads plugins, their files, and the checks that run them.
 
 use super::{Plugin, PluginFile, not_uploaded, parse_output};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::plugin::builtin_plugins;
@@ -138,15 +138,13 @@ impl Store {
     /// Returns the uploaded plugins followed by the built-in ones, each sorted by name.
     #[boxed]
     pub async fn plugins(&self) -> Result<Vec<PluginRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading plugins", |c| list(c, self.scope()).await)
+        read!(self, "reading plugins", |c| list(c, self.scope()).await)
     }
 
     /// Returns the uploaded plugins, or `None` if the database has not been migrated.
     #[boxed]
     pub async fn uploaded_plugins(&self) -> Result<Option<Vec<Plugin>>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the uploaded plugins", |c| fetch(c, ALL).await?.map(from_rows).transpose())
+        read!(self, "reading the uploaded plugins", |c| fetch(c, ALL).await?.map(from_rows).transpose())
     }
 
     /// Returns the files with these SHA-256 hashes, by hash. The caller must limit their total size.

@@ -4,7 +4,7 @@ use super::{Plugin, read};
 use crate::StoreError;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::check::wmi;
 use elpis_monitor::format::is_typo_of;
 use elpis_monitor::{Agent, Module};

@@ -6,17 +6,16 @@
 //! Nothing is therefore processed twice after an interruption, and a late sample is written either before or
 //! after the batch.
 
-mod settings;
+pub(crate) mod settings;
 
 pub use settings::{CompactionSettings, CompactionSkipReason, SetCompaction};
 
 use crate::admin::jobs::SAVE_JOB_STATE;
-use crate::db::bulk::{Bulk, finite};
-use crate::db::pool::run;
+use crate::db::bulk::{Bulk, delete_samples_sql, finite};
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
-use crate::ingest::late_samples::delete_samples_sql;
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, downsample_rows};
 use elpis_monitor::{Module, ModuleId, ModuleType};
@@ -25,9 +24,6 @@ use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-
-#[cfg(feature = "testdb")]
-pub(crate) use settings::{READ_SETTINGS, STATEMENTS as SETTINGS_STATEMENTS};
 
 const DAY: i64 = 86_400;
 /// Number of modules fetched per query.
@@ -180,8 +176,7 @@ impl Store {
         if !can_downsample(module.module_type) {
             return Ok(false);
         }
-        let mut conn = self.acquire().await?;
-        let json: Option<String> = run!(conn, "reading the downsampling progress", |c| {
+        let json: Option<String> = read!(self, "reading the downsampling progress", |c| {
             Ok(or_default_before_migration(sqlx::query_scalar(READ_PROGRESS).fetch_optional(&mut *c).await)?)
         })?;
         let Some(json) = json.filter(|json| !json.is_empty()) else { return Ok(false) };
@@ -190,8 +185,7 @@ impl Store {
     }
 
     async fn next_modules(&self, from: u32) -> Result<Vec<(u32, u16)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading modules", |c| {
+        read!(self, "reading modules", |c| {
             Ok(sqlx::query_as(NEXT_MODULES).bind(from).bind(MODULES_PER_QUERY).fetch_all(&mut *c).await?)
         })
     }

@@ -1,11 +1,9 @@
 //! Deletes expired data from growing tables, in transactions small enough for a takeover to wait for.
 
-use crate::admin::storage::sample_counts;
-use crate::collection::admission::expiry;
 use crate::db::pool::run;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
-use crate::monitoring::agent_contacts::{self, CONTACT_RETENTION_DAYS};
+use crate::db::transaction::fenced;
+use crate::registry::entities;
 use crate::{CommitError, Store, Writer, boxed};
 use std::collections::HashMap;
 
@@ -15,8 +13,6 @@ pub(crate) mod manual;
 pub(crate) mod module_ranges;
 pub(crate) mod partitions;
 mod rows;
-#[cfg(feature = "testdb")]
-pub(crate) use partitions::LIST as MONTHS;
 pub(crate) use partitions::create_upcoming as months_ahead;
 
 /// Maximum number of rows per DELETE.
@@ -182,8 +178,6 @@ impl Store {
             ("trun_ledger", RUN_HISTORY, cutoff(INTERNAL_RETENTION_DAYS)),
             ("tchange", CHANGES, cutoff(INTERNAL_RETENTION_DAYS)),
             ("trun_schedule", SCHEDULE, cutoff(INTERNAL_RETENTION_DAYS)),
-            ("tagent_access_hour", agent_contacts::DELETE_EXPIRED, cutoff(CONTACT_RETENTION_DAYS)),
-            ("tsample_count", sample_counts::DELETE_EXPIRED, cutoff(sample_counts::RETENTION_DAYS)),
             ("taudit", AUDIT, cutoff(AUDIT_RETENTION_DAYS)),
             ("tmessage", NOTIFICATIONS, cutoff(NOTIFICATION_RETENTION_DAYS)),
         ];
@@ -199,8 +193,10 @@ impl Store {
                 self.delete(w, table, sql, &[range.start, range.end], &mut purged).await?;
             }
         }
-        let reported = expiry::BY_AGE.map(|(table, sql, days)| (table, sql, cutoff(days)));
-        for (table, sql, limit) in by_age.into_iter().chain(reported) {
+        let declared =
+            entities().flat_map(|entity| entity.expiry).map(|&(table, sql, days)| (table, sql, cutoff(days)));
+        let by_age: Vec<_> = by_age.into_iter().chain(declared).collect();
+        for (table, sql, limit) in by_age {
             if let Some(limit) = limit {
                 self.delete(w, table, sql, &[limit], &mut purged).await?;
             }
@@ -216,7 +212,9 @@ impl Store {
             ("tproblem", PROBLEMS),
             ("tevent_note", NOTES),
         ];
-        for (table, sql) in orphans.into_iter().chain(expiry::ORPHANS) {
+        let orphans: Vec<_> =
+            orphans.iter().chain(entities().flat_map(|entity| entity.orphans)).copied().collect();
+        for (table, sql) in orphans {
             self.delete(w, table, sql, &[], &mut purged).await?;
         }
         let ranges = self.module_ranges().await?;

@@ -3,8 +3,9 @@
 use super::status;
 use crate::db::encryption::key_cache::KeyCache;
 use crate::db::encryption::keys::{self, StoredKey};
+use crate::db::entity::Cascade;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
 use elpis_secrets::{DataKey, WrappingKey};
@@ -66,8 +67,10 @@ async fn activate(
     keys: &[StoredKey],
     supplied: Option<[u8; 32]>,
     now: i64,
-) -> Result<Applied<()>, StoreError> {
-    let key = supplied.map_or_else(DataKey::generate, |bytes| Ok(DataKey::from_bytes(bytes)))?;
+) -> Result<Applied<()>, TxAbort> {
+    let key = supplied
+        .map_or_else(DataKey::generate, |bytes| Ok(DataKey::from_bytes(bytes)))
+        .map_err(StoreError::from)?;
     let existing = keys.iter().find(|stored| stored.id == key.id());
     if existing.is_some_and(|stored| stored.retired.is_none() && stored.key.is_some()) {
         return Ok(applied((), Vec::new()));
@@ -84,9 +87,9 @@ async fn activate(
 }
 
 /// Makes the services read again the credentials that they cached while a key was unreadable.
-async fn reload_services(c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+async fn reload_services(c: &mut MySqlConnection) -> Result<(), TxAbort> {
     sqlx::query(RELOAD_CHECKS).execute(&mut *c).await?;
-    crate::collection::agent_files::set_revision(c).await
+    Cascade::SecretsChanged.run(c).await
 }
 
 /// Sets the time at which encryption is to start.

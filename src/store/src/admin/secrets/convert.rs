@@ -3,9 +3,9 @@
 use super::scan::{self, Cursor, Selection, StoredValue};
 use crate::db::encryption::columns::{self, SecretColumn};
 use crate::db::encryption::keys::{self, StoredKey};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::sha256_hex;
 use sqlx::AssertSqlSafe;
@@ -145,12 +145,11 @@ impl Store {
     }
 
     fn replace_position(&self, position: Position) -> Position {
-        std::mem::replace(&mut self.0.conversion.lock(), position)
+        std::mem::replace(&mut self.0.entities.conversion.lock(), position)
     }
 
     async fn read_data_keys(&self) -> Result<Vec<StoredKey>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the data keys", |c| Ok(keys::read(c).await?))
+        read!(self, "reading the data keys", |c| Ok(keys::read(c).await?))
     }
 
     async fn read_secrets(
@@ -159,8 +158,7 @@ impl Store {
         selection: Selection<'_>,
         cursor: &Cursor,
     ) -> Result<scan::Page, TxAbort> {
-        let mut conn = self.acquire().await?;
-        Ok(run!(conn, "reading stored credentials", |c| {
+        Ok(read!(self, "reading stored credentials", |c| {
             Ok(scan::read_page(c, column, selection, cursor).await?)
         })?)
     }

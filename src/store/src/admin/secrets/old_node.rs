@@ -3,9 +3,9 @@
 
 use crate::admin::secrets::report::system_event;
 use crate::db::encryption::keys;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use sqlx::mysql::MySqlConnection;
@@ -32,7 +32,8 @@ async fn record(c: &mut MySqlConnection, has_old_node: bool, now: i64) -> Result
     keys::lock(c).await?;
     if has_old_node && !is_reported(c).await? {
         let event = system_event(OLD_NODE_WARNING.to_owned(), now);
-        write::events(c, &[Event { severity: Severity::Critical, validated: false, ..event }]).await?;
+        crate::db::events::events(c, &[Event { severity: Severity::Critical, validated: false, ..event }])
+            .await?;
     }
     sqlx::query(SET_OLD_NODE_REPORTED).bind(if has_old_node { "1" } else { "" }).execute(c).await?;
     Ok(())
@@ -42,8 +43,7 @@ impl Store {
     /// Returns whether an event has been raised for a problem that still lasts.
     #[boxed]
     pub async fn is_old_node_reported(&self) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the encryption state", |c| Ok(is_reported(c).await?))
+        read!(self, "reading the encryption state", |c| Ok(is_reported(c).await?))
     }
 
     /// Records whether the problem exists. Its start raises one critical event, however many consoles report it.

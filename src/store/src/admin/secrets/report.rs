@@ -2,9 +2,9 @@
 //! database account cannot read every credential, and events.
 
 use crate::admin::secrets::SecretStatus;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{Applied, Command, CommitError, Store, StoreError, Writer, boxed};
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
@@ -104,7 +104,7 @@ impl<C: Command> Command for WithEvent<C> {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<C::Output>, TxAbort> {
         let applied = self.command.apply(c, now).await?;
         if !applied.affected.is_empty() {
-            write::events(c, &[system_event(self.text.clone(), now)]).await?;
+            crate::db::events::events(c, &[system_event(self.text.clone(), now)]).await?;
         }
         Ok(applied)
     }
@@ -115,8 +115,7 @@ impl Store {
     /// replaces it.
     #[boxed]
     pub async fn encryption_summary(&self) -> Result<Option<EncryptionSummary>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the encryption summary", |c| {
+        read!(self, "reading the encryption summary", |c| {
             let text = sqlx::query_scalar::<_, String>(READ_SUMMARY).fetch_optional(&mut *c).await?;
             Ok(text.and_then(|text| serde_json::from_str(&text).ok()))
         })

@@ -3,7 +3,7 @@
 use super::scan::{self, Cursor, Selection, StoredValue};
 use crate::db::encryption::columns::{self, SecretColumn};
 use crate::db::encryption::keys::{self, StoredKey};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::reads;
 use crate::db::statements::statements;
@@ -149,8 +149,7 @@ impl Store {
     /// Returns whether encryption is on, and when it is to start. Cheap enough for polling.
     #[boxed]
     pub async fn encryption_schedule(&self) -> Result<EncryptionSchedule, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the encryption schedule", |c| {
+        read!(self, "reading the encryption schedule", |c| {
             let (active, retired): (i64, i64) =
                 or_default_before_migration(sqlx::query_as(SCHEDULE).fetch_one(&mut *c).await)?;
             // Read separately, because the start is also scheduled in a database that is not migrated yet.

@@ -1,6 +1,6 @@
 //! The cluster's settings for remote access. They are general settings, and rows of `tconfig`.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::time::{Unit, parse_duration_in};
@@ -110,8 +110,7 @@ impl Store {
     /// Returns the cluster's settings for remote access.
     #[boxed]
     pub async fn remote_settings(&self) -> Result<RemoteSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the remote access settings", |c| Ok(read(c).await?))
+        read!(self, "reading the remote access settings", |c| Ok(read(c).await?))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::admin::access::{check_manageable, update_legacy_flags};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::TOTP_SECRET;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Secret, StoreError};
 use async_trait::async_trait;
 use elpis_access::Access;

@@ -3,10 +3,10 @@
 use super::if_migrated;
 use crate::db::encryption::codec::{Codec, is_unreadable};
 use crate::db::encryption::columns::TOTP_SECRET;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::ungrouped_reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{ScopedStore, Secret, Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -153,15 +153,13 @@ impl Store {
     /// Returns a user's second factors.
     #[boxed]
     pub async fn factors(&self, user: &str) -> Result<UserFactors, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading second factors", |c| Ok(if_migrated(read(c, user).await)?.unwrap_or_default()))
+        read!(self, "reading second factors", |c| Ok(if_migrated(read(c, user).await)?.unwrap_or_default()))
     }
 
     /// Returns the types of all users' second factors, in one query.
     #[boxed]
     pub async fn factor_types(&self) -> Result<FactorTypesByUser, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(String, String)> = run!(conn, "reading the types of second factors", |c| {
+        let rows: Vec<(String, String)> = read!(self, "reading the types of second factors", |c| {
             Ok(if_migrated(sqlx::query_as(FACTOR_TYPES).fetch_all(&mut *c).await)?.unwrap_or_default())
         })?;
         let mut types = FactorTypesByUser::new();
@@ -174,8 +172,7 @@ impl Store {
     /// Returns the ID and the secret of a user's authenticator app, if there is one.
     #[boxed]
     pub async fn totp_secret(&self, user: &str) -> Result<Option<(u32, Secret)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let found: Option<(u32, String)> = run!(conn, "reading an authenticator's secret", |c| {
+        let found: Option<(u32, String)> = read!(self, "reading an authenticator's secret", |c| {
             let row: Option<(u32, String)> =
                 sqlx::query_as(READ_TOTP_SECRET).bind(user).fetch_optional(&mut *c).await?;
             let Some((id, stored)) = row else { return Ok(None) };

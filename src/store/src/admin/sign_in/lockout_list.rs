@@ -2,9 +2,9 @@
 
 use super::{UNKNOWN_USER_PREFIX, if_migrated, require_migrated};
 use crate::admin::access::check_manageable;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_access::Access;
@@ -90,8 +90,7 @@ impl ScopedStore {
     #[boxed]
     pub async fn lockouts(&self, actor: &Access, user: &str, now: i64) -> Result<Vec<Lockout>, StoreError> {
         let allowed_users = self.allowed_users(actor, user).await?;
-        let mut conn = self.store.acquire().await?;
-        let rows: Vec<(String, String, i64)> = run!(conn, "reading lockouts", |c| {
+        let rows: Vec<(String, String, i64)> = read!(self.store, "reading lockouts", |c| {
             let query = sqlx::query_as(LOCKOUTS).bind(now).bind(UNKNOWN_USER_PREFIX.to_string());
             let query =
                 query.bind(user).bind(user).bind(allowed_users.as_deref()).bind(allowed_users.as_deref());

@@ -2,9 +2,9 @@
 
 use super::if_migrated;
 use crate::admin::secrets::report::system_event;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use serde::Serialize;
@@ -92,8 +92,7 @@ impl Store {
     /// Returns the networks and browsers from which a user has signed in recently.
     #[boxed]
     pub async fn known_sources(&self, user: &str, now: i64) -> Result<Vec<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a user's known addresses", |c| {
+        read!(self, "reading a user's known addresses", |c| {
             let query =
                 sqlx::query_scalar::<_, String>(KNOWN_SOURCES).bind(user).bind(now - SOURCE_RETENTION_S);
             Ok(if_migrated(query.fetch_all(&mut *c).await)?.unwrap_or_default())
@@ -154,7 +153,7 @@ impl Store {
         let events =
             [Event { severity: Severity::Warning, validated: false, ..system_event(text.to_owned(), now) }];
         Ok(fenced!(self, w, "raising a lockout event", |c| {
-            write::events(c, &events).await?;
+            crate::db::events::events(c, &events).await?;
             Ok(())
         })?)
     }

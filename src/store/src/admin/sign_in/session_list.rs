@@ -2,9 +2,9 @@
 
 use super::if_migrated;
 use crate::admin::access::{check_manageable, manageable_users};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, split_connection_error};
+use crate::db::transaction::{TxAbort, split_connection_error};
 use crate::{
     Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, Store, StoreError, boxed,
 };
@@ -140,8 +140,7 @@ impl Store {
         allowed_users: Option<&str>,
         now: i64,
     ) -> Result<Vec<SessionRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows = run!(conn, "reading sessions", |c| {
+        let rows = read!(self, "reading sessions", |c| {
             let query = |sql: &'static str| {
                 let query = sqlx::query_as::<_, SessionColumns>(sql).bind(now).bind(user).bind(user);
                 query.bind(allowed_users).bind(allowed_users)
@@ -192,15 +191,14 @@ impl ScopedStore {
         if actor.is_administrator() {
             return Ok(None);
         }
-        let mut conn = self.store.acquire().await?;
-        let names = run!(conn, "reading the managed users", |c| Ok(manageable_users(c, actor, None).await?))?;
+        let names =
+            read!(self.store, "reading the managed users", |c| Ok(manageable_users(c, actor, None).await?))?;
         Ok(Some(serde_json::Value::from_iter(names).to_string()))
     }
 
     /// Fails unless `actor` may manage `user`.
     async fn check_user_filter(&self, actor: &Access, user: &str) -> Result<(), StoreError> {
-        let mut conn = self.store.acquire().await?;
-        let checked = run!(conn, "checking access to a user", |c| {
+        let checked = read!(self.store, "checking access to a user", |c| {
             split_connection_error(check_manageable(c, actor, user).await)
         })?;
         checked.map_err(|abort| match abort {

@@ -4,9 +4,9 @@
 use super::factors::{self, FactorProof};
 use super::{if_migrated, lockouts, require_migrated, settings};
 use crate::db::bulk::truncate;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use sqlx::mysql::MySqlConnection;
 
@@ -168,8 +168,7 @@ impl Store {
     /// Returns the session with this token hash, if it is still valid at `now` and its user exists.
     #[boxed]
     pub async fn session(&self, token: &[u8; 32], now: i64) -> Result<Option<ActiveSession>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a session", |c| Ok(read(c, token, now).await?.map(ActiveSession::from)))
+        read!(self, "reading a session", |c| Ok(read(c, token, now).await?.map(ActiveSession::from)))
     }
 
     /// Restarts a session's idle timeout.

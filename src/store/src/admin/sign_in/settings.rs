@@ -1,10 +1,10 @@
 //! The sign-in settings, which are stored as one JSON value.
 
 use super::require_migrated;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::ungrouped_reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{
     Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError, boxed,
 };
@@ -215,8 +215,7 @@ impl Store {
     /// Returns the sign-in settings.
     #[boxed]
     pub async fn sign_in_settings(&self) -> Result<SignInSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the sign-in settings", |c| Ok(read(c).await?))
+        read!(self, "reading the sign-in settings", |c| Ok(read(c).await?))
     }
 }
 

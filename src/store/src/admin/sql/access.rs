@@ -1,10 +1,11 @@
 //! The settings of SQL access and the account's password, which are stored in `tconfig`.
 
 use super::install::{STATUS_TOKEN, Status};
-use crate::db::pool::run;
+use crate::db::entity::Entity;
+use crate::db::pool::read;
 use crate::db::scoped::reads;
-use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
 use crate::{
     Applied, AuditAction, AuditChange, Command, ScopedStore, Secret, SettingsUpdate, Store, StoreError, boxed,
 };
@@ -31,13 +32,13 @@ statements! {
     SAVE = "INSERT INTO tconfig (token, value) VALUES (?, ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    use crate::DbRole::{Console, Worker};
-    let own = STATEMENTS.iter().filter(|(name, _)| role == Console || (role == Worker && *name == "READ"));
-    own.map(|(name, sql)| (format!("SQL_ACCESS_{name}"), (*sql).to_owned())).collect()
-}
+pub(crate) const ENTITY: Entity = Entity {
+    statements: by_role! {
+        Worker: READ;
+        Console: STATEMENTS;
+    },
+    ..Entity::EMPTY
+};
 
 /// The settings of SQL access.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,8 +176,7 @@ impl Store {
     /// Returns the settings and status of SQL access.
     #[boxed]
     pub async fn sql_access(&self) -> Result<SqlAccess, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the settings of SQL access", |c| {
+        read!(self, "reading the settings of SQL access", |c| {
             let rows: Vec<(String, String)> = sqlx::query_as(READ).fetch_all(&mut *c).await?;
             let schema_problem =
                 Some("the views have not been created yet; this takes up to five minutes".to_owned());

@@ -3,8 +3,10 @@
 //! All data servers update the same row, so each adds its counts only once a minute, as the last statement of a batch.
 //! A crash loses both counts of that minute, which does not bias their ratio.
 
-use crate::db::grants::TablePrivileges;
+use crate::DbRole::{Console, Data, Worker};
+use crate::db::entity::Entity;
 use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::by_role;
 use parking_lot::Mutex;
 use sqlx::mysql::MySqlConnection;
 
@@ -13,8 +15,6 @@ pub(crate) const RETENTION_DAYS: u32 = 7;
 const WRITE_INTERVAL_S: u64 = 60;
 const HOUR_S: i64 = 3600;
 
-pub(crate) const PRIVILEGES: TablePrivileges = &[("tsample_count", ["SIU", "", "SD", "S"])];
-
 const ADD: &str = "INSERT INTO tsample_count (utimestamp, received, unchanged) VALUES (?, ?, ?) \
     ON DUPLICATE KEY UPDATE received=received+VALUES(received), unchanged=unchanged+VALUES(unchanged)";
 const TOTALS: &str = "SELECT CAST(COALESCE(SUM(received), 0) AS UNSIGNED), \
@@ -22,17 +22,16 @@ const TOTALS: &str = "SELECT CAST(COALESCE(SUM(received), 0) AS UNSIGNED), \
 pub(crate) const DELETE_EXPIRED: &str =
     "DELETE FROM tsample_count WHERE utimestamp<? ORDER BY utimestamp LIMIT ?";
 
-/// Returns the name and SQL text of each statement that a role executes.
-#[cfg(feature = "testdb")]
-pub(crate) fn statements_for(role: crate::DbRole) -> Vec<(String, String)> {
-    let sql = match role {
-        crate::DbRole::Data => ADD,
-        crate::DbRole::Network => return Vec::new(),
-        crate::DbRole::Worker => DELETE_EXPIRED,
-        crate::DbRole::Console => TOTALS,
-    };
-    vec![(sql.chars().take(60).collect(), sql.to_owned())]
-}
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tsample_count", &[(Data, "SIU"), (Worker, "SD"), (Console, "S")])],
+    statements: by_role! {
+        Data: ADD;
+        Worker: DELETE_EXPIRED;
+        Console: TOTALS;
+    },
+    expiry: &[("tsample_count", DELETE_EXPIRED, RETENTION_DAYS)],
+    ..Entity::EMPTY
+};
 
 /// Counts of the numeric samples of modules that store their history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

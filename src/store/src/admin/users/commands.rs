@@ -2,11 +2,12 @@
 
 use crate::admin::access::{self, NamedGrant, passwords};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, GroupTargets};
+use crate::db::entity::Cascade;
 use crate::db::error::{DUPLICATE, number};
 use crate::db::named_object::invalid;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Secret, StoreError};
 use async_trait::async_trait;
 use elpis_access::Access;
@@ -132,7 +133,7 @@ impl Command for DeleteUser {
         sqlx::query(END_SESSIONS).bind(name).bind([0_u8; 32].as_slice()).execute(&mut *c).await?;
         passwords::forget_all(c, name).await?;
         crate::admin::api_tokens::delete_for_user(c, name).await?;
-        crate::reporting::share_links::delete_for_user(c, name).await?;
+        Cascade::UserRevoked(name).run(c).await?;
         crate::admin::sign_in::delete_for_user(c, name).await?;
         let mut audit_change = AuditChange::new(AuditAction::Deleted, "user", 0, name);
         audit_change.changes.push(("roles".to_owned(), roles, String::new()));

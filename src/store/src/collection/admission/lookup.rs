@@ -1,12 +1,12 @@
 //! The reads with which a data server decides whether to accept reports, and finds the held reports that are due.
 
 use super::{HeldReport, HeldUsage};
+use crate::db::bulk::{KEYS_PER_QUERY, in_list_sql};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{GROUP_PASSWORD, HELD_REPORT, upload_row};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql};
 use crate::{Secret, Store, StoreError, boxed};
 use elpis_monitor::{GroupId, NewAgentPolicy};
 use sqlx::AssertSqlSafe;
@@ -145,8 +145,7 @@ impl Store {
         &self,
         is_owned: impl Fn(u16) -> bool + Sync,
     ) -> Result<Vec<(u64, HeldReport)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading held reports", |c| Ok(or_default_before_migration(
+        read!(self, "reading held reports", |c| Ok(or_default_before_migration(
             read_released(c, &is_owned).await
         )?))
     }

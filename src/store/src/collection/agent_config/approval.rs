@@ -1,11 +1,11 @@
 //! The policy that decides whether uploads to collections need a second user's approval.
 
 use super::lock;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::normalize_name;
@@ -89,8 +89,7 @@ impl Store {
     /// Returns whether uploads need a second user's approval.
     #[boxed]
     pub async fn collection_policy(&self) -> Result<ApprovalPolicy, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the approval of collections", |c| {
+        read!(self, "reading the approval of collections", |c| {
             let row = or_default_before_migration(sqlx::query_as(POLICY).fetch_optional(c).await)?;
             Ok(row.map(ApprovalPolicy::from_row).unwrap_or_default())
         })

@@ -2,11 +2,11 @@
 
 use super::{lock, publish};
 use crate::collection::agent_files::{self, NewFile};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
@@ -321,8 +321,7 @@ impl Store {
     /// Returns the files of all collections, sorted by collection and name.
     #[boxed]
     pub async fn collection_files(&self) -> Result<Vec<StoredFile>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the collections", |c| Ok(read_files(c).await?))
+        read!(self, "listing the collections", |c| Ok(read_files(c).await?))
     }
 
     /// Returns the content of the active or the pending file of a name.
@@ -333,8 +332,7 @@ impl Store {
         name: &str,
         is_pending: bool,
     ) -> Result<Vec<u8>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a file of a collection", |c| {
+        read!(self, "reading a file of a collection", |c| {
             let query =
                 sqlx::query_scalar::<_, Vec<u8>>(CONTENT).bind(collection).bind(name).bind(is_pending);
             query.fetch_optional(c).await?.ok_or_else(|| not_found(collection, name, is_pending))
@@ -349,8 +347,7 @@ impl Store {
         name: &str,
         limit: u32,
     ) -> Result<(Vec<String>, u64), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the agents that use a collection", |c| {
+        read!(self, "listing the agents that use a collection", |c| {
             let active = sqlx::query_scalar::<_, i64>(IS_ACTIVE).bind(collection).bind(name);
             if or_default_before_migration(active.fetch_one(&mut *c).await)? == 0 {
                 Err(not_found(collection, name, false))
@@ -370,8 +367,7 @@ impl Store {
         agent: &str,
         sha256: &str,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a file for an agent", |c| {
+        read!(self, "reading a file for an agent", |c| {
             Ok(sqlx::query_scalar::<_, Vec<u8>>(AGENT_CONTENT)
                 .bind(agent)
                 .bind(sha256)

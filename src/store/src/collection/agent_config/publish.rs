@@ -7,7 +7,7 @@ use crate::collection::agent_files::{self, NewFile};
 use crate::db::encryption::codec::{Codec, is_unreadable};
 use crate::db::encryption::columns::{AGENT_CONFIG, config_row};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_agent_protocol::remote_config::{self, CollectionFile, MAX_ENCRYPTED_BYTES, RemoteConfig};
 use elpis_agent_protocol::{EncryptionKey, SigningKey, sha256_hex};
 use md5::{Digest, Md5};

@@ -3,7 +3,7 @@
 use super::{AgentConfigRow, ConfigVersion};
 use crate::collection::agent_files::Upload;
 use crate::db::command::agent_scope::group_of_name;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::{ScopedStore, StoreError};
 
 /// Declares reads whose first argument is an agent's name.
@@ -30,8 +30,8 @@ impl ScopedStore {
         if self.scope.is_all() {
             return Ok(());
         }
-        let mut conn = self.store.acquire().await?;
-        let group: u32 = run!(conn, "reading an agent's group", |c| Ok(group_of_name(c, name).await?))?;
+        let group: u32 =
+            read!(self.store, "reading an agent's group", |c| Ok(group_of_name(c, name).await?))?;
         if self.scope.contains(group) { Ok(()) } else { Err(StoreError::NotFound(format!("agent {name}"))) }
     }
 }

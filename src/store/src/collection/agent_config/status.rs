@@ -1,11 +1,11 @@
 //! What an agent should run, and what it reports that it runs.
 
 use super::publish::encrypted_file_name;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, ScopedStore, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::messages::ConfigStatus;
 use serde_json::json;
@@ -133,15 +133,13 @@ impl Store {
     /// Returns the state of an agent's remote configuration.
     #[boxed]
     pub async fn agent_config(&self, agent: &str) -> Result<AgentConfigRow, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a remote configuration", |c| Ok(read(c, agent).await?))
+        read!(self, "reading a remote configuration", |c| Ok(read(c, agent).await?))
     }
 
     /// Returns the encrypted configuration that is published for an enrolled agent.
     #[boxed]
     pub async fn encrypted_agent_config(&self, agent: &str) -> Result<Option<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an encrypted configuration", |c| {
+        read!(self, "reading an encrypted configuration", |c| {
             let query = sqlx::query_scalar::<_, Vec<u8>>(OFFER).bind(encrypted_file_name(agent)).bind(agent);
             Ok(query.fetch_optional(c).await?.map(|ascii| String::from_utf8_lossy(&ascii).into_owned()))
         })

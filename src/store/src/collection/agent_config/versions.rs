@@ -6,10 +6,10 @@ use crate::collection::agent_files;
 use crate::db::command::{CommandScope, GroupTargets, agent_scope, denied};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{AGENT_CONFIG, config_row};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_agent_protocol::remote_config::MAX_TEXT_BYTES;
@@ -282,8 +282,7 @@ impl Store {
     /// Returns the stored versions of an agent's configuration, the newest first.
     #[boxed]
     pub async fn agent_config_versions(&self, agent: &str) -> Result<Vec<ConfigVersion>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the versions of a remote configuration", |c| {
+        read!(self, "listing the versions of a remote configuration", |c| {
             let rows: Vec<(u32, String, String, i64, String)> =
                 or_default_before_migration(sqlx::query_as(VERSIONS).bind(agent).fetch_all(&mut *c).await)?;
             let (mut versions, mut codec) = (Vec::new(), Codec::default());
@@ -299,7 +298,10 @@ impl Store {
     /// Returns the text of a version of an agent's configuration. It may contain passwords.
     #[boxed]
     pub async fn agent_config_text(&self, agent: &str, version: u32) -> Result<Option<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a version of a remote configuration", |c| Ok(read_text(c, agent, version).await?))
+        read!(
+            self,
+            "reading a version of a remote configuration",
+            |c| Ok(read_text(c, agent, version).await?)
+        )
     }
 }

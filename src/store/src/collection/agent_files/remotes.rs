@@ -2,10 +2,10 @@
 
 use super::{IndexRow, published_file, text};
 use crate::collection::agent_config::md5_hex;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -58,8 +58,7 @@ impl Store {
     /// Returns the files of a sync remote.
     #[boxed]
     pub async fn sync_remote_files(&self, remote: u32) -> Result<RemoteFiles, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the files of a sync remote", |c| {
+        read!(self, "reading the files of a sync remote", |c| {
             let sent = sqlx::query_as::<_, (Vec<u8>, String)>(SENT).bind(remote).fetch_all(&mut *c).await;
             let Some(sent) = or_default_before_migration(sent.map(Some))? else {
                 return Ok(RemoteFiles::default());

@@ -4,10 +4,10 @@
 use crate::collection::agent_config::md5_hex;
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{UPLOADED_CONFIG, upload_row};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::sha256_hex;
 use serde_json::json;
@@ -40,10 +40,8 @@ statements! {
 
 /// Returns the statements of [`Store::save_agent_uploads`].
 #[cfg(feature = "testdb")]
-pub(super) fn save_statements() -> [(String, String); 3] {
-    let insert = format!("{INSERT}VALUES (?,?,?,?,?,?){ON_DUPLICATE}");
-    [("UPLOADERS", UPLOADERS), ("TOTAL_BYTES", TOTAL_BYTES), ("SAVE_UPLOADS", &insert)]
-        .map(|(name, sql)| (name.to_owned(), sql.to_owned()))
+pub(super) fn save_statements() -> Vec<String> {
+    vec![UPLOADERS.to_owned(), TOTAL_BYTES.to_owned(), format!("{INSERT}VALUES (?,?,?,?,?,?){ON_DUPLICATE}")]
 }
 
 /// The last configuration file that was uploaded in an agent's name. It may contain passwords.
@@ -149,8 +147,7 @@ impl Store {
     /// Returns the last configuration file that was uploaded in the name of an agent.
     #[boxed]
     pub async fn agent_upload(&self, agent: &str) -> Result<Option<Upload>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an uploaded configuration", |c| Ok(read_upload(c, agent).await?))
+        read!(self, "reading an uploaded configuration", |c| Ok(read_upload(c, agent).await?))
     }
 
     /// Stores the uploads of existing agents, each in place of the agent's previous one. Returns an outcome for each.

@@ -2,10 +2,10 @@
 
 use crate::db::columns::Reader;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, find_group};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::format::{count_of, ellipsize};
@@ -123,8 +123,7 @@ impl Store {
     /// Returns the pending, approved and rejected senders, in this order and then by name.
     #[boxed]
     pub async fn agents_in_review(&self) -> Result<Vec<PendingAgentRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the pending agents", |c| {
+        read!(self, "reading the pending agents", |c| {
             let rows = or_default_before_migration(sqlx::query(PENDING).fetch_all(&mut *c).await)?;
             Ok(rows.iter().map(pending_row).collect::<Result<Vec<_>, _>>()?)
         })
@@ -133,8 +132,7 @@ impl Store {
     /// Returns the number of agents that wait for a decision.
     #[boxed]
     pub async fn count_undecided_agents(&self) -> Result<u64, StoreError> {
-        let mut conn = self.acquire().await?;
-        let count: i64 = run!(conn, "counting the pending agents", |c| {
+        let count: i64 = read!(self, "counting the pending agents", |c| {
             Ok(or_default_before_migration(sqlx::query_scalar(COUNT_PENDING).fetch_one(&mut *c).await)?)
         })?;
         Ok(count.unsigned_abs())

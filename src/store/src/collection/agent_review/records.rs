@@ -1,9 +1,9 @@
 //! Reads of what an agent's reports carry besides samples: log lines, inventory and changes of address.
 
-use crate::db::pool::run;
+use crate::db::like::contains_pattern;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::monitoring::queries::contains_pattern;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 
@@ -111,8 +111,7 @@ impl Store {
     /// Returns the sections of an agent's inventory, sorted by name.
     #[boxed]
     pub async fn inventory_sections(&self, agent: AgentId) -> Result<Vec<InventorySectionRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(String, i64, u64)> = run!(conn, "reading the inventory", |c| {
+        let rows: Vec<(String, i64, u64)> = read!(self, "reading the inventory", |c| {
             Ok(or_default_before_migration(sqlx::query_as(SECTIONS).bind(agent.0).fetch_all(&mut *c).await)?)
         })?;
         Ok(rows
@@ -129,8 +128,7 @@ impl Store {
         agent: AgentId,
         section: &str,
     ) -> Result<Option<Vec<String>>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let data: Option<String> = run!(conn, "reading an inventory section", |c| {
+        let data: Option<String> = read!(self, "reading an inventory section", |c| {
             let query = sqlx::query_scalar(SECTION_DATA).bind(agent.0).bind(section);
             Ok(or_default_before_migration(query.fetch_optional(&mut *c).await)?)
         })?;
@@ -140,8 +138,7 @@ impl Store {
     /// Returns the changes of an agent's reported address, newest first.
     #[boxed]
     pub async fn address_history(&self, agent: AgentId) -> Result<Vec<AddressChangeRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(i64, String, String)> = run!(conn, "reading address changes", |c| {
+        let rows: Vec<(i64, String, String)> = read!(self, "reading address changes", |c| {
             Ok(or_default_before_migration(
                 sqlx::query_as(ADDRESS_CHANGES).bind(agent.0).fetch_all(&mut *c).await,
             )?)

@@ -1,7 +1,7 @@
 //! Events about requests that the console refuses before they reach a data server.
 
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, Writer, boxed};
 
 statements! {

@@ -4,13 +4,14 @@ mod plan;
 
 use super::{Host, Task, decode, hosts, known_agents, tasks};
 use crate::admin::credentials;
-use crate::collection::checks::default_agent;
 use crate::collection::policies::{TemplateGrant, assign_templates};
 use crate::db::agent_overrides;
+use crate::db::changes::write::record_change;
 use crate::db::command::{CommandScope, denied, json_ids};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::agents::create::{add_modules_to, insert_agents, record_change};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::commands::default_agent;
+use crate::monitoring::agents::create::{add_modules_to, insert_agents};
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::check::definition;

@@ -11,7 +11,7 @@ use crate::db::command::{CommandScope, DEFAULT_GROUP, denied, json_ids, writable
 use crate::db::named_object::{explain_duplicate, invalid, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::setting::apply_changes;
@@ -298,14 +298,6 @@ impl Command for IgnoreHosts {
             affected: if hosts.is_empty() { Vec::new() } else { vec![change] },
         })
     }
-}
-
-/// Describes the first tasks of a group.
-pub(crate) async fn names_in_group(
-    c: &mut MySqlConnection,
-    group: GroupId,
-) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.0).fetch_all(c).await)
 }
 
 /// Returns the names of the tasks that use a credential. A task that the caller may not see is not named.

@@ -3,7 +3,7 @@
 
 use super::{Task, decode};
 use crate::db::command::json_ids;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
 use crate::db::statements::statements;
@@ -187,15 +187,13 @@ impl Store {
     /// Returns a task's hosts, sorted by address.
     #[boxed]
     pub async fn discovered_hosts(&self, task: &Task) -> Result<Vec<Host>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing discovered hosts", |c| Ok(list(c, task.id, self.scope()).await?))
+        read!(self, "listing discovered hosts", |c| Ok(list(c, task.id, self.scope()).await?))
     }
 
     /// Returns the number of hosts in each state, by the ID of their task.
     #[boxed]
     pub async fn discovered_host_counts(&self) -> Result<HashMap<u32, HostCounts>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(u32, i64, String)> = run!(conn, "counting discovered hosts", |c| {
+        let rows: Vec<(u32, i64, String)> = read!(self, "counting discovered hosts", |c| {
             let query = sqlx::query_as(COUNTS).bind_scope(self.scope()).bind_scope(self.scope());
             Ok(or_default_before_migration(query.fetch_all(c).await)?)
         })?;

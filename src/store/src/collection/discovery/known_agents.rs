@@ -1,7 +1,7 @@
 //! Reads the agents of all groups with every address by which discovery can recognize them.
 
 use super::{HostSummary, decode};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
@@ -55,7 +55,6 @@ impl Store {
     /// Returns all agents, for matching them with discovered hosts.
     #[boxed]
     pub async fn known_agents(&self) -> Result<Vec<KnownAgent>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the addresses of agents", |c| Ok(load(c).await?))
+        read!(self, "reading the addresses of agents", |c| Ok(load(c).await?))
     }
 }

@@ -5,7 +5,7 @@ use crate::admin::credentials::{self, Credential, CredentialSet};
 use crate::db::command::json_ids;
 use crate::db::pool::run;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{AuditContext, CommitError, Scope, Store, StoreError, Writer, boxed};
 use elpis_monitor::AgentId;
 use elpis_monitor::format::ellipsize;

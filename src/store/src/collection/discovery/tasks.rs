@@ -2,11 +2,11 @@
 
 use super::{TaskSettings, decode};
 use crate::db::command::{CommandScope, json_ids};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{AuditAction, AuditChange, Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
 use elpis_monitor::format::ellipsize;
@@ -237,15 +237,13 @@ impl Store {
     /// Returns the discovery tasks, sorted by name.
     #[boxed]
     pub async fn discovery_tasks(&self) -> Result<Vec<Task>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing the discovery tasks", |c| Ok(list(c, self.scope()).await?))
+        read!(self, "listing the discovery tasks", |c| Ok(list(c, self.scope()).await?))
     }
 
     /// Returns the discovery task with this name.
     #[boxed]
     pub async fn discovery_task(&self, name: &str) -> Result<Task, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a discovery task", |c| {
+        read!(self, "reading a discovery task", |c| {
             let query = sqlx::query(BY_NAME).bind(name.trim()).bind_scope(self.scope());
             let row = or_default_before_migration(query.fetch_optional(c).await)?;
             Ok(Task::from_row(&row.ok_or_else(|| not_found(name))?)?)

@@ -2,10 +2,10 @@
 
 use crate::db::encryption::codec::{Codec, is_unreadable};
 use crate::db::encryption::columns::{ENDPOINT_BUNDLE, SIGNING_KEY};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Secret, Store, StoreError, Writer, boxed};
 use elpis_agent_protocol::SigningKey;
 use sqlx::mysql::MySqlConnection;
@@ -94,7 +94,6 @@ impl Store {
     /// Returns the cluster's keys for enrolled agents, or `None` if they have not been created yet.
     #[boxed]
     pub async fn agent_authority(&self) -> Result<Option<Authority>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the enrollment keys", |c| read_authority(c).await)
+        read!(self, "reading the enrollment keys", |c| read_authority(c).await)
     }
 }

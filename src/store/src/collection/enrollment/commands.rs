@@ -8,7 +8,7 @@ use crate::db::bulk::truncate;
 use crate::db::command::{CommandScope, GroupTargets, agent_scope};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer, boxed,
 };

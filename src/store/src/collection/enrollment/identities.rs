@@ -2,7 +2,7 @@
 
 use crate::db::columns::Reader;
 use crate::db::command::agent_scope::group_of_name;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -92,8 +92,7 @@ impl Store {
     /// Returns the active or revoked identity with this name.
     #[boxed]
     pub async fn identity(&self, name: &str) -> Result<Option<Identity>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an agent identity", |c| {
+        read!(self, "reading an agent identity", |c| {
             let is_visible = self.scope().is_all() || self.scope().contains(group_of_name(c, name).await?);
             Ok(read_identity(c, name).await?.filter(|_| is_visible))
         })
@@ -102,7 +101,6 @@ impl Store {
     /// Returns the active or revoked identity with this key.
     #[boxed]
     pub async fn identity_by_key(&self, key: &PublicKey) -> Result<Option<Identity>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an agent identity", |c| Ok(read_by_key(c, key).await?))
+        read!(self, "reading an agent identity", |c| Ok(read_by_key(c, key).await?))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::identities::{Identity, identity, identity_columns};
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
@@ -70,8 +70,7 @@ impl Store {
         filter: &IdentityFilter,
     ) -> Result<(Vec<IdentityRow>, u64), StoreError> {
         let search = filter.search.trim().to_lowercase();
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing agent identities", |c| {
+        read!(self, "listing agent identities", |c| {
             let query = sqlx::query(LIST)
                 .bind(filter.token)
                 .bind(&search)

@@ -3,10 +3,10 @@
 use super::authority::{self, Authority};
 use crate::db::columns::Reader;
 use crate::db::command::{CommandScope, GroupTargets, top_group};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
@@ -135,16 +135,14 @@ impl Store {
     /// Returns all enrollment tokens, newest first.
     #[boxed]
     pub async fn enrollment_tokens(&self) -> Result<Vec<Token>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let tokens: Vec<Token> = run!(conn, "reading the enrollment tokens", |c| Ok(read_all(c).await?))?;
+        let tokens: Vec<Token> = read!(self, "reading the enrollment tokens", |c| Ok(read_all(c).await?))?;
         Ok(tokens.into_iter().filter(|token| self.scope().contains(token.group.0)).collect())
     }
 
     /// Returns the token with this secret, whatever its state.
     #[boxed]
     pub async fn enrollment_token(&self, secret: &Secret) -> Result<Option<Token>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an enrollment token", |c| Ok(read_by_secret(c, secret).await?))
+        read!(self, "reading an enrollment token", |c| Ok(read_by_secret(c, secret).await?))
     }
 }
 

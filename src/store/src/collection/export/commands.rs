@@ -3,14 +3,14 @@
 mod parse;
 
 use crate::StoreError;
+use crate::admin::settings::parse::parse_certificates;
 use crate::collection::export::{ExportTarget, ExportTargetRow, MAX_EXPORT_TARGETS};
-use crate::collection::sync::commands::parse_certificates;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, lookup, setting};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::EXPORT_SECRET;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::export::Protocol;
 use elpis_monitor::setting::{

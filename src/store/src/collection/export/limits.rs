@@ -1,10 +1,10 @@
 //! Measures the queues, and drops the oldest rows of those that exceed their limits.
 
 use crate::admin::secrets::report::system_event;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{fenced, write};
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::{Event, Severity};
 use serde_json::{Value, json};
@@ -124,8 +124,7 @@ impl Store {
     }
 
     async fn measure_export_queues(&self, now: i64) -> Result<BTreeMap<u32, Queue>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "measuring the export queues", |c| {
+        read!(self, "measuring the export queues", |c| {
             let mut queues: BTreeMap<u32, Queue> = BTreeMap::new();
             // The sizes are read first, so that the rows of a new target are not taken for those of a deleted one.
             let sizes: Option<Vec<SizeRow>> =
@@ -163,7 +162,7 @@ impl Store {
                 sqlx::query(COUNT_DROPPED).bind(samples).bind(target).execute(&mut *c).await?;
                 let claim = sqlx::query(CLAIM_EVENT).bind(now).bind(target).bind(now - EVENT_INTERVAL_S);
                 if claim.execute(&mut *c).await?.rows_affected() > 0 {
-                    write::events(c, &[queue.drop_event(now)]).await?;
+                    crate::db::events::events(c, &[queue.drop_event(now)]).await?;
                 }
             }
             Ok(rows)

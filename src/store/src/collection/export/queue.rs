@@ -7,9 +7,9 @@ use super::limits::{delete_rows, oldest_rows};
 use super::pack::unpack;
 use crate::db::bulk::truncate;
 use crate::db::command::json_ids;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::export::{EXPORTED_AGENT_VERSION, QueueEntry, Series, Tally};
 use elpis_monitor::{ModuleId, ModuleType};
@@ -67,8 +67,7 @@ impl Store {
     /// Returns the oldest rows of a target's queue.
     #[boxed]
     pub async fn export_queue_head(&self, target: u32) -> Result<QueueHead, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an export queue", |c| {
+        read!(self, "reading an export queue", |c| {
             let (mut head, mut samples, mut bytes) = (QueueHead::default(), 0, 0);
             for row in oldest_rows(c, target).await? {
                 head.rows.push(row.id);

@@ -1,9 +1,9 @@
 //! Which modules data servers queue for which target.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::monitoring::alerts::{GROUP_TREE, with_descendants};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::alert::Scope;
@@ -35,8 +35,7 @@ impl Store {
     /// Returns the modules of all targets, including paused ones.
     #[boxed]
     pub async fn export_selection(&self) -> Result<ExportSelection, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the exported modules", |c| {
+        read!(self, "reading the exported modules", |c| {
             let rows: Vec<(u32, String, String, String, i64)> =
                 or_default_before_migration(sqlx::query_as(SELECTIONS).fetch_all(&mut *c).await)?;
             let has_groups = rows.iter().any(|(_, groups, ..)| groups != "[]");

@@ -5,7 +5,7 @@ use crate::db::columns::Reader;
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::EXPORT_SECRET;
 use crate::db::encryption::placeholder::require_readable;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -265,16 +265,17 @@ pub(crate) async fn read(c: &mut MySqlConnection) -> Result<Vec<ExportTargetRow>
 pub(crate) async fn names_in_group(
     c: &mut MySqlConnection,
     group: GroupId,
-) -> Result<Vec<String>, sqlx::Error> {
-    or_default_before_migration(sqlx::query_scalar(NAMES_IN_GROUP).bind(group.to_string()).fetch_all(c).await)
+) -> Result<Vec<String>, StoreError> {
+    Ok(or_default_before_migration(
+        sqlx::query_scalar(NAMES_IN_GROUP).bind(group.to_string()).fetch_all(c).await,
+    )?)
 }
 
 impl Store {
     /// Returns all export targets, sorted by name.
     #[boxed]
     pub async fn export_targets(&self) -> Result<Vec<ExportTargetRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the export targets", |c| Ok(Box::pin(read(c)).await?))
+        read!(self, "reading the export targets", |c| Ok(Box::pin(read(c)).await?))
     }
 }
 

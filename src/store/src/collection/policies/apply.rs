@@ -7,7 +7,7 @@ use crate::db::bulk::{Binder, Bulk};
 use crate::db::command::json_ids;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::monitoring::agents::create::add_modules_to;
 use crate::monitoring::agents::delete::delete_modules;
 use crate::monitoring::alerts::bump_revision;
@@ -194,7 +194,7 @@ async fn write_plans(
     write_items(c, agents, created).await?;
     write_memberships(c, agents).await?;
     let events: Vec<Event> = agents.iter().filter_map(|agent| vanished_rows_event(agent, now)).collect();
-    write::events(c, &events).await?;
+    crate::db::events::events(c, &events).await?;
     let stale = agents.iter().flat_map(|agent| agent.stale_walks().map(|key| (agent.id, key)));
     super::walks::delete(c, &stale.collect::<Vec<_>>()).await?;
     Ok(true)

@@ -5,7 +5,7 @@ use super::commands::{MAX_MEMBERS, MAX_NAME_CHARS, require_credentials};
 use super::{Assignment, Values};
 use crate::db::command::CommandScope;
 use crate::db::named_object::invalid;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{AuditAction, AuditChange, StoreError};
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::{AgentId, normalize_name};

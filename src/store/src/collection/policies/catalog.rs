@@ -9,7 +9,7 @@ use crate::db::keep_alive::KeepAlive;
 use crate::db::named_object::{explain_duplicate, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Scope, StoreError};
 use elpis_monitor::{AgentId, normalize_name};
 use elpis_templates::{AssignedTemplate, Membership, Policy, Template};

@@ -10,7 +10,7 @@ use crate::db::command::{
     CommandScope, GroupTargets, find_group, name_unavailable, top_group, writable_group,
 };
 use crate::db::named_object::{Audited, invalid, parse_name};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;

@@ -6,7 +6,7 @@ use super::state::read_agents;
 use super::{PolicySpec, SavePolicy};
 use crate::collection::templates::{SaveTemplate, TemplateRow};
 use crate::db::command::{CommandScope, GroupTargets};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, Command, StoreError};
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;

@@ -1,7 +1,7 @@
 //! Which policies are not fully applied, for self-monitoring.
 
 use super::catalog::Definition;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -29,8 +29,7 @@ impl Store {
     /// Returns the state of each enabled policy.
     #[boxed]
     pub async fn policy_health(&self) -> Result<Vec<PolicyHealth>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the state of policies", |c| {
+        read!(self, "reading the state of policies", |c| {
             let rows: Vec<(u32, String, bool, bool, bool)> =
                 or_default_before_migration(sqlx::query_as(HEALTH).fetch_all(&mut *c).await)?;
             let mut policies = Vec::new();

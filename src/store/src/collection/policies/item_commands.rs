@@ -7,7 +7,7 @@ use super::state::read_managed_module;
 use crate::db::command::{CommandScope, GroupTargets, writable_agent};
 use crate::db::named_object::invalid;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::modules::commands::update_modules;
 use crate::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, StoreError};
 use async_trait::async_trait;

@@ -10,11 +10,11 @@ use crate::db::command::{GroupTargets, json_ids};
 use crate::db::encryption::modules::decrypt_modules;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::named_object::invalid;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::scoped_reads;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::modules::commands::update_modules;
 use crate::{
     Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError, boxed,
@@ -115,8 +115,7 @@ impl Store {
     /// Returns the local changes to the checks of all policies, sorted by agent and check.
     #[boxed]
     pub async fn policy_overrides(&self) -> Result<Vec<ExportedOverride>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the overrides of policies", |c| Box::pin(read_overrides(c, self.scope())).await)
+        read!(self, "reading the overrides of policies", |c| Box::pin(read_overrides(c, self.scope())).await)
     }
 }
 

@@ -7,7 +7,7 @@ use super::state::{BATCH_AGENTS, PlannedAgent, PolicySet, read_agents};
 use super::{PolicySpec, Removal, SavePolicy};
 use crate::collection::templates;
 use crate::db::pool::run;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Command, CommitError, ScopedStore, StoreError, boxed};
 use elpis_monitor::setting::SettingChange;
 use elpis_monitor::setting::compat::current_name;

@@ -4,7 +4,7 @@ use super::PolicySpec;
 use super::catalog::{Catalog, StoredPolicy, from_json};
 use super::commands::to_spec;
 use super::state::{read_agents, read_managed_module};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope, scoped_reads};
 use crate::db::statements::statements;
@@ -178,8 +178,7 @@ fn setting_origins(module: &Module, item: &Item) -> Vec<SettingOrigin> {
 
 impl Store {
     async fn policy_catalog(&self) -> Result<Catalog, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading policies", |c| Catalog::load(c).await)
+        read!(self, "reading policies", |c| Catalog::load(c).await)
     }
 
     /// Returns the visible agents of the policies in a range of IDs.
@@ -286,8 +285,7 @@ impl Store {
         limit: u32,
     ) -> Result<Vec<PolicyItem>, StoreError> {
         let id = self.policy_catalog().await?.visible_policy(name, self.scope())?.id;
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(u32, String, String)> = run!(conn, "reading the modules of a policy", |c| {
+        let rows: Vec<(u32, String, String)> = read!(self, "reading the modules of a policy", |c| {
             let query = sqlx::query_as(ITEMS).bind(id).bind(exceptions_only).bind_scope(self.scope());
             Ok(query.bind(limit).fetch_all(&mut *c).await?)
         })?;

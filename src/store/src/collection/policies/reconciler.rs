@@ -3,7 +3,7 @@
 use super::catalog::Catalog;
 use super::state::{AgentDirectory, BATCH_AGENTS, PlannedAgent, PolicySet, read_agents};
 use super::walks::{DueWalk, WalkId, WalkSchedule};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::{Changes, CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::AgentId;
 use elpis_templates::{ItemState, TableRow};
@@ -121,8 +121,7 @@ impl Reconciler {
         if self.compared.as_ref().is_some_and(|(_, at)| (now - at).abs() < COMPARE_INTERVAL_S) {
             return Ok(());
         }
-        let mut conn = self.store.acquire().await?;
-        let agents = run!(conn, "reading agents", |c| Ok(read_agents(c).await?))?;
+        let agents = read!(self.store, "reading agents", |c| Ok(read_agents(c).await?))?;
         if let Some((before, _)) = &self.compared {
             let changed = agents.values().filter(|agent| before.get(&agent.id) != Some(agent));
             self.queue.changed.extend(changed.map(|agent| agent.id));

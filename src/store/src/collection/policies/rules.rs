@@ -3,25 +3,20 @@
 use super::Values;
 use super::catalog::{Catalog, StoredPolicy};
 use crate::db::command::CommandScope;
-use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::load_alerting;
+use crate::monitoring::alerts::rules::AGENTS_PREFIX;
 use crate::monitoring::alerts::rules::commands::lock_rule_settings;
 use crate::{AuditChange, Command, DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, StoreError};
-use elpis_monitor::alert::Rule;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::apply_changes;
 use elpis_templates::{Policy, merge, setting_values};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-
-const AGENTS_PREFIX: &str = "policy:";
+use std::collections::BTreeMap;
 
 statements! {
-    POLICY_AGENTS = "SELECT p.name, CAST(a.name AS CHAR) FROM tpolicy p STRAIGHT_JOIN tpolicy_agent m ON m.id_policy=p.id \
-        JOIN tagent a ON a.id_agent=m.id_agent WHERE CONCAT('policy:', p.name) IN (SELECT agents FROM talert_templates)";
     SET_RULES = "UPDATE tpolicy SET rules=? WHERE id=?";
 }
 
@@ -36,27 +31,6 @@ pub(super) struct RuleLink {
 
 /// A policy's rules, by their names in its templates.
 pub(super) type RuleLinks = BTreeMap<String, RuleLink>;
-
-/// Gives each rule that refers to a policy the names of that policy's agents.
-pub(crate) async fn resolve_policy_agents(
-    c: &mut MySqlConnection,
-    rules: &mut [Rule],
-) -> Result<(), sqlx::Error> {
-    if !rules.iter().any(|rule| rule.scope.agents.starts_with(AGENTS_PREFIX)) {
-        return Ok(());
-    }
-    let rows: Vec<(String, String)> =
-        or_default_before_migration(sqlx::query_as(POLICY_AGENTS).fetch_all(c).await)?;
-    let mut agents = HashMap::<String, BTreeSet<String>>::new();
-    for (policy, agent) in rows {
-        agents.entry(policy.to_lowercase()).or_default().insert(agent);
-    }
-    for scope in rules.iter_mut().map(|rule| &mut rule.scope) {
-        let policy = scope.agents.strip_prefix(AGENTS_PREFIX);
-        scope.policy_agents = policy.and_then(|name| agents.get(&name.to_lowercase())).cloned();
-    }
-    Ok(())
-}
 
 /// Returns all settings of each rule that a policy wants. The first template that has a name defines the rule.
 fn wanted_rules(policy: &Policy, group: &str) -> Result<BTreeMap<String, Values>, String> {

@@ -4,10 +4,10 @@ use super::catalog::{Catalog, lock_revision};
 use super::rules::{pending_rules, sync_rules};
 use crate::admin::secrets::report::system_event;
 use crate::db::command::CommandScope;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer};
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::{Event, GroupId, Severity};
@@ -70,7 +70,7 @@ async fn write_status(
         }
     }
     sqlx::query(SET_ERRORS).bind(json!(changed).to_string()).execute(&mut *c).await?;
-    write::events(c, &events).await?;
+    crate::db::events::events(c, &events).await?;
     sqlx::query(MARK_APPLIED).bind(now).execute(&mut *c).await?;
     sqlx::query(DELETE_RELEASED).execute(&mut *c).await?;
     Ok(())
@@ -79,8 +79,7 @@ async fn write_status(
 impl Store {
     /// Returns the revision of the policies and a checksum of the group tree; `None` = the schema is not migrated yet.
     pub(super) async fn policy_version(&self) -> Result<Option<(u64, u64)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading policies", |c| Ok(or_default_before_migration(
+        read!(self, "reading policies", |c| Ok(or_default_before_migration(
             sqlx::query_as(VERSION).fetch_optional(c).await
         )?))
     }

@@ -5,7 +5,7 @@ use crate::admin::{credentials, pinning};
 use crate::db::bulk::{Binder, Bulk};
 use crate::db::pool::run;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Scope, Store, StoreError, Writer};
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::format::ellipsize;

@@ -3,7 +3,7 @@
 use super::summary;
 use crate::db::bulk::truncate;
 use crate::db::command::AuditChange;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
@@ -57,8 +57,7 @@ impl Store {
     /// such entries.
     #[boxed]
     pub async fn search_audit_secrets(&self, after: u64) -> Result<Option<AuditSearch>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "searching the audit log for secrets", |c| {
+        read!(self, "searching the audit log for secrets", |c| {
             let last: Result<u64, _> = sqlx::query_scalar(LAST_ID).fetch_one(&mut *c).await;
             let end = or_default_before_migration(last)?.min(after.saturating_add(IDS_PER_SEARCH));
             if end <= after {
@@ -76,7 +75,7 @@ impl Store {
     /// Replaces an audit log entry's summary and detail.
     #[boxed]
     pub async fn erase_audit_secrets(&self, w: &Writer, entry: &ErasedAuditEntry) -> Result<(), CommitError> {
-        Ok(crate::ingest::batch::fenced!(self, w, "erasing secrets from the audit log", |c| {
+        Ok(crate::db::transaction::fenced!(self, w, "erasing secrets from the audit log", |c| {
             let query = sqlx::query(REWRITE).bind(truncate(&entry.summary, 16_000)).bind(&entry.detail);
             query.bind(entry.id).execute(&mut *c).await?;
             Ok(())

@@ -5,8 +5,7 @@ use crate::db::command::{AuditAction, AuditChange, json_ids};
 use crate::db::encryption::modules::decrypt_modules;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::modules::commands::HIDDEN_VALUE;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::AgentSettings;
 use elpis_monitor::setting::{AGENT_SETTINGS, Setting, module_settings};
 use sqlx::mysql::MySqlConnection;
@@ -98,3 +97,6 @@ pub(super) async fn add_to_created(
     }
     Ok(())
 }
+
+/// What responses contain in place of a value that may be a secret. Submitting it leaves the value unchanged.
+pub const HIDDEN_VALUE: &str = "(hidden)";

@@ -5,7 +5,7 @@ use super::{json_ids, lookup};
 use crate::StoreError;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::{AgentId, GroupId};
 use sqlx::mysql::MySqlConnection;

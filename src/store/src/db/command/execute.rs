@@ -2,7 +2,7 @@
 
 use super::{Applied, Command, CommandResult, GroupTargets};
 use crate::db::audit::{self, AuditContext};
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer};
 use futures_util::future::BoxFuture;
 use sqlx::mysql::MySqlConnection;

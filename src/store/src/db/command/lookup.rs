@@ -5,7 +5,7 @@ use super::scope::CommandScope;
 use crate::StoreError;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::{AgentId, GroupId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 

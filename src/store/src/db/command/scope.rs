@@ -4,7 +4,6 @@
 //! share treat an object outside its view as missing, so both cases produce the same error, and they check the rows that
 //! the transaction reads anyway.
 
-use crate::admin::pinning::ClusterNodes;
 use crate::{Scope, StoreError};
 use elpis_access::{Access, Permission};
 use std::sync::Arc;
@@ -112,4 +111,13 @@ pub(crate) fn denied(reason: &str) -> StoreError {
 /// Returns the error for a name that an object outside the caller's view has.
 pub(crate) fn name_unavailable(name: &str) -> StoreError {
     StoreError::Conflict(format!("name: {name:?} is not available; choose another name"))
+}
+
+/// The nodes to which a command may pin checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterNodes {
+    /// The names of the cluster's members.
+    pub names: Vec<String>,
+    /// Whether all members respect pins. Nodes of earlier versions would run pinned checks themselves.
+    pub supports_pins: bool,
 }

@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 
 /// The validation times that result from a batch, in Unix seconds.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Validations {
+pub(super) struct Validations {
     /// The validation time of each event in the batch, if it is validated.
-    pub(crate) by_event: Vec<Option<i64>>,
+    pub(super) by_event: Vec<Option<i64>>,
     /// The validation time for each module's stored events that are still new.
-    pub(crate) modules: BTreeMap<ModuleId, i64>,
+    pub(super) modules: BTreeMap<ModuleId, i64>,
     /// The validation time for each agent's stored "no data" events.
-    pub(crate) agents: BTreeMap<AgentId, i64>,
+    pub(super) agents: BTreeMap<AgentId, i64>,
 }
 
-pub(crate) fn validations(events: &[Event]) -> Validations {
+pub(super) fn validations(events: &[Event]) -> Validations {
     let mut result = Validations { by_event: vec![None; events.len()], ..Validations::default() };
     // Iterate backwards, so that the maps always hold the next validating event.
     for (event, validated_at) in events.iter().zip(&mut result.by_event).rev() {

@@ -1,20 +1,20 @@
 //! The statements of a batch, executed in the same order by all writers.
 
-use super::{AgentUpdate, Batch, ModuleUpdate, Row, TxAbort, map_duplicate_key};
+use super::{AgentUpdate, Batch, ModuleUpdate, Row};
 use crate::StoreError;
 use crate::db::bulk::{finite, truncate};
+use crate::db::changes::write::RESCHEDULE;
+use crate::db::events::events;
 use crate::db::statements::statements;
 use crate::db::states::Contact;
-use elpis_monitor::{AgentId, Event, ModuleId, ModuleState, StatusCounts, Value};
+use crate::db::states::write::{MAX_TEXT_CHARS, StateRow, counts, states};
+use crate::db::transaction::{TxAbort, map_duplicate_key};
+use elpis_monitor::{AgentId, ModuleId, StatusCounts, Value};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, BTreeSet};
 
-mod tables;
-use tables::{
-    BASES, CLEAR_FORCED, CONTACTS, COUNTS, EVENTS, NUMBERS, NUMBERS_WITHOUT_ORDINAL, REPORTS, STATES, TEXTS,
-};
-#[cfg(feature = "testdb")]
-pub(crate) use tables::{job_statements, operator_statements, result_statements, sql_texts};
+pub(crate) mod tables;
+use tables::{BASES, CLEAR_FORCED, CONTACTS, NUMBERS, NUMBERS_WITHOUT_ORDINAL, REPORTS, TEXTS};
 
 statements! {
     INSERT_RUNS = "INSERT INTO trun_ledger (writer, incarnation, number, session, utimestamp, executions, first_slot, \
@@ -44,24 +44,10 @@ statements! {
         m.module_interval=COALESCE(v.iv, m.module_interval), m.min_warning=COALESCE(v.wl, m.min_warning), \
         m.max_warning=COALESCE(v.wu, m.max_warning), m.min_critical=COALESCE(v.cl, m.min_critical), \
         m.max_critical=COALESCE(v.cu, m.max_critical)";
-    /// Records the checks whose slots an agent update moves. Must run before the agent rows are updated.
-    RESCHEDULE = "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) \
-        SELECT m.id_agent_module, ?, IF(COALESCE(v.di, a.disabled)=1 OR m.disabled=1, 0, IF(m.module_interval>0, \
-        m.module_interval, IF(COALESCE(v.iv, a.`interval`)>0, COALESCE(v.iv, a.`interval`), 300))) \
-        FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', iv INT UNSIGNED PATH '$.n', \
-        di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
-        JOIN tagent_module m ON m.id_agent=a.id_agent AND m.id_module=2 AND m.delete_pending=0 AND m.cron_interval='' \
-        WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
     RECORD_CHANGES = "INSERT INTO tchange (shard, kind, id, utimestamp) SELECT a.shard, 1, a.id_agent, UNIX_TIMESTAMP() \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', iv INT UNSIGNED PATH '$.n', \
         di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
-    VALIDATE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
-        STRAIGHT_JOIN tevent e FORCE INDEX (module_status) ON e.id_agent_module=v.id AND e.status=0 \
-        SET e.status=1, e.ack_utimestamp=v.t";
-    VALIDATE_NO_DATA = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
-        STRAIGHT_JOIN tevent e FORCE INDEX (agent) ON e.id_agent=v.id AND e.id_agent_module=0 AND e.status=0 \
-        AND e.event_type='going_unknown' SET e.status=1, e.ack_utimestamp=v.t";
 }
 
 /// A batch sorted in key order, computed once for all attempts.
@@ -223,7 +209,7 @@ impl<'a> Prepared<'a> {
         }
         crate::monitoring::agents::info::write(c, &self.b.agent_infos, self.missed_infos).await?;
         CLEAR_FORCED.run(c, &self.clear_forced, |_| 8, |q, module| q.add(module.0)).await?;
-        crate::monitoring::agents::create::schedule(c, &self.b.schedules).await?;
+        crate::db::changes::write::schedule(c, &self.b.schedules).await?;
         events(c, &self.b.events).await?;
         Box::pin(self.b.status_history.write(c)).await?;
         crate::monitoring::alerts::write(c, &self.b.alerts).await?;
@@ -277,110 +263,6 @@ fn runs(b: &Batch, list_runs: bool) -> Vec<(String, crate::collection::run_histo
         )
     });
     std::iter::once(own).chain(others).collect()
-}
-
-/// Maximum length of a stored text value, in characters.
-const MAX_TEXT_CHARS: usize = 1 << 20;
-
-/// A module state with its module and agent.
-pub(crate) type StateRow<'a> = (ModuleId, AgentId, &'a ModuleState);
-
-/// Writes state rows, which must be sorted by key.
-pub(crate) async fn states(c: &mut MySqlConnection, states: &[StateRow<'_>]) -> Result<(), sqlx::Error> {
-    STATES
-        .run(
-            c,
-            states,
-            |(_, _, state)| state.data.len() + state.last_error.len() + 150,
-            |q, (module, agent, s)| {
-                q.add(module.0);
-                q.add(agent.0);
-                q.add(truncate(&s.data, MAX_TEXT_CHARS));
-                for status in [s.status, s.known_status, s.last_status, s.last_known_status] {
-                    q.add(status as u8);
-                }
-                q.add(s.status_changes);
-                q.add(s.utimestamp);
-                q.add(s.timestamp);
-                q.add(s.last_execution_try);
-                q.add(s.last_try);
-                q.add(s.current_interval);
-                q.add(s.ff_start_utimestamp);
-                q.add(s.ff_normal);
-                q.add(s.ff_warning);
-                q.add(s.ff_critical);
-                q.add(s.last_status_change);
-                q.add(s.last_unknown_update);
-                q.add(s.warning_count);
-                q.add(truncate(&s.last_error, 500));
-                q.add(s.last_slot);
-            },
-        )
-        .await
-}
-
-/// Applies counter deltas, which must be sorted by key.
-pub(crate) async fn counts(
-    c: &mut MySqlConnection,
-    counts: &[(AgentId, StatusCounts)],
-) -> Result<(), sqlx::Error> {
-    let saturate = |n: i64| i32::try_from(n).unwrap_or(if n < 0 { i32::MIN } else { i32::MAX });
-    COUNTS
-        .run(
-            c,
-            counts,
-            |_| 64,
-            |q, (agent, change)| {
-                q.add(agent.0);
-                for n in [
-                    change.normal,
-                    change.critical,
-                    change.warning,
-                    change.unknown,
-                    change.not_init,
-                    change.fired,
-                ] {
-                    q.add(saturate(n));
-                }
-            },
-        )
-        .await
-}
-
-/// Inserts events in order. An event that validates earlier events also validates those before it in the same
-/// batch.
-pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<(), sqlx::Error> {
-    let crate::db::events::validation::Validations { by_event, modules, agents } =
-        crate::db::events::validation::validations(events);
-    if !agents.is_empty() {
-        let agents: Vec<(u32, i64)> = agents.into_iter().map(|(agent, time)| (agent.0, time)).collect();
-        sqlx::query(VALIDATE_NO_DATA).bind(serde_json::json!(agents).to_string()).execute(&mut *c).await?;
-    }
-    if !modules.is_empty() {
-        let modules: Vec<(u32, i64)> = modules.into_iter().map(|(module, time)| (module.0, time)).collect();
-        sqlx::query(VALIDATE).bind(serde_json::json!(modules).to_string()).execute(&mut *c).await?;
-    }
-    let rows: Vec<(&Event, Option<i64>)> = events.iter().zip(by_event).collect();
-    EVENTS
-        .run(
-            c,
-            &rows,
-            |(e, _)| e.text.len() + e.data.len() + 100,
-            |q, (e, validated_at)| {
-                q.add(e.agent.0);
-                q.add(e.module.0);
-                q.add(e.group.0);
-                q.add(u8::from(validated_at.is_some()));
-                q.add(e.utimestamp);
-                q.add(validated_at.unwrap_or(0));
-                q.add(e.event_type.name());
-                q.add(e.severity as u8);
-                q.add(truncate(&e.text, 2000));
-                q.add(truncate(&e.data, 2000));
-                q.add(e.status as u8);
-            },
-        )
-        .await
 }
 
 fn agents_json(agents: &[AgentUpdate]) -> (&'static str, String, usize) {

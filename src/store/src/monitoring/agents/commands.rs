@@ -1,9 +1,8 @@
 //! Commands that add agents manually and change their settings.
 
-use super::create::record_change;
 use crate::StoreError;
-use crate::collection::checks::default_agent;
 use crate::db::agent_overrides;
+use crate::db::changes::write::record_change;
 use crate::db::columns::{self, Reader};
 use crate::db::command::lookup::{self, ensure_no_cycle};
 use crate::db::command::{
@@ -11,7 +10,7 @@ use crate::db::command::{
     denied, json_ids,
 };
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, write};
+use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::{LOCK, insert_agent};
 use crate::monitoring::custom_fields;
 use crate::monitoring::modules::commands::AGENTS;
@@ -275,7 +274,7 @@ pub(crate) async fn update_agents(
     if !agents.is_empty() {
         let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
         // Must run before the update, because it reads the old values.
-        sqlx::query(write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
+        sqlx::query(crate::db::changes::write::RESCHEDULE).bind(now).bind(&json).execute(&mut *c).await?;
         let exposed = if moved.is_empty() {
             None
         } else {
@@ -340,4 +339,18 @@ fn to_json(a: &Agent) -> Value {
         "qu": u8::from(a.quiet), "iu": u8::from(a.ignore_unknown), "ca": u8::from(a.cascade_protection), "cu": a.custom_id,
         "os": a.os,
     })
+}
+
+/// Returns a default agent with this name, for agents that are created for a check or by an operator.
+pub(crate) fn default_agent(name: &str, now: i64) -> Agent {
+    Agent {
+        name: name.to_owned(),
+        alias: name.to_owned(),
+        address: name.to_owned(),
+        group: lookup::DEFAULT_GROUP,
+        interval_s: 300,
+        os: 10,
+        last_contact: now,
+        ..Agent::default()
+    }
 }

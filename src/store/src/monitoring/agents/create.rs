@@ -1,15 +1,15 @@
 //! Creates agents and modules, many in one transaction.
 
-use crate::db::bulk::{Binder, Bulk, truncate};
+use crate::db::bulk::{Binder, Bulk, KEYS_PER_QUERY, in_list_sql, pad_keys, truncate};
+use crate::db::changes::write::{CHANGES, SCHEDULE, record_change, schedule};
 use crate::db::columns::{
     self, MODULE_PLACEHOLDERS, Reader, agent_columns, bind_module, module_columns, module_names,
 };
 use crate::db::encryption::modules::{decrypt_modules, encrypt_modules};
 use crate::db::error::{DUPLICATE, number};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::{MAX_CONFLICT_RETRIES, TxAbort, fenced, write};
-use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
+use crate::db::transaction::{MAX_CONFLICT_RETRIES, TxAbort, fenced};
 use crate::{CommitError, LoadedAgent, Store, StoreError, Writer, boxed};
 use elpis_monitor::{
     Agent, AgentId, Event, EventType, Module, ModuleId, ModuleState, Severity, Shard, StatusCounts,
@@ -55,23 +55,9 @@ pub(crate) const COUNT_ROWS: Bulk = Bulk {
     idempotent: true,
 };
 
-pub(crate) const CHANGES: Bulk = Bulk {
-    head: "INSERT INTO tchange (shard, kind, id, utimestamp) VALUES ",
-    row: "(?,1,?,UNIX_TIMESTAMP())",
-    tail: "",
-    idempotent: false,
-};
-
 pub(crate) const MODULES: Bulk = Bulk {
     head: concat!("INSERT INTO tagent_module (", module_names!(), ") VALUES "),
     row: MODULE_PLACEHOLDERS,
-    tail: "",
-    idempotent: false,
-};
-
-pub(crate) const SCHEDULE: Bulk = Bulk {
-    head: "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) VALUES ",
-    row: "(?,?,?)",
     tail: "",
     idempotent: false,
 };
@@ -194,8 +180,7 @@ impl Store {
     /// Returns the id of the agent with this name.
     #[boxed]
     pub async fn agent_id_by_name(&self, name: &str) -> Result<Option<AgentId>, StoreError> {
-        let mut conn = self.acquire().await?;
-        let id: Option<u32> = run!(conn, "looking up an agent", |c| {
+        let id: Option<u32> = read!(self, "looking up an agent", |c| {
             Ok(sqlx::query_scalar(AGENT_ID_BY_NAME).bind(name).fetch_optional(&mut *c).await?)
         })?;
         Ok(id.map(AgentId))
@@ -299,7 +284,7 @@ pub(crate) async fn insert_agents(
         COUNT_ROWS.run(c, &new, |_| 8, |q, agent| q.add(agent.id.0)).await?;
         record_change(c, new.iter().copied()).await?;
         let events: Vec<Event> = new.iter().map(|agent| new_agent_event(agent, by, now)).collect();
-        write::events(c, &events).await?;
+        crate::db::events::events(c, &events).await?;
     }
     let id = |agent: &Agent| existing.get(name_key(&agent.name)).map(|stored| stored.id);
     let ids: Option<Vec<AgentId>> = agents.iter().map(id).collect();
@@ -355,19 +340,6 @@ fn bind_agent(q: &mut Binder, a: &&Agent) {
     q.add(a.last_contact);
     q.add(a.last_remote_contact);
     q.add(Shard::of_agent(&a.name).number());
-}
-
-/// Records a change for each agent, so that the servers reload the agent and its modules.
-pub(crate) async fn record_change<'a>(
-    c: &mut MySqlConnection,
-    agents: impl Iterator<Item = &'a Agent>,
-) -> Result<(), sqlx::Error> {
-    let rows: Vec<(u16, u32)> = agents.map(|agent| (agent.shard().number(), agent.id.0)).collect();
-    let bind = |q: &mut Binder, (shard, id): &(u16, u32)| {
-        q.add(*shard);
-        q.add(*id);
-    };
-    CHANGES.run(c, &rows, |_| 16, bind).await
 }
 
 /// Inserts the modules that do not exist yet. Returns each module with `true` if it was inserted.
@@ -464,7 +436,7 @@ async fn init_modules(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i
     let mut states: Vec<_> = new.iter().map(|(a, m)| (m.id, a.id, ModuleState::new(m))).collect();
     states.sort_by_key(|s| s.0);
     let rows: Vec<_> = states.iter().map(|(module, agent, state)| (*module, *agent, state)).collect();
-    write::states(c, &rows).await?;
+    crate::db::states::write::states(c, &rows).await?;
     let (mut counts, mut agents) = (BTreeMap::<AgentId, StatusCounts>::new(), BTreeMap::new());
     for (agent, module) in new {
         agents.insert(agent.id, *agent);
@@ -473,32 +445,13 @@ async fn init_modules(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i
             counts.add(ModuleState::new(module).status, 1);
         }
     }
-    write::counts(c, &counts.into_iter().collect::<Vec<_>>()).await?;
+    crate::db::states::write::counts(c, &counts.into_iter().collect::<Vec<_>>()).await?;
     let checks = new.iter().filter(|(_, module)| module.is_check());
     let checks: Vec<_> =
         checks.map(|(agent, module)| (module.id, now, run_interval_s(agent, module))).collect();
     schedule(c, &checks).await?;
     record_change(c, agents.into_values()).await?;
     Ok(())
-}
-
-/// Records from when each check runs, and its interval in seconds (0 = not scheduled).
-pub(crate) async fn schedule(
-    c: &mut MySqlConnection,
-    rows: &[(ModuleId, i64, u32)],
-) -> Result<(), sqlx::Error> {
-    SCHEDULE
-        .run(
-            c,
-            rows,
-            |_| 24,
-            |q, (module, from, interval)| {
-                q.add(module.0);
-                q.add(*from);
-                q.add(*interval);
-            },
-        )
-        .await
 }
 
 /// Returns the seconds between a check's slots as the run history expects them; 0 = the check does not run at

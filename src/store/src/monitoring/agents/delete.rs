@@ -1,17 +1,18 @@
 //! Commands that delete modules and agents. They disappear from the console immediately; their stored samples
 //! expire with the retention period.
 
-use super::create::record_change;
 use crate::StoreError;
 use crate::admin::credentials::usage::forget_checks;
 use crate::db::audit::values;
+use crate::db::changes::write::{record_change, schedule};
 use crate::db::columns::{self, Reader};
 use crate::db::command::{
     Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, agent_scope, json_ids,
 };
+use crate::db::entity::Cascade;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, write};
-use crate::monitoring::agents::create::{COUNT_ROW, LOCK, schedule};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::create::{COUNT_ROW, LOCK};
 use crate::monitoring::modules::commands::{AGENTS, REQUEST_RECOUNT, STATES};
 use async_trait::async_trait;
 use elpis_monitor::{Agent, AgentId, ModuleId, Status, StatusCounts};
@@ -91,7 +92,7 @@ pub(crate) async fn delete_modules(
         }
     }
     sqlx::query(DELETE_LISTED_STATES).bind(&ids).execute(&mut *c).await?;
-    write::counts(c, &counts.into_iter().collect::<Vec<_>>()).await?;
+    crate::db::states::write::counts(c, &counts.into_iter().collect::<Vec<_>>()).await?;
     // The data server may commit one more change to a module within the next second, so the purge job recounts these
     // agents' modules.
     let agent_ids = json_ids(rows.iter().map(|(_, agent, ..)| *agent));
@@ -172,9 +173,7 @@ impl Command for DeleteAgent {
         sqlx::query(DELETE_AGENT).bind(agent.0).execute(&mut *c).await?;
         schedule(c, &schedule_ends).await?;
         // The identity remains, so that the name stays protected. The purge job deletes logs and inventory.
-        crate::collection::agent_review::delete_agent(c, &name).await?;
-        crate::collection::agent_config::delete_agent(c, &name, now).await?;
-        crate::remote::forget_agent(c, agent).await?;
+        Cascade::AgentDeleted { id: agent, name: &name, now }.run(c).await?;
         Ok(Applied::single(
             (),
             AuditChange::new(AuditAction::Deleted, "agent", agent.0, &alias).with_values(values),

@@ -2,12 +2,11 @@
 //! rolling update, a newer version may run against a database without the table and then continues without
 //! it.
 
-use crate::db::bulk::Bulk;
+use crate::db::bulk::{Bulk, KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{AgentId, AgentInfo};
 use parking_lot::Mutex;
@@ -135,14 +134,13 @@ impl Store {
     /// Returns whether this agent's information could not be written and must be submitted again. Clears the
     /// flag.
     pub fn take_missed_info(&self, agent: AgentId) -> bool {
-        self.0.missed_infos.take(agent)
+        self.0.entities.missed_infos.take(agent)
     }
 
     /// Returns the information that an agent has reported.
     #[boxed]
     pub async fn agent_info(&self, agent: AgentId) -> Result<AgentInfo, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading agent information", |c| {
+        read!(self, "reading agent information", |c| {
             match sqlx::query(AGENT_INFO).bind(agent.0).fetch_optional(&mut *c).await {
                 Ok(row) => Ok(row.as_ref().map(read).transpose()?.map(|(_, info)| info).unwrap_or_default()),
                 Err(error) if is_schema_outdated(&error) => Ok(AgentInfo::default()),

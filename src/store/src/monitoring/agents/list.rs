@@ -1,13 +1,12 @@
 //! Reads for the agent list. All agents are read with few columns, so that they can be sorted naturally and counted
 //! exactly by group.
 
-use crate::db::columns::{self, Reader};
+use crate::db::columns::Reader;
+use crate::db::like::contains_pattern;
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
-use crate::monitoring::queries::rows::{
-    self, FiredCounts, agent, agents, counts, fired, module, modules, severity,
-};
-use crate::monitoring::queries::{contains_pattern, read};
+use crate::monitoring::queries::rows::{self};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{Agent, AgentId, GroupId, RollupStatus, StatusCounts};
 use sqlx::mysql::MySqlRow;

@@ -1,8 +1,7 @@
 //! Reads the aggregates of stored samples that alert rules test.
 
-use crate::db::bulk::placeholders;
-use crate::db::pool::run;
-use crate::ingest::load::pad_keys;
+use crate::db::bulk::{pad_keys, placeholders};
+use crate::db::pool::read;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::alert::{Aggregate, SampleSummary};
@@ -58,8 +57,7 @@ impl Store {
         (from, to): (i64, i64),
     ) -> Result<HashMap<ModuleId, f64>, StoreError> {
         let ids: Vec<u32> = modules.iter().map(|module| module.0).collect();
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading aggregates", |c| {
+        read!(self, "reading aggregates", |c| {
             let query = sqlx::query_as(VALUES_AT_START).bind(from - LOOKBACK_S).bind(from);
             let carried: Vec<(u32, Option<f64>)> =
                 query.bind(serde_json::Value::from(ids.clone()).to_string()).fetch_all(&mut *c).await?;

@@ -1,7 +1,7 @@
 //! Cascade protection: finds the agents whose alerts are suppressed while their parent is down or their sync remote is
 //! failing.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -36,8 +36,7 @@ impl Store {
     /// returns the agents behind failing sync remotes. The result is empty while nothing suppresses an agent.
     #[boxed]
     pub async fn cascade(&self) -> Result<HashMap<AgentId, CascadeNode>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading alert dependencies", |c| {
+        read!(self, "reading alert dependencies", |c| {
             let fired: Vec<(u32, u32, String, String)> =
                 match sqlx::query_as(FIRED_BY_PARENTS).fetch_all(&mut *c).await {
                     Err(error) if is_schema_outdated(&error) => Vec::new(),

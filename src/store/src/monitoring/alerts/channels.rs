@@ -12,7 +12,7 @@ use crate::db::owner;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::{
     NotificationChannel, NotificationKind, bump_revision, channel_access, enqueue_notifications,
     load_alerting, read_channels,

@@ -3,7 +3,7 @@
 pub(crate) mod commands;
 pub(crate) mod scope;
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
 use crate::{Scope, Store, StoreError, boxed};
@@ -111,8 +111,7 @@ impl Store {
     /// Returns all compound alerts, ordered by name.
     #[boxed]
     pub async fn compounds(&self) -> Result<Vec<CompoundAlert>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading compound alerts", |c| {
+        read!(self, "reading compound alerts", |c| {
             match read_all(c).await {
                 Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 result => Ok(result?),
@@ -124,8 +123,7 @@ impl Store {
     /// condition was deleted.
     #[boxed]
     pub async fn compound_states(&self) -> Result<Vec<(ModuleId, Option<bool>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the states of compound alerts", |c| {
+        read!(self, "reading the states of compound alerts", |c| {
             let rows: Vec<ElementRow> = match sqlx::query_as(ELEMENT_STATES).fetch_all(&mut *c).await {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),
                 rows => rows?,

@@ -5,7 +5,7 @@ use super::compound::commands::PutCompound;
 use super::rules::commands::PutRule;
 use crate::StoreError;
 use crate::db::command::{Applied, AuditAction, Command, GroupTargets};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::{compounds, load_alerting};
 use async_trait::async_trait;
 use elpis_monitor::normalize_name;

@@ -3,26 +3,26 @@
 mod validate;
 
 use super::channels;
+use crate::admin::settings::SET_DELIVERY;
+use crate::admin::settings::parse::parse_optional_url;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, setting};
 use crate::db::encryption::codec::{Codec, is_unreadable};
 use crate::db::encryption::columns::DELIVERY;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::SmtpRelay;
-use elpis_monitor::channel::{Mailbox, ascii_host, parse_url};
+use elpis_monitor::channel::{Mailbox, ascii_host};
 use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, check_length, parse_line};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 
 statements! {
     READ_DELIVERY = "SELECT token, value FROM tdelivery WHERE token NOT LIKE 'certificate:%'";
-    SET_DELIVERY = "INSERT INTO tdelivery (token, value) SELECT v.token, v.value FROM JSON_TABLE(?, '$[*]' COLUMNS \
-        (token VARCHAR(100) PATH '$.t', value TEXT PATH '$.v')) v ON DUPLICATE KEY UPDATE value=v.value";
 }
 
 /// The delivery settings. An empty field is not set.
@@ -82,15 +82,6 @@ impl DeliverySettings {
 /// Returns whether a setting is stored encrypted. The heartbeat URL usually contains a token.
 fn is_credential(setting: &Setting<DeliverySettings>) -> bool {
     setting.field_type == FieldType::Secret || setting.name == "heartbeat"
-}
-
-/// Parses an optional URL.
-pub(crate) fn parse_optional_url(input: &str) -> Result<String, String> {
-    let url = parse_line(input, 500)?;
-    if !url.is_empty() {
-        parse_url(&url)?;
-    }
-    Ok(url.trim_end_matches('/').to_owned())
 }
 
 /// The delivery settings, named as in `tdelivery`. Stored values are read with the same parsers, so checks
@@ -272,8 +263,7 @@ impl Store {
     /// Returns the delivery settings.
     #[boxed]
     pub async fn delivery_settings(&self) -> Result<DeliverySettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the delivery settings", |c| Ok(read(c).await?))
+        read!(self, "reading the delivery settings", |c| Ok(read(c).await?))
     }
 }
 

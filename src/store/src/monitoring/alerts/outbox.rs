@@ -10,10 +10,10 @@ use crate::db::bulk::truncate;
 use crate::db::columns::Reader;
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{CHANNEL_SECRET, CHANNEL_TARGET};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, NotificationKind, Secret, Store, StoreError, Writer, boxed};
 use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::{AgentId, ModuleId};
@@ -299,8 +299,7 @@ impl Store {
     /// Returns all channels, ordered by name.
     #[boxed]
     pub async fn channels(&self) -> Result<Vec<NotificationChannel>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading notification channels", |c| {
+        read!(self, "reading notification channels", |c| {
             match read_channels(c, CHANNELS).await {
                 Err(error) if is_schema_outdated(&error) => Ok(Vec::new()),
                 channels => Ok(channels?),
@@ -391,8 +390,7 @@ impl Store {
             return Ok(BTreeMap::new());
         }
         let ids = serde_json::Value::from(ids).to_string();
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading notifications", |c| {
+        read!(self, "reading notifications", |c| {
             let query = sqlx::query_as::<_, (u64, i64)>(OBSOLETE).bind(&ids);
             let rows = query.bind(now_ms.div_euclid(1000)).bind(now_ms).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().collect())

@@ -4,8 +4,8 @@
 pub(crate) mod commands;
 
 use crate::db::columns::Reader;
-use crate::db::pool::run;
-use crate::db::schema_state::is_schema_outdated;
+use crate::db::pool::read;
+use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::{
@@ -13,7 +13,7 @@ use elpis_monitor::alert::{
 };
 use elpis_monitor::{GroupId, Severity};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Increments the revision. Must run with every change to the data that this module reads.
 pub(crate) const BUMP_REVISION: &str = "INSERT INTO tconfig (token, value) VALUES ('alerts_revision', '1') \
@@ -30,6 +30,8 @@ statements! {
         field3_recovery FROM talert_template_fields";
     MIN_INTERVALS = "SELECT id_alert_action, action_threshold FROM talert_action_intervals";
     GROUP_TREE = "SELECT id_group, parent, disabled FROM tgroup";
+    POLICY_AGENTS = "SELECT p.name, CAST(a.name AS CHAR) FROM tpolicy p STRAIGHT_JOIN tpolicy_agent m ON m.id_policy=p.id \
+        JOIN tagent a ON a.id_agent=m.id_agent WHERE CONCAT('policy:', p.name) IN (SELECT agents FROM talert_templates)";
 }
 
 /// Increments the alerting revision, so that the data servers reload rules and downtimes.
@@ -158,7 +160,7 @@ pub(crate) async fn load_alerting(
         Err(error) if is_schema_outdated(&error) => {}
         added => added?,
     }
-    crate::collection::policies::resolve_policy_agents(c, &mut rules).await?;
+    crate::monitoring::alerts::rules::resolve_policy_agents(c, &mut rules).await?;
     Ok(Some(AlertingConfig {
         revision,
         rules,
@@ -176,8 +178,7 @@ impl Store {
     /// Returns the rules and downtimes; `None` = unchanged since the `known` revision.
     #[boxed]
     pub async fn alerting(&self, known: Option<u64>) -> Result<Option<AlertingConfig>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading alert rules", |c| {
+        read!(self, "reading alert rules", |c| {
             match load_alerting(c, known).await {
                 Err(StoreError::Sql(error)) if is_schema_outdated(&error) => Ok(None),
                 result => result,
@@ -185,6 +186,29 @@ impl Store {
         })
     }
 }
+
+/// Gives each rule that refers to a policy the names of that policy's agents.
+pub(crate) async fn resolve_policy_agents(
+    c: &mut MySqlConnection,
+    rules: &mut [Rule],
+) -> Result<(), sqlx::Error> {
+    if !rules.iter().any(|rule| rule.scope.agents.starts_with(AGENTS_PREFIX)) {
+        return Ok(());
+    }
+    let rows: Vec<(String, String)> =
+        or_default_before_migration(sqlx::query_as(POLICY_AGENTS).fetch_all(c).await)?;
+    let mut agents = HashMap::<String, BTreeSet<String>>::new();
+    for (policy, agent) in rows {
+        agents.entry(policy.to_lowercase()).or_default().insert(agent);
+    }
+    for scope in rules.iter_mut().map(|rule| &mut rule.scope) {
+        let policy = scope.agents.strip_prefix(AGENTS_PREFIX);
+        scope.policy_agents = policy.and_then(|name| agents.get(&name.to_lowercase())).cloned();
+    }
+    Ok(())
+}
+
+pub(crate) const AGENTS_PREFIX: &str = "policy:";
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! Counts the agents and modules that a downtime or an alert rule applies to, with the matching rules of the data server.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::monitoring::modules::list::{deleted_ids, unpack_names};
 use crate::{Store, StoreError, boxed};
@@ -167,8 +167,7 @@ impl Store {
     /// Counts the agents and modules in a downtime's scope. The subgroups of its first group are included.
     #[boxed]
     pub async fn scope_coverage(&self, scope: &Scope) -> Result<ScopeCoverage, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "counting the modules of a downtime", |c| {
+        read!(self, "counting the modules of a downtime", |c| {
             let groups = super::rules::subtree(c, scope.groups.first().map_or(0, |group| group.0)).await?;
             Ok(read(c, &Scope { groups, ..scope.clone() }, self.scope()).await?)
         })

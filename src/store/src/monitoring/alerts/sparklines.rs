@@ -2,7 +2,7 @@
 //! dispatcher is about to send.
 
 use crate::db::bulk::placeholders;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::graph::{Graph, GraphBuilder, Window};
@@ -42,8 +42,7 @@ impl Store {
         let ids: BTreeSet<u32> = modules.iter().take(MAX_MODULES).map(|module| module.0).collect();
         let Some(last) = ids.last().copied() else { return Ok(HashMap::new()) };
         let (from, to) = window.span();
-        let mut conn = self.acquire().await?;
-        let rows: Vec<(u32, i64, Option<f64>)> = run!(conn, "reading samples for sparklines", |c| {
+        let rows: Vec<(u32, i64, Option<f64>)> = read!(self, "reading samples for sparklines", |c| {
             let json = serde_json::Value::from_iter(ids.iter().copied()).to_string();
             let query =
                 sqlx::query_as(AssertSqlSafe(samples_sql())).bind(from - LOOKBACK_S).bind(from).bind(json);

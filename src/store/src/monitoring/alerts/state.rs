@@ -1,9 +1,8 @@
 //! The state of alerts, acknowledgements, and the notifications that a batch queues.
 
-use crate::db::bulk::{Binder, Bulk};
+use crate::db::bulk::{Binder, Bulk, KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::db::columns::Reader;
 use crate::db::schema_state::is_schema_outdated;
-use crate::ingest::load::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use elpis_monitor::alert::{
     Acknowledgement, AlertKey, AlertPayload, AlertState, Counters, Notification, StoredAlerts,
 };

@@ -1,10 +1,9 @@
 //! Reads everything that the availability of some modules depends on.
 
 use super::disabled::read_periods;
-use crate::db::bulk::placeholders;
+use crate::db::bulk::{pad_keys, placeholders};
 use crate::db::pool::run;
 use crate::db::schema_state::or_default_before_migration;
-use crate::ingest::load::pad_keys;
 use crate::monitoring::alerts::{GROUP_TREE, with_descendants};
 use crate::{CompactionSettings, ModuleRow, Retention, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::alert::{Downtime, Scope};

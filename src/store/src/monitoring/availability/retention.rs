@@ -2,11 +2,11 @@
 
 use super::write::{MODULES_PER_DELETE, module_conditions};
 use crate::admin::retention::purge::module_ranges::ModuleRange;
+use crate::db::bulk::pad_keys;
 use crate::db::pool::run;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
-use crate::ingest::load::pad_keys;
+use crate::db::transaction::fenced;
 use crate::{CommitError, PurgeOutcome, Store, Writer};
 use std::sync::LazyLock;
 

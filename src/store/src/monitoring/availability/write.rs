@@ -1,7 +1,7 @@
 //! Writes the data behind availability figures. Until a rolling update has created the tables, nothing is recorded.
 
+use crate::db::bulk::pad_keys;
 use crate::db::schema_state::or_default_before_migration;
-use crate::ingest::load::pad_keys;
 use elpis_monitor::{ModuleId, Status};
 use serde_json::json;
 use sqlx::AssertSqlSafe;

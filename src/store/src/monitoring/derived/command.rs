@@ -1,11 +1,12 @@
 //! Commands that save and delete derived modules.
 
 use super::{DerivedModule, inputs, names, not_found};
+use crate::db::changes::write::record_change;
 use crate::db::command::{CommandScope, GroupTargets, denied, top_group, writable_agent, writable_group};
 use crate::db::named_object::{Audited, invalid, parse_name, require_table};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
-use crate::monitoring::agents::create::{add_modules, record_change};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::create::add_modules;
 use crate::{
     AddAgent, Applied, AuditAction, AuditChange, Command, DeleteModule, Scope, SetModules, SettingsUpdate,
     StoreError,

@@ -3,7 +3,7 @@
 use crate::db::columns::Reader;
 use crate::db::command::json_ids;
 use crate::db::keep_alive::KeepAlive;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::states::{apply_last_sample, stored};
@@ -186,8 +186,7 @@ pub(super) async fn matches(
 ) -> Result<Result<Vec<ModuleId>, String>, sqlx::Error> {
     let groups =
         selector.groups.as_ref().map(|all| all.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
-    let [agent, module] =
-        [&selector.agent, &selector.module].map(|text| crate::monitoring::queries::glob_pattern(text));
+    let [agent, module] = [&selector.agent, &selector.module].map(|text| crate::db::like::glob_pattern(text));
     let query =
         sqlx::query_scalar(MATCHES).bind(&groups).bind(&groups).bind(&agent).bind(&agent).bind(module);
     let mut ids: Vec<u32> = query.bind(MAX_MATCHES as u64 + 1).fetch_all(c).await?;
@@ -204,8 +203,7 @@ impl Store {
     /// Returns a number that changes whenever a definition is saved or deleted; 0 = there has never been one.
     #[boxed]
     pub async fn derived_revision(&self) -> Result<u64, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the revision of derived modules", |c| {
+        read!(self, "reading the revision of derived modules", |c| {
             let revision: Option<u64> =
                 or_default_before_migration(sqlx::query_scalar(REVISION).fetch_optional(&mut *c).await)?;
             Ok(revision.unwrap_or(0))
@@ -215,8 +213,7 @@ impl Store {
     /// Returns the definitions of all derived modules, their dependencies, and the groups.
     #[boxed]
     pub async fn derived_definitions(&self) -> Result<(Definitions, Graph, GroupTree), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the definitions of derived modules", |c| {
+        read!(self, "reading the definitions of derived modules", |c| {
             let definitions = definitions(c).await?;
             let modules = modules(c, definitions.keys().copied().collect()).await?;
             let snapshot = Snapshot { modules, groups: groups(c).await?, ..Snapshot::default() };
@@ -231,8 +228,7 @@ impl Store {
         &self,
         selector: &Selector,
     ) -> Result<Result<Vec<ModuleId>, String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "matching the pattern of a synthetic module", |c| Ok(matches(c, selector).await?))
+        read!(self, "matching the pattern of a synthetic module", |c| Ok(matches(c, selector).await?))
     }
 
     /// Reads the current state of derived modules, of their inputs and of the `further` modules.
@@ -243,8 +239,7 @@ impl Store {
         further: Vec<ModuleId>,
         now: i64,
     ) -> Result<Snapshot, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the inputs of derived modules", |c| Ok(
+        read!(self, "reading the inputs of derived modules", |c| Ok(
             snapshot(c, definitions, further, now).await?
         ))
     }

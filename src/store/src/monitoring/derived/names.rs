@@ -7,7 +7,7 @@ use crate::db::keep_alive::KeepAlive;
 use crate::db::named_object::invalid;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_derived::{Definition, Input, InputName, Kind, Pattern, Reference, Snapshot};
 use elpis_monitor::{AgentId, ModuleId, normalize_name};
 use sqlx::mysql::MySqlConnection;

@@ -3,7 +3,7 @@
 
 use super::{inputs, names};
 use crate::db::named_object::Audited;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::scoped_reads;
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_derived::{
@@ -224,8 +224,7 @@ impl Store {
     /// Lists the derived modules of one type by name.
     #[boxed]
     pub async fn derived_modules(&self, kind: Kind) -> Result<Vec<DerivedModule>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing derived modules", |c| Ok(
+        read!(self, "listing derived modules", |c| Ok(
             read(c, self.scope(), |_, one| one.kind() == kind).await?
         ))
     }
@@ -233,8 +232,7 @@ impl Store {
     /// Returns the derived module with this ID.
     #[boxed]
     pub async fn derived_module(&self, id: ModuleId) -> Result<Option<DerivedModule>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a derived module", |c| Ok(read(c, self.scope(), |one, _| *one == id)
+        read!(self, "reading a derived module", |c| Ok(read(c, self.scope(), |one, _| *one == id)
             .await?
             .pop()))
     }
@@ -245,8 +243,7 @@ impl Store {
         let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
         let active = alerting.downtimes.into_iter().filter(|one| one.active_until(now, &zone).is_some());
         let downtimes: Vec<alert::Scope> = active.map(|downtime| downtime.scope).collect();
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the members of a service", |c| Ok(read_tree(
+        read!(self, "reading the members of a service", |c| Ok(read_tree(
             c,
             self.scope(),
             id,

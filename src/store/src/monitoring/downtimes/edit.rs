@@ -7,7 +7,7 @@ use super::{AddDowntime, MAX_DURATION_S, insert, not_found, summarize};
 use crate::StoreError;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, lookup};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::bump_revision;
 use async_trait::async_trait;
 use elpis_monitor::GroupId;

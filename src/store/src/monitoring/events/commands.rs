@@ -3,7 +3,7 @@
 use crate::StoreError;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
 use sqlx::mysql::MySqlConnection;

@@ -2,7 +2,7 @@
 //! reporting, the data server raises one event for the agent instead of one for each module.
 
 use crate::admin::history::PartialResult;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::monitoring::graphs::module_events::newest;
 use crate::{Store, StoreError};
@@ -94,8 +94,7 @@ impl Store {
         modules: &[&Module],
     ) -> Result<Vec<(u32, CurrentState)>, StoreError> {
         let ids = serde_json::Value::from_iter(modules.iter().map(|module| module.id.0)).to_string();
-        let mut conn = self.acquire().await?;
-        let states: Vec<(u32, i64, i64, u32)> = run!(conn, "reading module states", |c| {
+        let states: Vec<(u32, i64, i64, u32)> = read!(self, "reading module states", |c| {
             Ok(sqlx::query_as(CURRENT_STATES).bind(&ids).fetch_all(&mut *c).await?)
         })?;
         let state = |(id, is_unknown, since, agent_interval_s)| {

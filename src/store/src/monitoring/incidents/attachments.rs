@@ -1,9 +1,9 @@
 //! Files attached to incidents. They are rows, so replication and backups include them.
 
 use super::{lock, log_change, part_not_found, read, with_part};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, Command, GroupTargets, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
@@ -177,8 +177,7 @@ impl Store {
     /// Returns the name and content of an attachment.
     #[boxed]
     pub async fn incident_attachment(&self, incident: u32, id: u32) -> Result<(String, Vec<u8>), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an attachment", |c| {
+        read!(self, "reading an attachment", |c| {
             read::incident(c, incident, self.scope()).await?;
             let row: Option<(String, Vec<u8>)> =
                 sqlx::query_as(CONTENT).bind(incident).bind(id).fetch_optional(c).await?;

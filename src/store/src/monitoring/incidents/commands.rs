@@ -7,7 +7,7 @@ use crate::admin::access::user_access;
 use crate::db::audit::values;
 use crate::db::command::{CommandScope, top_group, writable_group};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, SettingsUpdate, StoreError};
 use async_trait::async_trait;
 use elpis_access::Permission;

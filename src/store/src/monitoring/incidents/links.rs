@@ -6,10 +6,10 @@
 
 use super::{lock, part_not_found, touch, with_part};
 use crate::db::command::CommandScope;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::events::scoped_event_text;
 use crate::{Applied, Command, GroupTargets, ModuleRow, Problem, Scope, Store, StoreError, boxed};
 use async_trait::async_trait;
@@ -223,8 +223,7 @@ impl Store {
     #[boxed]
     pub async fn linkable_events(&self, ids: &[u64]) -> Result<Vec<LinkRow>, StoreError> {
         let list = Value::from_iter(ids.iter().copied().collect::<BTreeSet<u64>>()).to_string();
-        let mut conn = self.acquire().await?;
-        let rows: Vec<EventColumns> = run!(conn, "reading events to link", |c| {
+        let rows: Vec<EventColumns> = read!(self, "reading events to link", |c| {
             Ok(sqlx::query_as(LINKABLE_EVENTS).bind(list).bind_scope(self.scope()).fetch_all(c).await?)
         })?;
         if let Some(id) = ids.iter().find(|id| rows.iter().all(|row| row.0 != **id)) {

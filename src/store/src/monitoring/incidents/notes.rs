@@ -3,7 +3,7 @@
 use super::settings::parse_text;
 use super::{lock, log_change, part_not_found, touch, with_part};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;

@@ -5,7 +5,7 @@ use super::links::{self, LinkRow};
 use super::settings::{IncidentRow, PRIORITIES, STATUSES, parse_choice};
 use super::{not_found, schema_error};
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
 use crate::monitoring::notifications::scope::NotificationScope;
@@ -276,8 +276,7 @@ impl Store {
             query.bind_scope(self.scope())
         };
         let (list, count) = (query(LIST).bind(filter.limit).bind(filter.offset), query(COUNT));
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing incidents", |c| {
+        read!(self, "listing incidents", |c| {
             let total: i64 = count.fetch_one(&mut *c).await.map_err(schema_error)?.try_get(0)?;
             let rows = list.fetch_all(c).await?;
             Ok((rows.iter().map(parse_row).collect::<Result<Vec<_>, _>>()?, total.unsigned_abs()))
@@ -287,15 +286,13 @@ impl Store {
     /// Returns an incident.
     #[boxed]
     pub async fn incident(&self, id: u32) -> Result<IncidentRow, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an incident", |c| incident(c, id, self.scope()).await)
+        read!(self, "reading an incident", |c| incident(c, id, self.scope()).await)
     }
 
     /// Returns an incident with its notes, attachments, links and related activity.
     #[boxed]
     pub async fn incident_record(&self, id: u32) -> Result<IncidentRecord, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an incident's timeline", |c| {
+        read!(self, "reading an incident's timeline", |c| {
             let mut record = IncidentRecord {
                 incident: incident(c, id, self.scope()).await?,
                 notes: text_entries(c, NOTES, id).await?,

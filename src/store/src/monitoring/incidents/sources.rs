@@ -2,9 +2,9 @@
 //! change it.
 
 use super::schema_error;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::setting::parse_line;
@@ -93,7 +93,6 @@ impl Store {
     /// Lists the sources of incidents by name.
     #[boxed]
     pub async fn incident_sources(&self) -> Result<Vec<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "listing incident sources", |c| list(c).await)
+        read!(self, "listing incident sources", |c| list(c).await)
     }
 }

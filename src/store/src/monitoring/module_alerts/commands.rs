@@ -3,7 +3,7 @@
 use crate::db::columns::{self, Reader};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets};
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, write};
+use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::LOCK;
 use crate::monitoring::agents::delete::{existing_module, touch_agent};
 use crate::monitoring::alerts::{self, NewNotification};
@@ -194,7 +194,7 @@ impl Command for ForceAlert {
         let outbox_rows: Vec<NewNotification> = outbox_rows
             .map(|(queued_ms, notification)| NewNotification::from_notification(notification, queued_ms))
             .collect();
-        write::events(c, &Vec::from_iter(event)).await?;
+        crate::db::events::events(c, &Vec::from_iter(event)).await?;
         alerts::enqueue_notifications(c, &outbox_rows).await?;
         Ok(Applied::single(channels, target.audit_change(AuditAction::Run)))
     }

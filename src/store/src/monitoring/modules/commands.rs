@@ -2,7 +2,9 @@
 
 use crate::StoreError;
 use crate::db::agent_overrides;
+use crate::db::audit::values::HIDDEN_VALUE;
 use crate::db::bulk::Bulk;
+use crate::db::changes::write::{record_change, schedule};
 use crate::db::columns::{
     self, MODULE_PLACEHOLDERS_WITH_ID, Reader, agent_columns, bind_module, module_columns, module_names,
 };
@@ -12,8 +14,8 @@ use crate::db::command::{
 use crate::db::encryption::modules::{decrypt_modules, encrypt_modules};
 use crate::db::keep_alive::KeepAlive;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, write};
-use crate::monitoring::agents::create::{COUNT_ROWS, module_bytes, record_change, run_interval_s, schedule};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::create::{COUNT_ROWS, module_bytes, run_interval_s};
 use async_trait::async_trait;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{REPORTED_SETTINGS, Setting, SettingChange, apply_changes, module_settings};
@@ -146,9 +148,6 @@ impl LockedRows {
     }
 }
 
-/// What responses contain in place of a value that may be a secret. Submitting it leaves the value unchanged.
-pub const HIDDEN_VALUE: &str = "(hidden)";
-
 /// Returns the value of a module's setting as users may see it.
 pub fn displayed_value(setting: &Setting<Module>, module: &Module) -> String {
     let value = (setting.get)(module);
@@ -268,7 +267,7 @@ pub(crate) async fn update_modules(
     if !counts.is_empty() {
         let to_recount = json_ids(counts.keys().map(|agent| agent.0));
         let counts: Vec<(AgentId, StatusCounts)> = counts.into_iter().collect();
-        write::counts(c, &counts).await?;
+        crate::db::states::write::counts(c, &counts).await?;
         // The data server may commit one more status change within the next second, so the purge job recounts
         // these agents' modules.
         sqlx::query(REQUEST_RECOUNT).bind(to_recount).bind(now).execute(&mut *c).await?;

@@ -4,18 +4,16 @@
 //! filtered, counted and sorted here. Only one page is then read in full.
 
 use super::names::{ModuleNames, SortedAgents};
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::monitoring::agents::list::WordMatches;
-use crate::monitoring::modules::names as module_names;
-use crate::monitoring::queries::rows::{
-    self, ModuleFilter, ModulePattern, ModuleRow, agent, agents, module, modules,
-};
-use crate::monitoring::queries::{MAX_ROWS, module_select, read};
+use crate::monitoring::queries::rows::{self, ModuleFilter, ModulePattern, ModuleRow};
+use crate::monitoring::queries::{MAX_ROWS, module_select};
 use crate::{Scope, ServerKind, Store, StoreError, boxed};
 use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::format::natural_cmp;
-use elpis_monitor::{Agent, AgentId, ModuleId, Status};
+use elpis_monitor::{AgentId, ModuleId, Status};
 use sqlx::mysql::MySqlConnection;
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};

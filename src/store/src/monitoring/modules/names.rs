@@ -5,16 +5,15 @@
 
 use super::list::{PACKED_NAMES, PACKED_NAMES_IN_SCOPE, unpack_ids, unpack_names};
 use crate::db::changes::MAX_CHANGES_PER_READ;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::monitoring::alerts::scope_coverage::MODULE_NAMES as NAMES_BY_AGENT_IDS;
-use crate::monitoring::modules::list as module_list;
-use crate::monitoring::queries::rows::{self, agent, agents, by_agent, module, modules};
-use crate::monitoring::queries::{AGENT_NAMES, read};
+use crate::monitoring::queries::AGENT_NAMES;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::format::natural_cmp;
-use elpis_monitor::{Agent, AgentId, ModuleId};
+use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -185,7 +184,7 @@ impl Store {
     /// Updates the cache and returns its contents, or `None` if the installation is too small to have one.
     async fn cached_names(&self) -> Result<Option<(ModuleNames, SortedAgents)>, StoreError> {
         // Concurrent requests wait for one read instead of each making their own.
-        let mut slot = self.0.module_names.lock().await;
+        let mut slot = self.0.entities.module_names.lock().await;
         // During a rolling update, the console may not be allowed to read the change feed yet.
         let (newest_module, newest_seq): (u64, u64) = read!(self, "reading the newest change", |c| {
             Ok(or_default_before_migration(sqlx::query_as(NEWEST_IDS).fetch_one(&mut *c).await)?)

@@ -3,7 +3,7 @@
 use crate::StoreError;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::{NotificationChannel, channels};
 use crate::monitoring::notifications::VISIBLE_NOTIFICATION;
 use crate::monitoring::notifications::scope::NotificationScope;

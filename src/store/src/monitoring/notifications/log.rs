@@ -3,7 +3,7 @@
 use super::scope::NotificationScope;
 use super::{NotificationRow, parse_row};
 use crate::db::encryption::codec::Codec;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -101,8 +101,7 @@ impl Store {
         &self,
         query: &NotificationLogQuery,
     ) -> Result<(Vec<NotificationRow>, u64), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the notification log", |c| {
+        read!(self, "reading the notification log", |c| {
             let scope = NotificationScope::read(c, self.scope()).await?;
             let counts = bind_filter(sqlx::query(COUNT_ENTRIES), query, &scope).fetch_optional(&mut *c).await;
             let Some(counts) = or_default_before_migration(counts)? else { return Ok((Vec::new(), 0)) };
@@ -130,8 +129,7 @@ impl Store {
         channel: u32,
         with_command_output: bool,
     ) -> Result<Option<NotificationRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a test notification", |c| {
+        read!(self, "reading a test notification", |c| {
             let scope = NotificationScope::read(c, self.scope()).await?;
             let row = scope.bind(sqlx::query(LATEST_TEST).bind(channel)).fetch_optional(&mut *c).await;
             let Some(row) = or_default_before_migration(row)? else { return Ok(None) };

@@ -4,7 +4,7 @@ use super::scope::NotificationScope;
 use super::{NotificationRow, parse_row};
 use crate::admin::retention::purge::NOTIFICATION_RETENTION_DAYS;
 use crate::db::encryption::codec::Codec;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::AgentId;
@@ -50,8 +50,7 @@ impl Store {
         limit: u32,
     ) -> Result<PeriodNotifications, StoreError> {
         let ids = serde_json::Value::from_iter(agents.unwrap_or_default().iter().map(|id| id.0)).to_string();
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the notification log", |c| {
+        read!(self, "reading the notification log", |c| {
             let scope = NotificationScope::read(c, self.scope()).await?;
             let query = |sql: &'static str| {
                 let query = sqlx::query(sql).bind(from.saturating_mul(1000)).bind(to.saturating_mul(1000));

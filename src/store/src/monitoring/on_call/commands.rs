@@ -4,7 +4,7 @@ use super::rotation;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, GroupTargets};
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::channels::{
     PutChannel, find_channel, lock_channels, require_editable, require_usable, visible,
 };

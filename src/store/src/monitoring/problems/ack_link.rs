@@ -3,10 +3,10 @@
 
 use super::commands::Acknowledge;
 use crate::db::command::{Applied, Command};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::{ModuleId, Status};
@@ -77,8 +77,7 @@ impl Store {
         &self,
         token: &str,
     ) -> Result<Option<(String, Vec<LinkedProblem>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an acknowledgement link", |c| Ok(read_link(c, token).await?))
+        read!(self, "reading an acknowledgement link", |c| Ok(read_link(c, token).await?))
     }
 }
 

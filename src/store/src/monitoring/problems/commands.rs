@@ -1,10 +1,10 @@
 //! Commands that acknowledge and unacknowledge problems.
 
 use crate::StoreError;
+use crate::db::changes::write::record_change;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, json_ids};
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, write};
-use crate::monitoring::agents::create::record_change;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
 use elpis_monitor::{Agent, AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
@@ -152,7 +152,7 @@ impl Command for Acknowledge {
                 status: *status,
             });
         }
-        write::events(c, &events).await?;
+        crate::db::events::events(c, &events).await?;
         record_agent_changes(c, &problems).await?;
         let affected = |one: &ProblemModule| {
             AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)

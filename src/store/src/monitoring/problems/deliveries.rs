@@ -1,7 +1,7 @@
 //! Who was notified of a problem, who is next, and why nobody will be.
 
 use super::Problem;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::monitoring::notifications::scope::NotificationScope;
@@ -192,17 +192,18 @@ impl Store {
             problem.modules.iter().map(move |id| serde_json::json!([index, id.0, began_ms]))
         });
         let keys = serde_json::Value::from_iter(keys).to_string();
-        let mut conn = self.acquire().await?;
-        let (triggers, channels, modules, scope) = run!(conn, "reading who was notified of problems", |c| {
-            let triggers: Vec<TriggerRow> =
-                or_default_before_migration(sqlx::query_as(TRIGGERS).bind(&keys).fetch_all(&mut *c).await)?;
-            let channels: Vec<(u32, String)> =
-                or_default_before_migration(sqlx::query_as(CHANNEL_NAMES).fetch_all(&mut *c).await)?;
-            let modules: Vec<(u32, String, u8, Option<u32>)> = or_default_before_migration(
-                sqlx::query_as(MODULE_RULES).bind(&keys).fetch_all(&mut *c).await,
-            )?;
-            Ok((triggers, channels, modules, NotificationScope::read(c, self.scope()).await?))
-        })?;
+        let (triggers, channels, modules, scope) =
+            read!(self, "reading who was notified of problems", |c| {
+                let triggers: Vec<TriggerRow> = or_default_before_migration(
+                    sqlx::query_as(TRIGGERS).bind(&keys).fetch_all(&mut *c).await,
+                )?;
+                let channels: Vec<(u32, String)> =
+                    or_default_before_migration(sqlx::query_as(CHANNEL_NAMES).fetch_all(&mut *c).await)?;
+                let modules: Vec<(u32, String, u8, Option<u32>)> = or_default_before_migration(
+                    sqlx::query_as(MODULE_RULES).bind(&keys).fetch_all(&mut *c).await,
+                )?;
+                Ok((triggers, channels, modules, NotificationScope::read(c, self.scope()).await?))
+            })?;
         add_triggers(problems, triggers, &channels.into_iter().collect(), &scope);
 
         let disabled: HashSet<(ModuleId, u32)> =

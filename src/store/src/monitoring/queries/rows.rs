@@ -92,21 +92,6 @@ pub struct ModuleRow {
     pub fired: bool,
 }
 
-/// An agent group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
-    /// The group's id.
-    pub id: GroupId,
-    /// The group's name.
-    pub name: String,
-    /// The parent group; 0 = none.
-    pub parent: GroupId,
-    /// The password that a new agent must supply to join the group; empty = none.
-    pub password: Secret,
-    /// Whether alerts are disabled for the group.
-    pub disabled: bool,
-}
-
 /// A group as displayed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupRow {

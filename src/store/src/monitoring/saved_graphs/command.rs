@@ -6,7 +6,7 @@ use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, r
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, Command, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::graph::MAX_WINDOW_S;

@@ -3,7 +3,7 @@
 use super::explain_outdated_schema;
 use crate::db::command::CommandScope;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::trap::{CATCH_ALL_AGENT, is_alert_module_name};

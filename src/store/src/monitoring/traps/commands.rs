@@ -6,7 +6,7 @@ use crate::db::audit::values;
 use crate::db::command::CommandScope;
 use crate::db::encryption::codec::Codec;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::rules::commands::lock_rule_settings;
 use crate::{
     Applied, AuditAction, AuditChange, Command, DeleteRule, GroupTargets, PutRule, StoreError, Upsert,

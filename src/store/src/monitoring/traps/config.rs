@@ -3,7 +3,7 @@
 use super::from_json;
 use crate::db::encryption::codec::{Codec, is_unreadable};
 use crate::db::encryption::columns::{SecretColumn, TRAP_COMMUNITIES, TRAP_PASSWORDS};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::monitoring::alerts::rules::commands::RuleSettings;
@@ -198,8 +198,7 @@ impl TrapRuleRow {
 
 impl Store {
     async fn trap_objects<T: Object>(&self) -> Result<Vec<T>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the trap settings", |c| {
+        read!(self, "reading the trap settings", |c| {
             let stored = or_default_before_migration(rows::<T>(c).await)?;
             Ok(decode_all(c, stored).await?)
         })
@@ -219,8 +218,7 @@ impl Store {
         &self,
         known: Option<u64>,
     ) -> Result<Option<(u64, Vec<TrapRule>)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading trap rules", |c| {
+        read!(self, "reading trap rules", |c| {
             let stored = or_default_before_migration(rows::<TrapRule>(c).await)?;
             let digest = BuildHasherDefault::<DefaultHasher>::default().hash_one(&stored);
             if known == Some(digest) {

@@ -3,10 +3,10 @@
 use super::list::{decode, select_traps};
 use super::{TrapRow, from_json, json_list, to_json};
 use crate::db::bulk::{Binder, Bulk};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::trap::{AlertChanges, AlertKey, AlertUpdate, CATCH_ALL_AGENT, TrapAlert, TrapSeverity};
 use elpis_monitor::{AgentId, Status};
@@ -122,8 +122,7 @@ impl Store {
     /// Returns the oldest traps whose rules have not been evaluated.
     #[boxed]
     pub async fn pending_traps(&self, limit: u32) -> Result<Vec<TrapRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading pending traps", |c| {
+        read!(self, "reading pending traps", |c| {
             let rows =
                 or_default_before_migration(sqlx::query(PENDING).bind(limit).fetch_all(&mut *c).await)?;
             Ok(rows.iter().map(decode).collect::<Result<Vec<_>, _>>()?)
@@ -133,8 +132,7 @@ impl Store {
     /// Returns the oldest requests to clear an alert, each with its ID.
     #[boxed]
     pub async fn trap_clear_requests(&self, limit: u32) -> Result<Vec<(u64, AlertUpdate)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading requests to clear trap alerts", |c| {
+        read!(self, "reading requests to clear trap alerts", |c| {
             let rows: Vec<(u64, u32, String, String)> = or_default_before_migration(
                 sqlx::query_as(CLEAR_REQUESTS).bind(limit).fetch_all(&mut *c).await,
             )?;
@@ -148,8 +146,7 @@ impl Store {
     /// Returns the states of all trap alerts.
     #[boxed]
     pub async fn trap_alerts(&self) -> Result<Vec<(AlertKey, TrapAlert)>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading trap alerts", |c| {
+        read!(self, "reading trap alerts", |c| {
             let rows: Vec<(u32, String, String)> =
                 or_default_before_migration(sqlx::query_as(ALERT_STATES).fetch_all(&mut *c).await)?;
             let decode = |(agent, module, state): (u32, String, String)| {
@@ -173,8 +170,7 @@ impl Store {
     /// Returns the oldest queued updates.
     #[boxed]
     pub async fn queued_trap_updates(&self, limit: u32) -> Result<Vec<QueuedUpdate>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading queued trap alerts", |c| {
+        read!(self, "reading queued trap alerts", |c| {
             let rows: Vec<UpdateRow> = or_default_before_migration(
                 sqlx::query_as(QUEUED_UPDATES).bind(limit).fetch_all(&mut *c).await,
             )?;

@@ -2,10 +2,10 @@
 
 use super::{explain_outdated_schema, from_json, to_json};
 use crate::db::bulk::{Binder, Bulk, truncate};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced, write};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::trap::{ReceiverStatistics, StormNotice, Trap, loss_event};
 use elpis_monitor::{AgentId, Event, GroupId};
@@ -134,7 +134,7 @@ async fn record(c: &mut MySqlConnection, update: &TrapNodeUpdate<'_>, now: i64) 
         events.push(StormNotice { source, dropped, since_ms: 0 }.event(node, now));
     }
     events.extend((newly_lost > 0).then(|| loss_event(node, newly_lost, now)));
-    Ok(write::events(c, &events).await?)
+    Ok(crate::db::events::events(c, &events).await?)
 }
 
 impl Store {
@@ -168,8 +168,7 @@ impl Store {
     /// Returns the last statistics of each node's trap server.
     #[boxed]
     pub async fn trap_nodes(&self) -> Result<Vec<TrapNodeRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading trap statistics", |c| {
+        read!(self, "reading trap statistics", |c| {
             let rows: Vec<(String, i64, String)> =
                 or_default_before_migration(sqlx::query_as(NODES).fetch_all(&mut *c).await)?;
             let decode = |(node, updated_at, statistics): (String, i64, String)| {

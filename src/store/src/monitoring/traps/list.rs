@@ -2,12 +2,12 @@
 
 use super::from_json;
 use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::like::contains_pattern;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::sql::group_list;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::monitoring::queries::contains_pattern;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::AgentId;
 use elpis_monitor::trap::{SnmpVersion, Trap, TrapSeverity, TrapVariable};
@@ -222,8 +222,7 @@ impl Store {
     /// Returns a page of the selected traps.
     #[boxed]
     pub async fn traps(&self, query: &TrapQuery) -> Result<TrapPage, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading traps", |c| {
+        read!(self, "reading traps", |c| {
             let Some(stored) = stored_ids(c).await? else { return Ok(TrapPage::default()) };
             let (ids, limit) = (query.searched_ids(&stored), query.limit.clamp(1, MAX_TRAP_PAGE));
             let mut sql = query.build(select_traps!(), self.scope(), &ids, u64::from(limit) + 1);
@@ -240,8 +239,7 @@ impl Store {
     /// Counts the selected traps, ignoring the page size.
     #[boxed]
     pub async fn count_traps(&self, query: &TrapQuery) -> Result<TrapCount, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "counting traps", |c| {
+        read!(self, "counting traps", |c| {
             let Some(stored) = stored_ids(c).await? else { return Ok(TrapCount::default()) };
             let ids = query.searched_ids(&stored);
             let head = "SELECT COUNT(*) FROM (SELECT t.id_trap FROM ttrap t";
@@ -256,8 +254,7 @@ impl Store {
     /// Returns the trap with this ID.
     #[boxed]
     pub async fn trap(&self, id: u64) -> Result<Option<TrapRow>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a trap", |c| {
+        read!(self, "reading a trap", |c| {
             let row = or_default_before_migration(
                 sqlx::query(BY_ID).bind(id).bind_scope(self.scope()).fetch_optional(&mut *c).await,
             )?;

@@ -4,7 +4,7 @@ use super::{HEIGHTS, MAX_WIDGETS, WIDTHS, Widget};
 use crate::StoreError;
 use crate::db::command::CommandScope;
 use crate::db::named_object::invalid;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::reporting::widgets::{SourceNames, SourceResolver, record_groups};
 use serde_json::Value;
 use sqlx::mysql::MySqlConnection;

@@ -7,7 +7,7 @@ use crate::db::audit::values::Values;
 use crate::db::command::{CommandScope, GroupTargets, json_ids, top_group, writable_group};
 use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::reporting::share_links::{self, ObjectEdit, SharedObject};
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;

@@ -7,7 +7,7 @@ use crate::db::command::{CommandScope, json_ids};
 use crate::db::named_object::invalid;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::{SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;

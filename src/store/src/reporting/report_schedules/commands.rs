@@ -8,7 +8,7 @@ use crate::db::command::denied;
 use crate::db::named_object::{Audited, explain_duplicate, invalid, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::reporting::reports::read_summaries;
 use crate::{Applied, AuditAction, Command, GroupTargets, StoreError};
 use async_trait::async_trait;

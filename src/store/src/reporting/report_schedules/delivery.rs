@@ -2,10 +2,10 @@
 
 use super::generation::ReportEmail;
 use super::{fit_column, split_addresses};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use sqlx::Row;
 use sqlx::mysql::MySqlRow;
@@ -135,8 +135,7 @@ impl Store {
         cluster: &str,
         now: i64,
     ) -> Result<Option<QueuedReport>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading a queued report", |c| {
+        read!(self, "reading a queued report", |c| {
             let next = sqlx::query(NEXT_EMAIL).bind(cluster).bind(now).bind(now - YIELD_TO_ALERTS_S);
             let Some(run) = or_default_before_migration(next.fetch_optional(&mut *c).await)? else {
                 return Ok(None);

@@ -3,10 +3,10 @@
 use super::read::find_user;
 use super::{Schedule, fit_column, select_schedules};
 use crate::admin::access::user_access;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::fenced;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_access::Access;
 use sqlx::Row;
@@ -89,8 +89,7 @@ impl Store {
     /// Returns the previous claim of a run that is due or was abandoned.
     #[boxed]
     pub async fn next_report_run(&self, cluster: &str, now: i64) -> Result<Option<Claim>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "looking for a report to generate", |c| {
+        read!(self, "looking for a report to generate", |c| {
             let row = sqlx::query_as(NEXT_RUN)
                 .bind(now)
                 .bind(cluster)

@@ -3,10 +3,10 @@
 //! Each step reads first, so that an idle cluster commits nothing.
 
 use super::{OVERDUE_AFTER_S, Schedule, select_schedules, unfinished};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -191,8 +191,7 @@ impl Store {
     /// Returns whether there is any schedule, or anything left of one. Only a command can make this true.
     #[boxed]
     pub async fn has_scheduled_reports(&self) -> Result<bool, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "checking the report schedules", |c| {
+        read!(self, "checking the report schedules", |c| {
             Ok(or_default_before_migration(sqlx::query_scalar(IS_IN_USE).fetch_one(c).await)?)
         })
     }
@@ -202,8 +201,7 @@ impl Store {
         cluster: &str,
         now: i64,
     ) -> Result<(bool, bool, bool, Option<u64>), StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "checking the report schedules", |c| {
+        read!(self, "checking the report schedules", |c| {
             let query = sqlx::query_as(PENDING_WORK)
                 .bind(now)
                 .bind(cluster)

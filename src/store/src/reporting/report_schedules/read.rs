@@ -3,7 +3,7 @@
 use super::{Schedule, select_schedules};
 use crate::admin::access::user_access;
 use crate::db::command::denied;
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{ScopedStore, StoreError, boxed};
@@ -135,8 +135,7 @@ impl ScopedStore {
     /// Lists the schedules that the requester may access.
     #[boxed]
     pub async fn report_schedules(&self, requester: &Requester) -> Result<Vec<ScheduleStatus>, StoreError> {
-        let mut conn = self.store.acquire().await?;
-        run!(conn, "listing the report schedules", |c| list(c, requester).await)
+        read!(self.store, "listing the report schedules", |c| list(c, requester).await)
     }
 
     /// Returns a schedule with its latest runs, newest first.
@@ -146,8 +145,7 @@ impl ScopedStore {
         requester: &Requester,
         id: u32,
     ) -> Result<(ScheduleStatus, Vec<Run>), StoreError> {
-        let mut conn = self.store.acquire().await?;
-        run!(conn, "reading a report schedule", |c| {
+        read!(self.store, "reading a report schedule", |c| {
             let status = list(c, requester).await?.into_iter().find(|status| status.schedule.id == id);
             let status = status.ok_or_else(|| not_found(&id.to_string()))?;
             let rows: Vec<RunRow> = sqlx::query_as(RUNS).bind(id).fetch_all(c).await?;

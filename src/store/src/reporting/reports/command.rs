@@ -5,7 +5,7 @@ use crate::db::command::{CommandScope, GroupTargets, top_group, writable_group};
 use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::reporting::dashboards::{Container, Editor, Widget, WidgetChange};
 use crate::reporting::widgets::SourceResolver;
 use crate::reporting::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};

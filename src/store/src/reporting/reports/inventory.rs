@@ -1,6 +1,6 @@
 //! Reads one inventory section of many agents.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -43,8 +43,7 @@ impl Store {
         limit: usize,
     ) -> Result<InventoryLines, StoreError> {
         let (ids, section) = (Vec::from_iter(agents.iter().map(|id| id.0)), section.to_lowercase());
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading an inventory section", |c| {
+        read!(self, "reading an inventory section", |c| {
             let query = sqlx::query_as(LINE_COUNTS).bind(json!(ids).to_string()).bind(&section);
             let counts: Vec<(u32, u64)> = query.bind_scope(self.scope()).fetch_all(&mut *c).await?;
             let (mut needed, mut total) = (Vec::new(), 0);

@@ -8,7 +8,7 @@ use crate::db::command::{CommandScope, GroupTargets};
 use crate::db::named_object::{Audited, invalid, parse_name, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, Command, StoreError};
 use async_trait::async_trait;
 use elpis_access::Permission;

@@ -8,7 +8,7 @@ use crate::db::pool::run;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Scope, ScopedStore, Store, StoreError, Writer, boxed};
 use elpis_access::{Access, Permission};
 use elpis_monitor::GroupId;

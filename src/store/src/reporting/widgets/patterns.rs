@@ -5,7 +5,7 @@ use crate::Scope;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::named_object::invalid;
 use crate::db::scoped::BindScope;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use elpis_monitor::AgentId;
 use elpis_monitor::alert::matches_wildcard;
 use sqlx::mysql::MySqlConnection;

@@ -415,8 +415,7 @@ async fn event_batch_query_does_not_scan_the_table() {
         .await
         .unwrap();
     world.main.execute("ANALYZE TABLE tevent").await.unwrap();
-    let (_, batch_sql) =
-        statements().into_iter().find(|(_, sql)| sql.contains("FORCE INDEX (utimestamp)")).unwrap();
+    let batch_sql = statements().into_iter().find(|sql| sql.contains("FORCE INDEX (utimestamp)")).unwrap();
     let values = [0, NOW, 0, 0, 2000].map(|value: i64| value.to_string());
     let sql = values.iter().fold(batch_sql, |sql, value| sql.replacen('?', value, 1));
     let mut conn = world.main.connection().await.unwrap();

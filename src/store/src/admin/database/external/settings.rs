@@ -1,7 +1,7 @@
 //! Finds the settings of an external server with which a crash or a failover can lose committed data. Reading them needs
 //! no privileges.
 
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::{Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{Executor, Row};
@@ -23,8 +23,7 @@ impl Store {
     /// Returns the server settings that endanger committed data, each with its remedy.
     #[boxed]
     pub async fn server_warnings(&self) -> Result<Vec<String>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the server's settings", |c| Ok(read_warnings(c).await?))
+        read!(self, "reading the server's settings", |c| Ok(read_warnings(c).await?))
     }
 }
 

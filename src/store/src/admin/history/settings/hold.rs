@@ -3,7 +3,7 @@
 
 use super::{HistorySettings, SetHistory, read};
 use crate::db::command::{Applied, Command};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use jiff::Timestamp;
 use sqlx::mysql::MySqlConnection;

@@ -1,9 +1,9 @@
 //! Downsampling settings, stored in `tconfig`.
 
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
-use crate::db::pool::run;
+use crate::db::pool::read;
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::{Store, StoreError, boxed};
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
@@ -102,8 +102,7 @@ impl Store {
     /// Returns the downsampling settings.
     #[boxed]
     pub async fn compaction(&self) -> Result<CompactionSettings, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "reading the downsampling settings", |c| Ok(read(c).await?))
+        read!(self, "reading the downsampling settings", |c| Ok(read(c).await?))
     }
 }
 

@@ -6,10 +6,10 @@ use super::{DAY, PurgeOutcome};
 use crate::admin::jobs::SAVE_JOB_STATE;
 use crate::admin::jobs::commands::REQUEST_JOB_RUN;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::statements::statements;
-use crate::ingest::batch::{TxAbort, fenced};
+use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use async_trait::async_trait;
 use elpis_monitor::{AgentId, GroupId, ModuleType};
@@ -331,8 +331,7 @@ impl Store {
         after: u32,
         limit: u32,
     ) -> Result<Vec<u32>, StoreError> {
-        let mut conn = self.acquire().await?;
-        run!(conn, "finding the data to purge", |c| {
+        read!(self, "finding the data to purge", |c| {
             let rows = bound!(sql, selection).bind(after).bind(limit).fetch_all(&mut *c).await?;
             Ok(rows
                 .iter()

@@ -1,6 +1,6 @@
 //! Parses and normalizes the settings of export targets. Performs no I/O.
 
-use crate::collection::sync::commands::parse_address as parse_host;
+use crate::admin::settings::parse::parse_address as parse_host;
 use elpis_monitor::export::Protocol;
 use elpis_monitor::setting::parse_line;
 

@@ -1,6 +1,8 @@
 //! The bulk statements of a batch.
 
 use crate::db::bulk::Bulk;
+use crate::db::events::EVENTS;
+use crate::db::states::write::{COUNTS, STATES};
 
 pub(super) const REPORTS: Bulk = Bulk {
     head: "INSERT INTO treport_done (report_key, utimestamp) VALUES ",
@@ -32,23 +34,6 @@ pub(super) const BASES: Bulk = Bulk {
     tail: " ON DUPLICATE KEY UPDATE value=VALUES(value), utimestamp=VALUES(utimestamp)",
     idempotent: true,
 };
-pub(super) const STATES: Bulk = Bulk {
-    head: "INSERT INTO tmodule_state (id_agent_module, id_agent, data, status, known_status, last_status, \
-        last_known_status, status_changes, utimestamp, sample_utimestamp, last_execution_try, last_try, \
-        current_interval, ff_start_utimestamp, ff_normal, ff_warning, ff_critical, last_status_change, \
-        last_unknown_update, warning_count, last_error, last_slot) VALUES ",
-    row: "(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-    tail: " ON DUPLICATE KEY UPDATE data=VALUES(data), status=VALUES(status), known_status=VALUES(known_status), \
-        last_status=VALUES(last_status), last_known_status=VALUES(last_known_status), \
-        status_changes=VALUES(status_changes), utimestamp=VALUES(utimestamp), \
-        sample_utimestamp=VALUES(sample_utimestamp), last_execution_try=VALUES(last_execution_try), \
-        last_try=VALUES(last_try), current_interval=VALUES(current_interval), \
-        ff_start_utimestamp=VALUES(ff_start_utimestamp), ff_normal=VALUES(ff_normal), ff_warning=VALUES(ff_warning), \
-        ff_critical=VALUES(ff_critical), last_status_change=VALUES(last_status_change), \
-        last_unknown_update=VALUES(last_unknown_update), warning_count=VALUES(warning_count), \
-        last_error=VALUES(last_error), last_slot=VALUES(last_slot)",
-    idempotent: true,
-};
 pub(super) const CONTACTS: Bulk = Bulk {
     head: "INSERT INTO tagent_contact (id_agent, server_type, utimestamp, running_by, seen) VALUES ",
     row: "(?,?,?,?,?)",
@@ -56,28 +41,11 @@ pub(super) const CONTACTS: Bulk = Bulk {
         running_by=VALUES(running_by), seen=VALUES(seen)",
     idempotent: true,
 };
-pub(super) const COUNTS: Bulk = Bulk {
-    head: "INSERT INTO tagent_count (id_agent, normal_count, critical_count, warning_count, unknown_count, \
-        notinit_count, fired_count) VALUES ",
-    row: "(?,?,?,?,?,?,?)",
-    tail: " ON DUPLICATE KEY UPDATE normal_count=normal_count+VALUES(normal_count), \
-        critical_count=critical_count+VALUES(critical_count), warning_count=warning_count+VALUES(warning_count), \
-        unknown_count=unknown_count+VALUES(unknown_count), notinit_count=notinit_count+VALUES(notinit_count), \
-        fired_count=fired_count+VALUES(fired_count)",
-    idempotent: false,
-};
 pub(super) const CLEAR_FORCED: Bulk = Bulk {
     head: "UPDATE tagent_module SET flag=0 WHERE id_agent_module IN (",
     row: "?",
     tail: ")",
     idempotent: true,
-};
-pub(super) const EVENTS: Bulk = Bulk {
-    head: "INSERT INTO tevent (id_agent, id_agent_module, id_group, status, utimestamp, ack_utimestamp, event_type, \
-        severity, event, data, module_status) VALUES ",
-    row: "(?,?,?,?,?,?,?,?,?,?,?)",
-    tail: "",
-    idempotent: false,
 };
 
 /// Returns one SQL text for each bulk statement, for the tests that prepare them all.
@@ -95,16 +63,4 @@ pub(crate) fn result_statements() -> Vec<String> {
         .iter()
         .map(|b| b.sql(2))
         .collect()
-}
-
-/// Returns the bulk statements that jobs use.
-#[cfg(feature = "testdb")]
-pub(crate) fn job_statements() -> Vec<String> {
-    vec![EVENTS.sql(2)]
-}
-
-/// Returns the bulk statements that operator commands use.
-#[cfg(feature = "testdb")]
-pub(crate) fn operator_statements() -> Vec<String> {
-    [STATES, COUNTS, EVENTS].iter().map(|b| b.sql(2)).collect()
 }

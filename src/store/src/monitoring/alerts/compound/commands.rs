@@ -7,7 +7,7 @@ use crate::db::command::{
     Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, lookup, name_unavailable, setting,
 };
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::add_modules;
 use crate::monitoring::agents::delete::DeleteModule;
 use crate::monitoring::alerts::{CompoundAlert, compounds};

@@ -3,7 +3,7 @@
 use crate::Scope;
 use crate::db::command::lookup;
 use crate::db::command::scope::{CommandScope, denied};
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::compounds;
 use elpis_monitor::ModuleId;
 use sqlx::mysql::MySqlConnection;

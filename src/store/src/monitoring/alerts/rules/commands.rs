@@ -5,7 +5,7 @@ use crate::db::command::{
     name_unavailable, setting,
 };
 use crate::db::statements::statements;
-use crate::ingest::batch::TxAbort;
+use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::channels::{self, PutChannel};
 use crate::monitoring::alerts::{bump_revision, delivery};
 use crate::{AlertingConfig, NotificationChannel, Store, StoreError, boxed, limiting_group};
