@@ -5,7 +5,6 @@ use crate::auth::api_tokens::ApiTokens;
 use crate::auth::menu_links::MenuLinkCache;
 use crate::auth::rate_limit::RateLimiter;
 use crate::auth::read_only::ReadOnlyState;
-use crate::auth::recent_commands::RecentCommands;
 use crate::auth::remote_sessions::RemoteState;
 use crate::auth::sessions::SessionCache;
 use crate::auth::share_links::ShareLinks;
@@ -13,7 +12,6 @@ use crate::auth::sign_in::SignInLog;
 use crate::auth::sql::SqlState;
 use crate::auth::sso::SsoState;
 use crate::auth::{Db, RevokedAgents};
-use crate::expiring_cache::ExpiringCache;
 use crate::feature::Feature;
 use crate::health::Health;
 use crate::http::access_log::AccessLogLimit;
@@ -23,12 +21,12 @@ use crate::http::throttle::Throttle;
 use crate::metrics::Metrics;
 use crate::node_status::StatusClient;
 use crate::tasks::LevelTracker;
-use elpis_availability::Totals;
-use elpis_monitor::{ModuleId, Status};
+use axum::http::Extensions;
 use elpis_node_api::NodeClient;
 use elpis_store::pinning::ClusterNodes;
 use elpis_tasks::Tasks;
 use elpis_tls::CertResolver;
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{Notify, Semaphore};
@@ -40,20 +38,14 @@ const MAX_CONCURRENT_HASHES: usize = 2;
 const MAX_CONCURRENT_ATTEMPTS: usize = 128;
 /// Maximum number of concurrent live page streams.
 pub(crate) const MAX_LIVE_STREAMS: usize = 64;
-/// Maximum number of concurrent test runs of checks.
-pub(crate) const MAX_CHECK_TESTS: usize = 4;
 /// From this compatibility level on, data servers respect pinned nodes.
 const PINNING_LEVEL: u16 = 4;
-/// Number of availability panels that are cached, and for how many seconds.
-const MAX_CACHED_PANELS: usize = 128;
-const PANEL_TTL_S: i64 = 60;
-
-/// The metrics of availability panels, by their modules: ID, status, time of the last change, and whether it is disabled.
-pub(crate) type PanelCache = ExpiringCache<Vec<(ModuleId, Status, i64, bool)>, [(Totals, usize); 3]>;
 
 pub(crate) struct App {
     /// The features from which routes and menus are built.
     pub(crate) features: &'static [&'static Feature],
+    pub(crate) config: ConsoleConfig,
+    feature_state: Mutex<Extensions>,
     pub(crate) link: NodeClient,
     pub(crate) db: Db,
     pub(crate) node: StatusClient,
@@ -65,7 +57,6 @@ pub(crate) struct App {
     pub(crate) sessions: SessionCache,
     pub(crate) read_only: ReadOnlyState,
     pub(crate) menu_links: MenuLinkCache,
-    pub(crate) availability_panels: PanelCache,
     /// Counts failed sign-ins while the database has not been migrated to count them.
     pub(crate) limiter: RateLimiter,
     pub(crate) sign_in_log: SignInLog,
@@ -76,13 +67,11 @@ pub(crate) struct App {
     pub(crate) sql: SqlState,
     /// Limits the API requests of each user and token; `None` = unlimited.
     pub(crate) api_throttle: Option<Throttle>,
-    pub(crate) has_access_log: bool,
     pub(crate) access_log_limit: AccessLogLimit,
     pub(crate) large_body_permits: Semaphore,
     pub(crate) hash_permits: Arc<Semaphore>,
     /// Limits the attempts to prove an identity that are in progress.
     pub(crate) attempt_permits: Arc<Semaphore>,
-    pub(crate) check_test_permits: Semaphore,
     pub(crate) stream_permits: Arc<Semaphore>,
     pub(crate) remote: RemoteState,
     pub(crate) metrics: Metrics,
@@ -90,27 +79,16 @@ pub(crate) struct App {
     pub(crate) metrics_token: String,
     /// The resolver for the TLS port's certificate.
     pub(crate) cert_resolver: Arc<CertResolver>,
-    /// The default URL from which update images are downloaded.
-    pub(crate) update_url: Option<String>,
-    /// The directory of the emergency login code; `None` if this node has no status screen.
-    pub(crate) emergency_dir: Option<PathBuf>,
-    /// The directory of alert commands.
-    pub(crate) commands_dir: PathBuf,
     /// The plugin server's socket.
     pub(crate) plugin_socket: PathBuf,
-    /// The directory of the agent packages.
-    pub(crate) agent_packages: PathBuf,
     /// The file with the certificate that this node presents to enrolled agents.
     pub(crate) agent_endpoint_file: PathBuf,
-    pub(crate) recent_install_commands: RecentCommands,
     /// Counts requests with an unknown enrollment token.
     pub(crate) token_limiter: RateLimiter,
     pub(crate) revoked_agents: RevokedAgents,
     /// Wakes the task that converts the stored credentials.
     pub(crate) encryption_changed: Notify,
     level_tracker: LevelTracker,
-    /// Text to show at the top of every page.
-    pub(crate) notice: Option<String>,
     /// Cancels long-running tasks at shutdown.
     pub(crate) stop: CancellationToken,
 }
@@ -136,6 +114,8 @@ impl App {
         let tasks = Tasks::new(move |errors| progress.set_task_error(errors));
         App {
             features,
+            config: config.clone(),
+            feature_state: Mutex::default(),
             db,
             node: StatusClient::new(config.socket.clone()),
             health: Health::default(),
@@ -144,7 +124,6 @@ impl App {
             sessions: SessionCache::default(),
             read_only: ReadOnlyState::default(),
             menu_links: MenuLinkCache::default(),
-            availability_panels: PanelCache::new(MAX_CACHED_PANELS, PANEL_TTL_S),
             limiter: RateLimiter::default(),
             sign_in_log: SignInLog::default(),
             api_tokens: ApiTokens::default(),
@@ -153,33 +132,30 @@ impl App {
             sso: SsoState::default(),
             sql: SqlState::new((config.listen.ip(), config.sql_port).into()),
             api_throttle: api_rate_limit::throttle(config.api_rate_limit),
-            has_access_log: config.has_access_log,
             access_log_limit: AccessLogLimit::default(),
             large_body_permits: Semaphore::new(MAX_LARGE_BODIES),
             hash_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
             attempt_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_ATTEMPTS)),
-            check_test_permits: Semaphore::new(MAX_CHECK_TESTS),
             stream_permits: Arc::new(Semaphore::new(MAX_LIVE_STREAMS)),
             remote: RemoteState::new(config),
             metrics: Metrics::default(),
             metrics_token,
             cert_resolver,
-            commands_dir: config.commands.clone(),
             plugin_socket: (config.plugin_socket.clone())
                 .unwrap_or_else(|| elpis_monitor::plugin::protocol::default_socket_path(&config.socket)),
-            agent_packages: config.agent_packages.clone(),
             agent_endpoint_file: config.custom_cert_dir.join(elpis_tls::custom_cert::AGENT_ENDPOINT_FILE),
-            recent_install_commands: RecentCommands::default(),
             token_limiter: RateLimiter::default(),
             revoked_agents: RevokedAgents::default(),
             encryption_changed: Notify::new(),
             level_tracker: LevelTracker::default(),
-            notice: config.notice.clone(),
-            update_url: config.update_url.clone(),
-            emergency_dir: config.has_screen.then(|| config.data.clone()),
             stop,
             link,
         }
+    }
+
+    /// Returns the console's one value of a feature's type, and creates it at the first call.
+    pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.feature_state.lock().get_or_insert_default::<Arc<T>>().clone()
     }
 
     /// Returns the cluster time in Unix seconds.

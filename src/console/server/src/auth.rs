@@ -1,6 +1,7 @@
 //! Authentication and authorization. Handlers can reach the database only through a [`Caller`], which is
 //! created after the operation's permission check has passed.
 
+pub(crate) mod agent_authority;
 pub(crate) mod api_tokens;
 mod db;
 mod enrolled_agent;
@@ -11,7 +12,6 @@ pub(crate) mod password;
 pub(crate) mod providers;
 pub(crate) mod rate_limit;
 pub(crate) mod read_only;
-pub(crate) mod recent_commands;
 pub(crate) mod remote_sessions;
 pub(crate) mod report_runs;
 mod revoked_agents;

@@ -4,7 +4,7 @@
 //! `FEATURE`. With a settings table, [`Exporter::settings`], [`Plan::changed_values`] and
 //! [`schema::object`] do nearly everything, and include later settings automatically.
 
-mod export;
+pub(crate) mod export;
 mod plan;
 pub(crate) mod schema;
 mod secret;

@@ -6,6 +6,8 @@ use crate::http::operation::Operation;
 use crate::ui::menu::MenuEntry;
 use axum::Router;
 use axum::routing::MethodRouter;
+use elpis_store::Store;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
 /// Everything that a feature adds to the console.
@@ -26,7 +28,14 @@ pub(crate) struct Feature {
     pub(crate) local_routes: &'static [Page],
     /// Routes without a permission check, whose handlers authorize the request themselves.
     pub(crate) public_routes: fn() -> Router<Arc<App>>,
+    /// Background work. It starts once the database is connected, and is dropped at shutdown.
+    pub(crate) task: Option<Task>,
+    /// Background work that needs no database. It must return after [`App::stop`], and may clean up first.
+    pub(crate) supervisor: Option<Supervisor>,
 }
+
+type Task = for<'a> fn(&'a Arc<App>, &'a Store) -> BoxFuture<'a, ()>;
+type Supervisor = fn(&Arc<App>) -> BoxFuture<'_, ()>;
 
 impl Feature {
     /// The defaults for omitted fields.
@@ -39,6 +48,8 @@ impl Feature {
         config: &[],
         local_routes: &[],
         public_routes: Router::new,
+        task: None,
+        supervisor: None,
     };
 }
 

@@ -72,6 +72,7 @@ pub(crate) mod servers;
 pub(crate) mod sessions;
 pub(crate) mod settings;
 pub(crate) mod share_links;
+pub(crate) mod shared_pages;
 pub(crate) mod sign_in;
 pub(crate) mod snmp;
 pub(crate) mod sql;
@@ -163,6 +164,7 @@ pub(crate) static FEATURES: &[&Feature] = &[
     &derived::FEATURE,
     &maps::FEATURE,
     &share_links::FEATURE,
+    &shared_pages::FEATURE,
     &search::FEATURE,
     &suggestions::FEATURE,
     &openapi::FEATURE,
@@ -222,7 +224,7 @@ mod tests {
     #[test]
     fn renamed_operations_exist() {
         for (stored, _) in crate::compat::RENAMED_OPERATIONS {
-            assert!(crate::operations::Operation::by_name(stored).is_some(), "{stored}");
+            assert!(crate::operations::by_name(stored).is_some(), "{stored}");
         }
     }
 

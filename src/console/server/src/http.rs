@@ -7,6 +7,7 @@ pub(crate) mod connection_limit;
 pub(crate) mod csv;
 pub(crate) mod error;
 pub(crate) mod host;
+pub(crate) mod item_input;
 pub(crate) mod json;
 pub(crate) mod json_limits;
 pub(crate) mod openapi;

@@ -16,6 +16,7 @@
 
 mod app;
 mod auth;
+mod calc;
 mod compat;
 mod config;
 mod expiring_cache;
@@ -24,6 +25,7 @@ mod features;
 mod health;
 mod http;
 mod link_thread;
+pub(crate) mod lookup;
 mod metrics;
 mod node_status;
 pub mod operations;
@@ -71,12 +73,14 @@ pub fn routes() -> Vec<(&'static str, &'static str, &'static str, &'static opera
     routes
 }
 
-use app::App;
+use crate::app::App;
+use crate::feature::Feature;
 use auth::{secrets, sign_in};
 use elpis_access::{Access, Permission, Preset};
 use elpis_node_api::NodeApiError;
 use elpis_tls::{CertResolver, custom_cert};
 use features::FEATURES;
+use futures_util::future::join_all;
 use http::{router, serve};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -208,6 +212,15 @@ fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> ConsoleError {
 /// # Errors
 /// If startup fails, or with [`NodeApiError::Superseded`] if another process registers as this node's console.
 pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), ConsoleError> {
+    run_with(FEATURES, config, stop).await
+}
+
+/// Serves these features until `stop` is cancelled.
+async fn run_with(
+    features: &'static [&'static Feature],
+    config: ConsoleConfig,
+    stop: CancellationToken,
+) -> Result<(), ConsoleError> {
     let Some(connected) = stop.run_until_cancelled(link_thread::connect(config.socket.clone())).await else {
         return Ok(());
     };
@@ -237,7 +250,7 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
     let (token, _) = secrets::read_or_create(&token, secrets::random_hex).map_err(file_error(&token))?;
     let (db, system_db) = auth::Db::new(link.lease_guard());
     let app = Arc::new(App::new(
-        FEATURES,
+        features,
         link.clone(),
         db,
         &config,
@@ -272,14 +285,12 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             Box::pin(tasks::run(&app, &db, &config)),
             sign_in::bootstrap_admin(&app, &config.admin_password, origin),
             auth::api_tokens::track_usage(&app),
-            auth::enrollment::copy_endpoint_certificate(&app, features::enrollment::generate_authority),
+            auth::enrollment::copy_endpoint_certificate(&app, auth::agent_authority::generate_authority),
             auth::menu_links::follow(&app),
             auth::providers::recheck_directories(&app),
             auth::providers::request_client_certificates(&app, tls_sender),
             auth::read_only::follow(&app),
-            features::remote_sessions::report_gateway_status(&app),
-            features::report_schedules::generate_due_reports(&app, &db.store),
-            features::sql::serve(&app),
+            join_all(features.iter().filter_map(|feature| Some(feature.task?(&app, &db.store)))),
         );
     });
     let work = Box::pin(async {
@@ -301,7 +312,7 @@ pub async fn run(config: ConsoleConfig, stop: CancellationToken) -> Result<(), C
             http::redirect::serve(&app, config.redirect_listen, config.listen.port()),
             http::access_log::report_omitted(&app),
             health::monitor(&app),
-            features::remote_sessions::supervise(&app),
+            join_all(features.iter().filter_map(|feature| Some(feature.supervisor?(&app)))),
             shutdown.run_until_cancelled(tasks::report_certificate_expiry(&app)),
             shutdown.run_until_cancelled(database_tasks),
             serve::tls_by_role(

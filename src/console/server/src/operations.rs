@@ -9,9 +9,7 @@ use std::sync::LazyLock;
 pub static OPERATIONS: LazyLock<Vec<&'static Operation>> =
     LazyLock::new(|| FEATURES.iter().flat_map(|feature| feature.operations).copied().collect());
 
-impl Operation {
-    /// Returns the API operation with the given name.
-    pub fn by_name(name: &str) -> Option<&'static Operation> {
-        OPERATIONS.iter().copied().find(|operation| operation.name == name)
-    }
+/// Returns the API operation with the given name.
+pub fn by_name(name: &str) -> Option<&'static Operation> {
+    OPERATIONS.iter().copied().find(|operation| operation.name == name)
 }

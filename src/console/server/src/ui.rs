@@ -1,5 +1,6 @@
 //! Components that all server-rendered pages share: layout, menus, forms, lists and formatting.
 
+pub(crate) mod agent_tabs;
 pub(crate) mod assets;
 pub(crate) mod bulk_edit;
 pub(crate) mod delay;
@@ -19,7 +20,6 @@ pub(crate) mod sign_in;
 pub(crate) mod sparkline;
 pub(crate) mod time;
 pub(crate) mod upload;
-pub(crate) mod value;
 pub(crate) mod wall;
 
 pub(crate) use elpis_api::url_encode;

@@ -7,6 +7,7 @@ use crate::http::error::ApiError;
 use elpis_api::config::{ConfigExport, DOCUMENT_VERSION};
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{FieldType, Setting};
+use elpis_monitor::{AgentId, Check, Module};
 use elpis_store::ScopedStore;
 use serde_json::Value;
 
@@ -102,4 +103,17 @@ fn export_value<T>(path: &[&str], setting: &Setting<T>, text: &str) -> Value {
         FieldType::Boolean => Value::from(text == "yes"),
         _ => text.into(),
     }
+}
+
+/// Returns a module with the same name and type, and default settings.
+pub(crate) fn default_module(module: &Module) -> Module {
+    let defaults = Module::with_defaults(AgentId(0), &module.name, module.module_type);
+    Module { check: module.check.as_ref().map(|_| Check::default()), ..defaults }
+}
+
+pub(crate) fn too_large() -> ApiError {
+    ApiError::bad_request(
+        "the configuration is too large for one file; export the agents in parts, such as `elpis config export \
+         --agent 'web*'`, and the other sections with --section",
+    )
 }

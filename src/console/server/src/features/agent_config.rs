@@ -9,6 +9,7 @@ mod validate;
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations, path};
 use crate::http::routing::{get, post};
+use crate::ui::menu::{Menu, MenuEntry};
 use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{UploadExecutables, View};
 use elpis_api::agent_config::{
@@ -34,6 +35,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/agents/{agent}/config/enable", &ENABLE, post(page::switch)),
         page!("/agents/{agent}/config/disable", &DISABLE, post(page::switch)),
     ],
+    menu: &[MenuEntry::new(Menu::Agent, 70, "/agents/{agent}/config", "Remote configuration")],
     manual: "how-to/remote-configuration",
     public_routes: endpoint::routes,
     ..Feature::EMPTY

@@ -7,12 +7,14 @@ mod service;
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations};
 use crate::http::routing::get;
+use crate::ui::menu::{Menu, MenuEntry};
 use elpis_access::Permission::View;
 use elpis_api::agent_contacts::{AgentContacts, AgentContactsQuery};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/agents/{key}/contacts", &CONTACTS, get(page::show))],
+    menu: &[MenuEntry::new(Menu::Agent, 30, "/agents/{key}/contacts", "Contact rate")],
     manual: "how-to/agents#find-gaps-in-contact",
     ..Feature::EMPTY
 };

@@ -7,6 +7,7 @@ mod log_page;
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, op, operations, path};
 use crate::http::routing::get;
+use crate::ui::menu::{Menu, MenuEntry};
 use elpis_access::Permission::View;
 use elpis_api::agent_inventory::{
     AddressChange, AgentLogLine, AgentLogQuery, InventoryItem, InventorySection,
@@ -18,6 +19,10 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[
         page!("/agents/{key}/inventory", &SECTIONS, get(inventory_page::show)),
         page!("/agents/{key}/logs", &LOGS, get(log_page::show)),
+    ],
+    menu: &[
+        MenuEntry::new(Menu::Agent, 50, "/agents/{key}/logs", "Logs"),
+        MenuEntry::new(Menu::Agent, 40, "/agents/{key}/inventory", "Inventory"),
     ],
     manual: "how-to/agents#view-inventory-and-logs",
     ..Feature::EMPTY

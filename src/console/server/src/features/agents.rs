@@ -5,11 +5,9 @@ pub(crate) mod config;
 pub(crate) mod edit_page;
 mod family;
 pub(crate) mod list_page;
-pub(crate) mod module_list;
 pub(crate) mod page;
 pub(crate) mod service;
 pub(crate) mod state;
-pub(crate) mod tabs;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, NO_PARAMS, ParamLocation, op, operations, path, settings};
@@ -46,7 +44,11 @@ pub(super) static FEATURE: Feature = Feature {
         ),
         page!("/agents/{key}/delete", &DELETE, post(edit_page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Main, 20, "/agents", "Agents")],
+    menu: &[
+        MenuEntry::new(Menu::Agent, 90, "/agents/{key}/settings", "Settings"),
+        MenuEntry::new(Menu::Agent, 10, "/agents/{key}", "Modules"),
+        MenuEntry::new(Menu::Main, 20, "/agents", "Agents"),
+    ],
     manual: "how-to/agents#find-agents-and-modules",
     ..Feature::EMPTY
 };

@@ -5,7 +5,6 @@ mod chart;
 pub(crate) mod form;
 mod page;
 pub(crate) mod panel;
-mod report;
 pub(crate) mod request;
 pub(crate) mod section;
 pub(crate) mod service;

@@ -1,13 +1,10 @@
-//! Custom fields: their types, and their values on an agent. The Connect tab uses [`TeamViewer`].
+//! Custom fields: their types, and their values on an agent.
 
 pub(crate) mod agent_page;
 mod api;
 pub(crate) mod config;
 mod list_page;
-mod service;
-mod teamviewer;
-
-pub(crate) use teamviewer::TeamViewer;
+pub(crate) mod service;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{AGENT_NAME, Field, NO_PARAMS, op, operations, path};
@@ -19,7 +16,7 @@ use elpis_api::custom_fields::{
     CustomField, CustomFieldValue, DefineCustomFieldRequest, SetCustomFieldRequest,
 };
 
-const PAGE: &str = "/custom-fields";
+pub(crate) const PAGE: &str = "/custom-fields";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,

@@ -36,6 +36,6 @@ operations! {
 
 fn summary<'a>(_: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
     Box::pin(async move {
-        Ok(app.emergency_dir.is_some().then(|| "login code for this machine's local screen".to_owned()))
+        Ok(app.config.has_screen.then(|| "login code for this machine's local screen".to_owned()))
     })
 }

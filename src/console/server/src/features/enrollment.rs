@@ -2,14 +2,13 @@
 
 mod agent_api;
 mod api;
-mod certificates;
 mod identity_pages;
 mod install_page;
 mod installer;
+pub(crate) mod recent_commands;
 mod service;
 mod token_pages;
 
-pub(crate) use certificates::generate_authority;
 pub(crate) use identity_pages::identity_line;
 pub(crate) use service::is_overdue;
 

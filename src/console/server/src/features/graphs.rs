@@ -2,22 +2,19 @@
 
 mod agent_page;
 pub(crate) mod api;
-mod axis;
 mod chart;
 pub(crate) mod compact;
 mod comparison;
-mod controls;
+pub(crate) mod controls;
 pub(crate) mod export;
 pub(crate) mod page;
 pub(crate) mod query;
-mod series;
 pub(crate) mod service;
-
-pub(crate) use comparison::module_label;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{MODULE_ID, op, operations};
 use crate::http::routing::get;
+use crate::ui::menu::{Menu, MenuEntry};
 use elpis_access::Permission::View;
 use elpis_api::modules::{Series, SeriesQuery};
 
@@ -27,6 +24,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/modules/{id}/graph.svg", &DATA, get(page::download_svg)),
         page!("/agents/{agent}/graphs", &DATA, get(agent_page::show)),
     ],
+    menu: &[MenuEntry::new(Menu::Agent, 20, "/agents/{agent}/graphs", "Graphs")],
     manual: "reference/monitoring#graphs",
     ..Feature::EMPTY
 };

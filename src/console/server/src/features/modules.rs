@@ -1,5 +1,6 @@
 //! Modules.
 
+pub(crate) mod agent_list;
 pub(crate) mod api;
 pub(crate) mod columns;
 pub(crate) mod edit_page;

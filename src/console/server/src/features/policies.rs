@@ -11,6 +11,7 @@ pub(crate) mod preview;
 pub(crate) mod revision;
 mod service;
 mod spec;
+pub(crate) mod template_links;
 
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, MODULE_ID, NO_PARAMS, op, operations, path};

@@ -2,6 +2,7 @@
 
 pub(crate) mod ack_link_page;
 pub(crate) mod api;
+pub(crate) mod connect;
 mod forms;
 mod notified;
 pub(crate) mod overview;

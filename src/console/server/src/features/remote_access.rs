@@ -13,6 +13,7 @@ mod status;
 mod target_form;
 mod target_panel;
 mod targets_page;
+pub(crate) mod teamviewer;
 mod test_result;
 
 use crate::feature::{Feature, page};
@@ -53,6 +54,7 @@ pub(super) static FEATURE: Feature = Feature {
             .manual("how-to/remote-sessions#recording"),
     ],
     forms: &[
+        page!("/agents/{key}/teamviewer", &crate::features::custom_fields::SET, post(teamviewer::submit)),
         page!("/agents/{key}/connect", &TEST, post(connect_page::test)),
         page!("/agents/{key}/remote-targets/{protocol}", &SET_TARGET, post(target_form::submit)),
         page!("/agents/{key}/remote-targets/{protocol}/delete", &DELETE_TARGET, post(target_form::delete)),
@@ -61,6 +63,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/remote/recording", &SET_RECORDING, post(recording_page::submit)),
     ],
     menu: &[
+        MenuEntry::new(Menu::Agent, 60, "/agents/{key}/connect", "Connect"),
         MenuEntry::new(Menu::Settings(Topic::Access), 42, links::SESSIONS, "Remote sessions")
             .with_loader(status::summary),
         MenuEntry::new(Menu::Settings(Topic::Access), 43, links::RECORDING, "Session recording")

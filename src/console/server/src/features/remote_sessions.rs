@@ -24,9 +24,6 @@ mod tickets;
 mod tunnel;
 mod vnc_input;
 
-pub(crate) use gateway_status::report as report_gateway_status;
-pub(crate) use supervisor::run as supervise;
-
 use crate::auth::remote_sessions::{RELAY_PATH, SOCKET_PATH};
 use crate::feature::Feature;
 use crate::http::operation::{NO_PARAMS, op, operations};
@@ -40,6 +37,8 @@ pub(super) static FEATURE: Feature = Feature {
     public_routes: || {
         Router::new().route(SOCKET_PATH, get(socket::upgrade)).route(RELAY_PATH, get(relay::accept))
     },
+    task: Some(|app, _| Box::pin(gateway_status::report(app))),
+    supervisor: Some(|app| Box::pin(supervisor::run(app))),
     ..Feature::EMPTY
 };
 

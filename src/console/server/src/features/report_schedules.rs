@@ -8,8 +8,6 @@ mod generator;
 mod list_page;
 mod service;
 
-pub(crate) use generator::generate_due_reports;
-
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
 use crate::http::routing::{get, post};
@@ -39,6 +37,7 @@ pub(super) static FEATURE: Feature = Feature {
     ],
     menu: &[MenuEntry::new(Menu::Reports, 30, PAGE, "Schedules")],
     manual: "how-to/scheduled-reports",
+    task: Some(|app, store| Box::pin(generator::generate_due_reports(app, store))),
     ..Feature::EMPTY
 };
 

@@ -6,8 +6,6 @@ mod form_page;
 mod page;
 mod service;
 
-pub(crate) use form_page::save_link;
-
 use crate::feature::{Feature, page};
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
 use crate::http::routing::{get, post};

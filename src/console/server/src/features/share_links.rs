@@ -3,7 +3,6 @@
 mod api;
 mod form_page;
 mod list_page;
-mod public_page;
 mod service;
 
 pub(crate) use form_page::{editor_notice, share_button};
@@ -12,7 +11,6 @@ use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, op, operations, path};
 use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use axum::Router;
 use elpis_access::Permission::EditChecks;
 use elpis_api::common::{Deleted, PageQuery};
 use elpis_api::share_links::{CreatedShareLink, NewShareLink, ShareLink};
@@ -35,7 +33,6 @@ pub(super) static FEATURE: Feature = Feature {
     menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 19, PAGE, "Share links")
         .with_summary("dashboards and maps that are visible without a sign-in")],
     manual: "how-to/share-links",
-    public_routes: || Router::new().route("/share/{*path}", get(public_page::serve)),
     ..Feature::EMPTY
 };
 

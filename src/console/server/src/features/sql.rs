@@ -8,8 +8,6 @@ mod protocol;
 mod service;
 mod session;
 
-pub(crate) use listener::serve;
-
 use crate::feature::{Feature, page};
 use crate::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
 use crate::http::routing::{get, post};
@@ -31,6 +29,7 @@ pub(super) static FEATURE: Feature = Feature {
     menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 50, "/settings/sql", "SQL access")
         .with_summary("read-only queries, and an account for tools such as Grafana")],
     manual: "how-to/sql",
+    task: Some(|app, _| Box::pin(listener::serve(app))),
     ..Feature::EMPTY
 };
 

@@ -2,6 +2,7 @@
 
 use crate::app::App;
 use crate::auth::Caller;
+use crate::calc::labels::group_label;
 use crate::feature::{Feature, page};
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
@@ -9,7 +10,6 @@ use crate::http::operation::Operation;
 use crate::http::query::Query;
 use crate::http::routing::get;
 use crate::ui::form::Picker;
-use crate::ui::format::group_label;
 use axum::extract::State;
 use elpis_access::Permission::View;
 use elpis_monitor::format::natural_cmp;

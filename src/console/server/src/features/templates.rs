@@ -8,17 +8,16 @@ mod list_page;
 mod service;
 
 use crate::feature::{Feature, page};
+use crate::features::policies::template_links::PAGE;
 use crate::http::operation::{Field, NO_PARAMS, op, operations, path};
 use crate::http::routing::{get, post};
 use crate::ui::menu::{Menu, MenuEntry, Topic};
-use crate::ui::url_encode;
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::policies::ChangesWithPreview;
 use elpis_api::templates::{CopyTemplateRequest, SaveTemplateRequest, TemplateDetail, TemplateSummary};
 use maud::{Markup, html};
 
-pub(crate) const PAGE: &str = "/templates";
 /// Not below [`PAGE`], where it would hide a template of the same name.
 const ADD_PAGE: &str = "/add-template";
 const NAV_ENTRY: &str = "Settings";
@@ -43,15 +42,6 @@ pub(super) static FEATURE: Feature = Feature {
     manual: "how-to/templates",
     ..Feature::EMPTY
 };
-
-fn page_url(name: &str) -> String {
-    format!("{PAGE}/{}", url_encode(name))
-}
-
-/// Renders a link to a template's page.
-pub(crate) fn link(name: &str) -> Markup {
-    html! { a href=(page_url(name)) { (name) } }
-}
 
 fn breadcrumbs() -> Markup {
     html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(PAGE) { "Templates" } } }

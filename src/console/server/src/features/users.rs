@@ -37,7 +37,8 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/users/access", &GRANT, post(access_page::submit), actions: [("revoke", &REVOKE)]),
     ],
     menu: &[
-        MenuEntry::new(Menu::Settings(Topic::Access), 10, "/settings/users", "Users").with_loader(summary)
+        MenuEntry::new(Menu::Agent, 80, "/agents/{key}/access", "Access"),
+        MenuEntry::new(Menu::Settings(Topic::Access), 10, "/settings/users", "Users").with_loader(summary),
     ],
     manual: "how-to/users",
     ..Feature::EMPTY

@@ -3,8 +3,7 @@
 use super::serve::Peer;
 use super::throttle::Throttle;
 use crate::app::App;
-use crate::auth::Principal;
-use crate::auth::{api_tokens, share_links};
+use crate::auth::{Principal, api_tokens, share_links};
 use crate::ui::ellipsize;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
@@ -121,7 +120,7 @@ fn loggable_path(path: &str) -> String {
 /// Middleware that logs the request. Query strings are never logged, because they carry search terms and the codes of
 /// single sign-on.
 pub(crate) async fn record(State(app): State<Arc<App>>, mut request: Request, next: Next) -> Response {
-    if !app.has_access_log {
+    if !app.config.has_access_log {
         return next.run(request).await;
     }
     let address = request.extensions().get::<Peer>().and_then(|peer| peer.0);

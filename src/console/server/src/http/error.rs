@@ -1,6 +1,7 @@
 //! The error type of request handlers.
 
 use super::retry::TransientFailure;
+use crate::calc::availability::input::CalculationError;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
@@ -70,6 +71,15 @@ impl ApiError {
 impl std::fmt::Display for ApiError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.message)
+    }
+}
+
+impl From<CalculationError> for ApiError {
+    fn from(error: CalculationError) -> ApiError {
+        match error {
+            CalculationError::NoAgent(_) => ApiError::internal(error.to_string()),
+            CalculationError::TooManyChanges => ApiError::bad_request(error.to_string()),
+        }
     }
 }
 

@@ -3,8 +3,8 @@
 use super::error::ApiError;
 use super::json_limits::JsonLimits;
 use axum::body::to_bytes;
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use elpis_api::common::{ChangedObject, Changes};
@@ -140,3 +140,7 @@ pub(crate) fn changed_object(change: AuditChange) -> ChangedObject {
         summary,
     }
 }
+
+/// Response header that is set if the history database was unreachable, so older samples or events may be
+/// missing.
+pub(crate) const HISTORY_UNREACHABLE_HEADER: HeaderName = HeaderName::from_static("x-history-away");

@@ -1,6 +1,7 @@
 //! Formatting helpers shared by all pages: status badges, times and values.
 
-use super::value::{first_counter_sample, format_value};
+use crate::calc::labels::format_span;
+use crate::calc::value::{first_counter_sample, format_value};
 pub(crate) use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::{Module, ModuleState, Status};
 use maud::{Markup, html};
@@ -64,18 +65,6 @@ pub(crate) fn format_elapsed(now: i64, at: i64) -> String {
     format_span(now - at)
 }
 
-/// Formats a number of seconds in one or two units.
-pub(crate) fn format_span(seconds: i64) -> String {
-    let s = seconds.max(0);
-    match s {
-        0..60 => format!("{s} s"),
-        60..3600 => format!("{} min", s / 60),
-        3600..86_400 => format!("{} h {:02} min", s / 3600, s % 3600 / 60),
-        86_400..864_000 => format!("{} d {} h", s / 86_400, s % 86_400 / 3600),
-        _ => format!("{} d", s / 86_400),
-    }
-}
-
 /// Formats a Unix timestamp in UTC.
 pub(crate) fn format_utc(at: i64, format: &str) -> String {
     jiff::Timestamp::from_second(at).map_or_else(|_| "?".to_owned(), |time| time.strftime(format).to_string())
@@ -99,12 +88,6 @@ pub(crate) fn describe_value(module: &Module, state: &ModuleState) -> String {
 /// Renders a notice, formatting the parts between backticks as code.
 pub(crate) fn with_code(notice: &str) -> Markup {
     html! { @for (index, part) in notice.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
-}
-
-/// Returns the label of an agent group. The default group is named "Unknown", as in Pandora FMS, which would
-/// read like the status.
-pub(crate) fn group_label(name: &str) -> &str {
-    if name == "Unknown" { "Ungrouped" } else { name }
 }
 
 #[cfg(test)]

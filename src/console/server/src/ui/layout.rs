@@ -54,7 +54,7 @@ pub(crate) struct View {
     notice: Option<String>,
     /// The URL of the part of the manual that explains this page.
     manual_url: String,
-    features: &'static [&'static Feature],
+    pub(super) features: &'static [&'static Feature],
     /// The links that administrators have added to the menu.
     menu_links: Arc<[MenuLink]>,
     /// The confirmation of the action that redirected to this page.
@@ -82,7 +82,7 @@ impl FromRequestParts<Arc<App>> for View {
             now: app.now(),
             features: app.features,
             menu_links: app.menu_links.get(),
-            notice: app.notice.clone(),
+            notice: app.config.notice.clone(),
             manual_url: manual_url(app.features, parts.extensions.get::<MatchedPath>()),
             is_live_update: parts.headers.contains_key("x-live"),
             url: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |url| url.as_str().to_owned()),
@@ -315,6 +315,21 @@ impl View {
     /// Returns whether the user may perform `operation` on an object in `group`.
     pub(crate) fn may_in(&self, operation: &Operation, group: GroupId) -> bool {
         self.caller.access().has_in(operation.permission, group.0)
+    }
+
+    /// Returns whether the user may open the page with this route. It lets a feature link to one that it cannot import.
+    pub(crate) fn may_open(&self, route: &str) -> bool {
+        self.page_operation(route).is_some_and(|operation| self.may(operation))
+    }
+
+    /// Like [`View::may_open`], for an object in `group`.
+    pub(crate) fn may_open_in(&self, route: &str, group: GroupId) -> bool {
+        self.page_operation(route).is_some_and(|operation| self.may_in(operation, group))
+    }
+
+    fn page_operation(&self, route: &str) -> Option<&'static Operation> {
+        let mut pages = self.features.iter().flat_map(|feature| feature.pages);
+        pages.find(|page| page.path == route).map(|page| page.operation)
     }
 
     /// Fails unless the user may perform `operation` on an object in `group`, which the user can see.

@@ -271,6 +271,11 @@ fn labelled_pager(query: &ListQuery, shown: usize, total: u64, total_label: &str
     }
 }
 
+/// Splits a search text into words in lower case.
+pub(crate) fn search_words(text: &str) -> Vec<String> {
+    text.split_whitespace().map(str::to_lowercase).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,6 +16,8 @@ pub(crate) enum Menu {
     Dashboards,
     /// The tabs of the Reports section.
     Reports,
+    /// The tabs of an agent. Their paths start with `/agents/` and a parameter.
+    Agent,
     /// A panel of the Settings index.
     Settings(Topic),
     /// The buttons at the top of the Cluster page.

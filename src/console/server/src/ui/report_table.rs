@@ -1,6 +1,6 @@
 //! Builds the values and tables of generated reports.
 
-use super::time::format_in_zone;
+use crate::calc::labels::format_in_zone;
 use elpis_api::availability::format_seconds;
 use elpis_api::reports::{ReportColumn, ReportMetric, ReportTable, ReportValue};
 use jiff::tz::TimeZone;

@@ -65,7 +65,7 @@ impl Sparklines {
         }
         let (low, high) = extremes(&buckets);
         let [low, high] =
-            [low, high].map(|value| super::value::format_value(&row.module, &value.to_string()));
+            [low, high].map(|value| crate::calc::value::format_value(&row.module, &value.to_string()));
         let label = format!("min {low}, max {high}");
         html! {
             svg class={"spark " (row.state.status.as_str())} viewBox={"0 0 " (WIDTH) " " (HEIGHT)} role="img" aria-label=(label) {

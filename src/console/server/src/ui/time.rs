@@ -3,6 +3,7 @@
 use super::format::{format_elapsed, format_utc};
 use super::layout::View;
 use crate::auth::sign_in::cookie;
+use crate::calc::labels::format_in_zone;
 use axum::http::HeaderMap;
 use elpis_store::UserTimeZones;
 use jiff::tz::TimeZone;
@@ -30,12 +31,6 @@ pub(crate) fn zone_options(current: &str, empty_label: &str) -> Vec<(String, Str
     names.extend(["", "UTC", current].map(str::to_owned));
     let label = |name: &str| if name.is_empty() { empty_label.to_owned() } else { name.replace('_', " ") };
     names.into_iter().map(|name| (name.clone(), label(&name))).collect()
-}
-
-/// Formats a Unix time in a time zone, with a `strftime` format.
-pub(crate) fn format_in_zone(at: i64, zone: &TimeZone, format: &str) -> String {
-    jiff::Timestamp::from_second(at)
-        .map_or_else(|_| "?".to_owned(), |time| time.to_zoned(zone.clone()).strftime(format).to_string())
 }
 
 impl View {

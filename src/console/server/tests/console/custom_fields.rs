@@ -123,9 +123,9 @@ async fn the_connect_tab_stays_open_if_the_id_is_invalid() {
     let world = start().await;
     let mut admin = WebClient::signed_in(&world).await;
     let csrf = input_value(&admin.get("/agents/id:1/connect").await.text, "csrf");
-    let form = |value: &str| format!("csrf={csrf}&name=TeamViewer+ID&value={value}&from_connect=yes");
-    assert_eq!(admin.post("/agents/id:1/fields", &form("623596886")).await.status, 303);
-    let page = admin.post("/agents/id:1/fields", &form("62359")).await;
+    let form = |value: &str| format!("csrf={csrf}&name=TeamViewer+ID&value={value}");
+    assert_eq!(admin.post("/agents/id:1/teamviewer", &form("623596886")).await.status, 303);
+    let page = admin.post("/agents/id:1/teamviewer", &form("62359")).await;
     for expected in [
         "Connection methods",
         r#"<details class="advanced" open><summary>Change the ID"#,
@@ -156,12 +156,12 @@ async fn the_pages_define_set_and_delete_fields() {
     );
     assert!(admin.get("/agents/id:1/fields").await.text.contains("Support / TV"));
 
-    let form = |value: &str| format!("csrf={csrf}&name=Support+%2F+TV&value={value}&from_connect=yes");
-    let page = admin.post("/agents/id:1/fields", &form("62359")).await;
-    for expected in ["9 or 10 digits", r#"value="62359""#, r#"name="from_connect""#] {
+    let form = |value: &str| format!("csrf={csrf}&name=Support+%2F+TV&value={value}");
+    let page = admin.post("/agents/id:1/teamviewer", &form("62359")).await;
+    for expected in ["9 or 10 digits", r#"value="62359""#, "/teamviewer#teamviewer-form"] {
         assert!(page.status == 400 && page.text.contains(expected), "{expected}: {}", page.text);
     }
-    let saved = admin.post("/agents/id:1/fields", &form("623-596-886")).await;
+    let saved = admin.post("/agents/id:1/teamviewer", &form("623-596-886")).await;
     assert!(saved.header("location").starts_with("/agents/id:1/connect"), "{}", saved.text);
     assert!(admin.get("/agents/id:1/connect").await.text.contains(TEAMVIEWER_LINK));
     assert!(

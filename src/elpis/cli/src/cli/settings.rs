@@ -66,7 +66,7 @@ operations! {
 }
 
 fn fields(operation: &str) -> Vec<Field> {
-    let fields = Operation::by_name(operation).map(Operation::fields).unwrap_or_default();
+    let fields = elpis_console::operations::by_name(operation).map(Operation::fields).unwrap_or_default();
     // Required fields are declared as separate arguments.
     let is_setting = |field: &Field| {
         matches!(field.location, ParamLocation::Body | ParamLocation::Settings) && !field.required

@@ -2,7 +2,7 @@
 
 use super::PATH;
 use crate::app::App;
-use crate::ui::format::group_label;
+use crate::calc::labels::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{BulkAction, Column, List, ListQuery};
 use crate::ui::{ErrorPage, count_of, ellipsize, labelled_badge, url_encode};

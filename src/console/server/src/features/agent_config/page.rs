@@ -4,11 +4,10 @@ use super::service;
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
-use crate::features::agents::tabs;
 use crate::ui::form::FormState;
 use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::{ErrorPage, count_of, flash, labelled_badge};
+use crate::ui::{ErrorPage, agent_tabs, count_of, flash, labelled_badge};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -171,7 +170,7 @@ async fn render(
     let (url, may_edit) = (url(row), service::may_edit(&view.caller, &row.agent));
     // Live updates leave out the editor, and the upload, which must not change between its review and its approval.
     let body = html! {
-        div #config-status data-live-part { (tabs::header(view, row, "config")) (status_panel(view, &url, &config, may_edit)) }
+        div #config-status data-live-part { (agent_tabs::header(view, row, "/config")) (status_panel(view, &url, &config, may_edit)) }
         @if let Some(upload) = &config.upload { (upload_panel(view, &url, upload)) }
         @if may_edit { (editor(view, &url, &config, draft)) }
         div #config-versions data-live-part { @if !versions.is_empty() { (history_panel(view, &url, &config, &versions, may_edit)) } }
@@ -249,7 +248,7 @@ pub(super) async fn show_version(
     let shown = service::version(&view.caller, &app, &row.agent, version, None).await?;
     let title = format!("Version {version}");
     let body = html! {
-        (tabs::header(&view, &row, "config"))
+        (agent_tabs::header(&view, &row, "/config"))
         @if shown.from > 0 { section.panel.form-panel {
             header { h2 { "Changes from version " (shown.from) } }
             div.pad { (diff_block("Changes", shown.diff.as_deref().unwrap_or_default())) }

@@ -2,10 +2,9 @@
 
 use super::service::{self, DEFAULT_HOURS, MAX_HOURS};
 use crate::app::App;
-use crate::features::agents::service::find_by_key;
-use crate::features::agents::tabs;
-use crate::ui::ErrorPage;
+use crate::lookup::find_agent;
 use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, agent_tabs};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::agent_contacts::{AgentContacts, ContactHour};
@@ -39,12 +38,12 @@ pub(super) async fn show(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let row = find_by_key(&store, &key, view.now).await?;
+    let row = find_agent(&store, &key, view.now).await?;
     let contacts = service::load(&store, &row.agent, MAX_HOURS, view.now).await?;
     let dips: Vec<&[ContactHour]> =
         contacts.hours.chunk_by(|one, next| one.dip == next.dip).filter(|hours| hours[0].dip).collect();
     let body = html! {
-        (tabs::header(&view, &row, "contacts"))
+        (agent_tabs::header(&view, &row, "/contacts"))
         div.stack {
             section.panel { header { h2 { "Contacts per hour" } span.muted { "last 7 days" } } (graph(&view, &contacts)) }
             @if !dips.is_empty() { section.panel {

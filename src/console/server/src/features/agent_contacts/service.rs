@@ -1,6 +1,6 @@
 //! Loads an agent's contacts per hour.
 
-use crate::features::agents::module_list;
+use crate::features::modules::agent_list;
 use crate::http::error::ApiError;
 use elpis_api::agent_contacts::{AgentContacts, ContactHour};
 use elpis_availability::contacts::ContactHistory;
@@ -25,7 +25,7 @@ pub(super) async fn load(
     hours: u32,
     now: i64,
 ) -> Result<AgentContacts, ApiError> {
-    let modules = module_list::load(store, agent.id).await?;
+    let modules = agent_list::load(store, agent.id).await?;
     load_with_modules(store, agent, &modules, hours, now).await
 }
 

@@ -2,11 +2,11 @@
 
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::agents::service::find_by_key;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
 use crate::http::paging::{page_response, with_total};
 use crate::http::query::Query;
+use crate::lookup::find_agent;
 use axum::extract::{Path, State};
 use elpis_api::agent_inventory::{
     AddressChange, AgentLogLine, AgentLogQuery, InventoryItem, InventorySection, MAX_LOG_LINES,
@@ -24,7 +24,7 @@ pub(super) async fn sections(
     Query(page): Query<PageQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let rows = store.inventory_sections(find_by_key(&store, &key, app.now()).await?.agent.id).await?;
+    let rows = store.inventory_sections(find_agent(&store, &key, app.now()).await?.agent.id).await?;
     let section =
         |InventorySectionRow { name, timestamp, items }| InventorySection { name, timestamp, items };
     Ok(page_response(&rows.into_iter().map(section).collect::<Vec<_>>(), page))
@@ -37,7 +37,7 @@ pub(super) async fn items(
     Query(page): Query<PageQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let agent = find_by_key(&store, &key, app.now()).await?.agent;
+    let agent = find_agent(&store, &key, app.now()).await?.agent;
     let lines = store.inventory_items(agent.id, &section).await?.ok_or_else(|| {
         ApiError::not_found(format!(
             "agent {key} has no inventory section {section:?}; `elpis agent inventory AGENT` lists its sections"
@@ -62,7 +62,7 @@ pub(super) async fn logs(
         offset: query.offset.unwrap_or(0),
     };
     let (rows, total) =
-        store.agent_log_lines(find_by_key(&store, &key, app.now()).await?.agent.id, &filter).await?;
+        store.agent_log_lines(find_agent(&store, &key, app.now()).await?.agent.id, &filter).await?;
     let line = |LogLineRow { id, timestamp, source, line }| AgentLogLine { id, timestamp, source, line };
     Ok(with_total(json_response(&rows.into_iter().map(line).collect::<Vec<_>>()), total))
 }
@@ -74,7 +74,7 @@ pub(super) async fn addresses(
     Query(page): Query<PageQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let rows = store.address_history(find_by_key(&store, &key, app.now()).await?.agent.id).await?;
+    let rows = store.address_history(find_agent(&store, &key, app.now()).await?.agent.id).await?;
     let change = |AddressChangeRow { timestamp, old, new }| AddressChange {
         timestamp,
         old_address: old,

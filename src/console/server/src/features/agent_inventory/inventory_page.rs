@@ -1,11 +1,11 @@
 //! An agent's Inventory tab.
 
 use crate::app::App;
-use crate::features::agents::{service, tabs};
 use crate::http::error::ApiError;
+use crate::lookup;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
-use crate::ui::{ErrorPage, url_encode};
+use crate::ui::{ErrorPage, agent_tabs, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use maud::html;
@@ -41,7 +41,7 @@ pub(super) async fn show(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let row = service::find_by_key(&store, &key, view.now).await?;
+    let row = lookup::find_agent(&store, &key, view.now).await?;
     let title = format!("Inventory of {}", row.agent.alias);
     let sections = store.inventory_sections(row.agent.id).await?;
     let wanted = query.get("section");
@@ -53,7 +53,7 @@ pub(super) async fn show(
             return Err(ApiError::not_found(text).into());
         }
         let body = html! {
-            (tabs::header(&view, &row, "inventory"))
+            (agent_tabs::header(&view, &row, "/inventory"))
             section.panel { div.empty {
                 strong { "No inventory" } "Hardware and software appear here when the agent's reports contain an " code { "inventory" } " section."
             } }
@@ -72,7 +72,7 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (tabs::header(&view, &row, "inventory"))
+        (agent_tabs::header(&view, &row, "/inventory"))
         div.cols.left {
             nav.side-nav.wide aria-label="Inventory sections" { @for one in &sections {
                 a href={(query.path()) "?section=" (url_encode(&one.name))} aria-current=[(one.name == section.name).then_some("true")] {

@@ -1,10 +1,10 @@
 //! An agent's Logs tab.
 
 use crate::app::App;
-use crate::features::agents::{service, tabs};
-use crate::ui::ErrorPage;
+use crate::lookup;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListPage, ListQuery};
+use crate::ui::{ErrorPage, agent_tabs};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_store::agent_review::{LogFilter, LogLineRow};
@@ -18,7 +18,7 @@ pub(super) async fn show(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let row = service::find_by_key(&store, &key, view.now).await?;
+    let row = lookup::find_agent(&store, &key, view.now).await?;
     let filter = LogFilter {
         source: query.get("source").to_owned(),
         search: query.search().to_owned(),
@@ -45,7 +45,7 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (tabs::header(&view, &row, "logs"))
+        (agent_tabs::header(&view, &row, "/logs"))
         section.panel.event-list { (list.render(&view, &query, &page)) }
     };
     // A refresh would move the lines while they are being read.

@@ -1,14 +1,16 @@
 //! API handlers that list, add, change and delete agents.
 
-use super::service::{changes, find_by_key, load_settings};
+use super::service::load_settings;
 use crate::app::App;
 use crate::auth::Caller;
+use crate::features::modules::service::changes;
 use crate::http::error::ApiError;
 use crate::http::json::{
     ApiResult, command_changes, json_response, list_changes, parse_body, parse_settings,
 };
 use crate::http::paging::with_total;
 use crate::http::query::Query;
+use crate::lookup::{find_agent, find_agent_for_change};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
@@ -20,9 +22,7 @@ use elpis_api::agents::{
 use elpis_api::common::{BulkChanges, Deleted, PageQuery};
 use elpis_monitor::AgentId;
 use elpis_monitor::setting::AGENT_SETTINGS;
-use elpis_store::{
-    AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, ScopedStore, SetAgents, SettingsUpdate,
-};
+use elpis_store::{AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, SetAgents, SettingsUpdate};
 use std::sync::Arc;
 
 pub(crate) async fn list(
@@ -55,7 +55,7 @@ fn to_agent(row: &AgentRow) -> Agent {
 /// interpreted.
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(key): Path<String>) -> ApiResult {
     let store = caller.store(&app)?;
-    let row = find_by_key(&store, &key, app.now()).await?;
+    let row = find_agent(&store, &key, app.now()).await?;
     let info = store.agent_info(row.agent.id).await?;
     let settings = load_settings(&store, &row, app.now()).await?;
     let own_fields = settings.overrides.fields.iter().cloned();
@@ -87,7 +87,7 @@ pub(crate) async fn set(
     Path(key): Path<String>,
     body: Bytes,
 ) -> ApiResult {
-    let row = find_for_change(&caller.store(&app)?, &key, app.now(), "changed").await?;
+    let row = find_agent_for_change(&caller.store(&app)?, &key, app.now(), "changed").await?;
     let change = SettingsUpdate::new(row.agent.id, parse_settings(&parse_body(&body)?)?);
     Ok(json_response(&command_changes(&caller.execute(&app, &SetAgents(vec![change])).await?)))
 }
@@ -105,7 +105,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
             .into_iter()
             .map(|(id, _)| id)
             .collect(),
-        false => vec![find_for_change(&store, &request.name, app.now(), "changed").await?.agent.id],
+        false => vec![find_agent_for_change(&store, &request.name, app.now(), "changed").await?.agent.id],
     };
     if found.is_empty() {
         return Err(ApiError::not_found(format!(
@@ -133,34 +133,12 @@ pub(crate) async fn copy_checks(
     Ok(json_response(&CopiedChecks { new: result.output }))
 }
 
-/// Looks up the agent to change or delete. A bare ID is rejected, because the change may be irreversible.
-/// Deletion also rejects an alias, which may refer to another agent tomorrow.
-pub(crate) async fn find_for_change(
-    store: &ScopedStore,
-    key: &str,
-    now: i64,
-    action: &str,
-) -> Result<AgentRow, ApiError> {
-    let Some(row) = store.resolve_agent(key, now).await? else {
-        let text = match store.agent(key, now).await? {
-            Some(row) => format!(
-                "there is no agent named {key}, so nothing was {action}. ID {key} belongs to {}; to \
-                 select that agent, use id:{key}",
-                row.agent.alias
-            ),
-            None => format!("agent {key} not found; `elpis agent list` shows all agents"),
-        };
-        return Err(ApiError::not_found(text));
-    };
-    Ok(row)
-}
-
 pub(crate) async fn delete(
     caller: Caller,
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
 ) -> ApiResult {
-    let row = find_for_change(&caller.store(&app)?, &key, app.now(), "deleted").await?;
+    let row = find_agent_for_change(&caller.store(&app)?, &key, app.now(), "deleted").await?;
     if row.agent.name != key && !key.starts_with("id:") {
         return Err(ApiError::not_found(format!(
             "there is no agent named {key}, so nothing was deleted. It is the alias of agent {}; to \

@@ -5,7 +5,6 @@ mod plan;
 
 use crate::config::{Section, schema};
 use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, module_settings};
-use elpis_monitor::{AgentId, Check, Module};
 use serde_json::{Value, json};
 
 pub(super) static SECTIONS: &[Section] = &[Section {
@@ -30,10 +29,4 @@ fn agents_schema() -> Value {
     properties["modules"] = json!({ "type": "array", "items": module, "description": "Modules and checks" });
     properties["checks"] = json!({ "type": "array", "items": check, "description": "Checks, each as a definition or with settings" });
     agents
-}
-
-/// Returns a module with the same name and type, and default settings.
-pub(crate) fn default_module(module: &Module) -> Module {
-    let defaults = Module::with_defaults(AgentId(0), &module.name, module.module_type);
-    Module { check: module.check.as_ref().map(|_| Check::default()), ..defaults }
 }

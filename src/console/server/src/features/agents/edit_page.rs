@@ -1,17 +1,17 @@
 //! An agent's settings page, and bulk editing of agents.
 
 use super::list_page::AgentList;
-use super::{SET, service, tabs};
+use super::{SET, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::lookup;
 use crate::ui::bulk_edit::{BulkEdit, FormPairs, Selector, value};
-use crate::ui::count_of;
 use crate::ui::edit::{check_confirmation, delete_form, settings_form};
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::{ErrorPage, flash, form};
+use crate::ui::{ErrorPage, agent_tabs, count_of, flash, form};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::setting::AGENT_SETTINGS;
@@ -39,7 +39,7 @@ async fn render_page(
     error: &str,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(app)?;
-    let row = service::find_by_key(&store, key, view.now).await?;
+    let row = lookup::find_agent(&store, key, view.now).await?;
     view.require_in(&SET, row.agent.group)?;
     let settings = service::load_settings(&store, &row, view.now).await?;
     let modules = count_of(row.counts.total(), "module");
@@ -51,7 +51,7 @@ async fn render_page(
     let delete =
         delete_form(view, &format!("/agents/id:{}/delete", row.agent.id), &row.agent.name, &consequences);
     let form = FormState::new(input.clone()).with_errors(error);
-    let body = html! { (tabs::header(view, &row, "settings")) (settings_form(view, (AGENT_SETTINGS, BASIC_SETTINGS), &settings, &form, &delete)) };
+    let body = html! { (agent_tabs::header(view, &row, "/settings")) (settings_form(view, (AGENT_SETTINGS, BASIC_SETTINGS), &settings, &form, &delete)) };
     // No auto-refresh: it would discard form input.
     Ok(view.render(&format!("{} settings", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
 }
@@ -70,7 +70,7 @@ pub(crate) async fn submit(
     Path(key): Path<String>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_by_key(&view.caller.store(&app)?, &key, view.now).await?;
+    let row = lookup::find_agent(&view.caller.store(&app)?, &key, view.now).await?;
     let (values, expected) = form::changed_values(&input);
     let change =
         SettingsUpdate { id: row.agent.id, values: values.clone(), expected, clear_overrides: Vec::new() };
@@ -91,7 +91,7 @@ pub(crate) async fn delete(
     Path(key): Path<String>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_by_key(&view.caller.store(&app)?, &key, view.now).await?;
+    let row = lookup::find_agent(&view.caller.store(&app)?, &key, view.now).await?;
     check_confirmation(&input, &row.agent.name)?;
     view.caller.execute_delete(&app, &DeleteAgent(row.agent.id)).await?;
     Ok(flash::redirect_with("/agents", "deleted"))
@@ -128,7 +128,8 @@ pub(crate) async fn submit_bulk(
     CsrfForm(pairs): CsrfForm<FormPairs>,
 ) -> Result<Response, ErrorPage> {
     let ids = selected_ids(&view.caller.store(&app)?, &pairs, view.now).await?;
-    let command =
-        |values: &SettingValues| Ok(SetAgents(service::changes(ids.iter().copied().map(AgentId), values)));
+    let command = |values: &SettingValues| {
+        Ok(SetAgents(crate::features::modules::service::changes(ids.iter().copied().map(AgentId), values)))
+    };
     Ok(BULK_EDIT.submit((&view, &app), &ids, pairs, command).await?)
 }

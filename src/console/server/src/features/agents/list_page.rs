@@ -8,7 +8,7 @@ use crate::features::{admission, checks, enrollment, groups};
 use crate::http::error::ApiError;
 use crate::ui::format::state_label;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
+use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery, search_words};
 use crate::ui::{ErrorPage, url_encode};
 use axum::extract::State;
 use axum::response::Response;
@@ -26,11 +26,6 @@ const MAX_REJECTED_AGENTS: usize = 10;
 /// The values of the `state` filter.
 const STATES: [&str; 8] =
     ["critical", "warning", "unknown", "alert_fired", "downtime", "normal", "not_init", "disabled"];
-
-/// Splits a search text into words in lower case.
-pub(crate) fn search_words(text: &str) -> Vec<String> {
-    text.split_whitespace().map(str::to_lowercase).collect()
-}
 
 /// Returns the value of a filter that holds an ID; 0 turns the filter off.
 fn id_filter(query: &ListQuery, name: &str) -> Result<Option<u32>, ApiError> {

@@ -1,14 +1,15 @@
 //! The page of a single agent.
 
 use super::family::Family;
-use super::{module_list, service, tabs};
 use crate::app::App;
+use crate::calc::labels::group_label;
+use crate::features::modules::agent_list;
 use crate::features::{agent_contacts, availability, custom_fields, enrollment, events, pinning};
-use crate::ui::format::group_label;
+use crate::lookup;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::ListQuery;
 use crate::ui::sparkline::Sparklines;
-use crate::ui::{ErrorPage, ellipsize, format};
+use crate::ui::{ErrorPage, agent_tabs, ellipsize, format};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::custom_field::{DisplayedField, display_all};
@@ -29,18 +30,18 @@ pub(crate) async fn show(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let row = service::find_by_key(&store, &key, view.now).await?;
-    let modules = module_list::load(&store, row.agent.id).await?;
+    let row = lookup::find_agent(&store, &key, view.now).await?;
+    let modules = agent_list::load(&store, row.agent.id).await?;
     let is_in_safe_mode =
         modules.iter().any(|one| safe_mode::is_paused(one.state.status, &one.state.last_error));
     let has_groups = modules.iter().any(|one| !one.module.group_name().is_empty());
-    let (span, filters) = (module_list::span(&row.agent, &modules), module_list::filters(&query, &modules));
+    let (span, filters) = (agent_list::span(&row.agent, &modules), agent_list::filters(&query, &modules));
     let availability =
         Box::pin(availability::panel::for_agent(&app, &store, &row.agent, &modules, view.now)).await;
     let contacts = Box::pin(agent_contacts::page::panel(&view, &store, &row.agent, &modules)).await;
-    let page = module_list::list(&view, None, true).paginate(&query, module_list::matching(&query, modules));
+    let page = agent_list::list(&view, None, true).paginate(&query, agent_list::matching(&query, modules));
     if query.wants_csv() {
-        return Ok(module_list::list(&view, None, true).csv(&page)?);
+        return Ok(agent_list::list(&view, None, true).csv(&page)?);
     }
     let event_filter = EventFilter { agent: Some(row.agent.id), limit: 10, ..EventFilter::default() };
     let (events, systems, info, overrides, addresses) = tokio::try_join!(
@@ -54,7 +55,7 @@ pub(crate) async fn show(
         Sparklines::load(&store, &page.rows, span, view.now),
         Family::load(&store, row.agent.id, view.now)
     )?;
-    let list = module_list::list(&view, Some((span, &sparklines)), has_groups)
+    let list = agent_list::list(&view, Some((span, &sparklines)), has_groups)
         .filters(filters)
         .bulk_fields(html! { input type="hidden" name="agent_id" value=(row.agent.id); });
     let system =
@@ -66,7 +67,7 @@ pub(crate) async fn show(
     let policies = Box::pin(crate::features::policies::origin::agent_fact(&store, row.agent.id)).await?;
     let fields = display_all(&store.custom_field_definitions().await?, &overrides.fields, &info.fields);
     let body = html! {
-        (tabs::header(&view, &row, "modules"))
+        (agent_tabs::header(&view, &row, ""))
         (downtime)
         @if is_in_safe_mode {
             p.note { strong { "Safe mode. " } "While " (overrides.safe_mode) " is critical, the other modules are paused: their checks do not run, their samples are ignored, and they raise no alerts." }

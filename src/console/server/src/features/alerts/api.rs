@@ -3,14 +3,14 @@
 use super::service::{check_condition_support, coverage_notice, list, rule_coverage, setup_command};
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::modules;
-use crate::features::modules::service::parse_module_id;
 use crate::http::error::ApiError;
 use crate::http::json::{
     ApiResult, command_changes, json_response, list_changes, parse_body, parse_settings,
 };
 use crate::http::paging::page_response;
 use crate::http::query::Query;
+use crate::lookup;
+use crate::lookup::parse_module_id;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::alerts::{
@@ -202,7 +202,7 @@ pub(crate) async fn recipients(
     Path(id): Path<String>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
+    let row = lookup::find_module(&store, parse_module_id(&id)?).await?;
     let alerts = store.module_alerts(&row).await?;
     let (channels, zone) = tokio::try_join!(store.channels(), store.time_zone())?;
     let on_call = |id: u32, after_s: u32| {

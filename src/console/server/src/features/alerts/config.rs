@@ -1,8 +1,8 @@
 //! The `delivery`, `channels`, `compounds` and `rules` sections of configuration files.
 
 use super::service::check_condition_support;
+use crate::config::export::default_module;
 use crate::config::{Exporter, Object, Plan, Section, schema};
-use crate::features::agents::config::default_module;
 use crate::http::error::ApiError;
 use elpis_monitor::alert::{Rotation, parse_elements};
 use elpis_monitor::setting::module_settings;

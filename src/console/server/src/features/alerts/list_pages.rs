@@ -5,8 +5,8 @@ use super::channel::kind::{KINDS, Kind};
 use super::editor::url;
 use super::{LIST_COMMANDS, SET_DELIVERY, SET_RULE, SETUP, TEST, delivery, service};
 use crate::app::App;
+use crate::calc::labels::group_label;
 use crate::ui::form::{ACTION_FIELD, FormState};
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, ellipsize, labelled_badge};
@@ -183,7 +183,7 @@ pub(super) async fn channels(
             @match &commands {
                 Err(error) => { div.empty { strong { "Cannot list the commands" } (error.message) } }
                 Ok(list) if list.is_empty() => { div.empty {
-                    strong { "No commands are installed" } "Channels can run programs that root installs in " (app.commands_dir.display()) " on every node."
+                    strong { "No commands are installed" } "Channels can run programs that root installs in " (app.config.commands.display()) " on every node."
                 } }
                 Ok(list) => { div.scroll tabindex="0" role="region" aria-label="Commands" { table {
                     thead { tr { th { "Command" } th { "Status" } th { "Used by" } } }

@@ -119,7 +119,7 @@ pub(crate) fn setup_command(mut values: SettingValues) -> SetUpAlerts {
 
 /// Lists the commands by name. `channels` must have their complete targets.
 pub(crate) async fn list(app: &App, channels: &[NotificationChannel]) -> Result<Vec<AlertCommand>, ApiError> {
-    let (dir, node) = (app.commands_dir.clone(), &app.link.welcome().name);
+    let (dir, node) = (app.config.commands.clone(), &app.link.welcome().name);
     let installed = tokio::task::spawn_blocking(move || elpis_command_runner::installed(&dir)).await;
     let installed = installed.map_err(|error| error.to_string()).flatten();
     let installed = installed.map_err(|why| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
@@ -138,7 +138,7 @@ pub(crate) async fn list(app: &App, channels: &[NotificationChannel]) -> Result<
     for channel in channels {
         let target = Target::parse(&channel.target, &channel.service);
         let Some(name) = target.as_ref().ok().and_then(Target::command) else { continue };
-        let missing = || command(name, "missing", format!("install it in {}", app.commands_dir.display()));
+        let missing = || command(name, "missing", format!("install it in {}", app.config.commands.display()));
         commands.entry(name.to_owned()).or_insert_with(missing).channels.push(channel.name.clone());
     }
     Ok(commands.into_values().collect())

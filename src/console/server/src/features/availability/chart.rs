@@ -1,28 +1,12 @@
 //! The bar that shows when a report's modules were down. Each state has its own height as well as its own colour.
 
+use crate::calc::availability::summary::{DOWN, EXCLUDED, SLICES, UNKNOWN, UP, style};
 use elpis_api::availability::format_percent;
-use elpis_availability::{Availability, Percent, Totals};
+use elpis_availability::{Availability, Percent};
 use elpis_monitor::time::{format_time, format_time_range};
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use std::ops::Range;
-
-pub(super) const SLICES: i64 = 60;
-/// The label, the CSS class and the height in percent of each kind of slice.
-const DOWN: Style = ("Outage", "critical", 100);
-const UP: Style = ("Up", "normal", 60);
-const UNKNOWN: Style = ("Mostly unknown", "unknown", 30);
-const EXCLUDED: Style = ("Excluded", "held", 10);
-type Style = (&'static str, &'static str, u8);
-
-pub(super) fn style(totals: &Totals) -> Style {
-    match totals {
-        Totals { down_s: 1.., .. } => DOWN,
-        _ if totals.unknown_s + totals.monitoring_outage_s > totals.up_s => UNKNOWN,
-        Totals { up_s: 1.., .. } => UP,
-        _ => EXCLUDED,
-    }
-}
 
 pub(super) fn render(availability: &Availability, period: &Range<i64>, now: i64, zone: &TimeZone) -> Markup {
     let length_s = period.end - period.start;

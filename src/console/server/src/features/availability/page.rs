@@ -1,17 +1,18 @@
 //! The page of an availability report. Its address holds all parameters, so it can be bookmarked and shared.
 
 use super::form::{CUSTOM_PERIOD, encode, period_field, rule_fields, time_fields};
-use super::panel::format_coverage;
-use super::report::{describe_subject, rank, sort_by_availability, verdict_label};
 use super::request::DEFAULT_PERIOD;
 use super::{chart, service};
 use crate::app::App;
+use crate::calc::availability::report::{
+    describe_subject, format_coverage, rank, sort_by_availability, verdict_label,
+};
+use crate::calc::labels::format_in_zone;
 use crate::http::time_input::ClusterClock;
 use crate::ui::form::{FormState, Picker, advanced};
 use crate::ui::format::{emphasized_badge, with_code};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
-use crate::ui::time::format_in_zone;
 use crate::ui::{ErrorPage, count_of, ellipsize, labelled_badge};
 use axum::extract::State;
 use axum::http::StatusCode;

@@ -1,16 +1,34 @@
 //! The recent availability on the pages of an agent and of a module.
 
-use super::report::{ignored_note, is_low_coverage};
-use super::service::{Input, LoadedSamples, run_blocking};
+use super::service::run_blocking;
 use crate::app::App;
+use crate::calc::availability::input::{Input, LoadedSamples};
+use crate::calc::availability::report::{format_coverage, ignored_note, is_low_coverage};
+use crate::expiring_cache::ExpiringCache;
 use crate::http::error::ApiError;
 use elpis_api::availability::format_percent;
 use elpis_availability::{BusinessHours, Combination, Definition, Percent, Totals};
-use elpis_monitor::{Agent, ModuleId};
+use elpis_monitor::{Agent, ModuleId, Status};
 use elpis_store::availability::{ModuleSelection, SelectedModules};
 use elpis_store::{ModuleRow, ScopedStore};
 use maud::{Markup, html};
 use std::ops::Range;
+
+/// Number of availability panels that are cached, and for how many seconds.
+const MAX_CACHED_PANELS: usize = 128;
+
+const PANEL_TTL_S: i64 = 60;
+
+/// The metrics of availability panels, by their modules: ID, status, time of the last change, and whether it is disabled.
+type PanelCache = ExpiringCache<Vec<(ModuleId, Status, i64, bool)>, [(Totals, usize); 3]>;
+
+struct Panels(PanelCache);
+
+impl Default for Panels {
+    fn default() -> Panels {
+        Panels(PanelCache::new(MAX_CACHED_PANELS, PANEL_TTL_S))
+    }
+}
 
 /// The label, the report's parameter and the number of days of each period, ascending.
 const PERIODS: [(&str, &str, i64); 3] = [("24 hours", "24h", 1), ("7 days", "7d", 7), ("30 days", "30d", 30)];
@@ -63,11 +81,11 @@ async fn load(
         (module.id, state.status, state.last_status_change, module.disabled)
     };
     let key = selected.modules.iter().map(key_of).collect();
-    if let Some(metrics) = app.availability_panels.get(&key, now) {
+    if let Some(metrics) = app.state::<Panels>().0.get(&key, now) {
         return Ok(metrics);
     }
     let metrics = calculate(store, selected, now).await?;
-    app.availability_panels.insert(key, metrics, now);
+    app.state::<Panels>().0.insert(key, metrics, now);
     Ok(metrics)
 }
 
@@ -114,13 +132,5 @@ fn render(report_url: &str, totals: Result<Metrics, ApiError>) -> Markup {
                 Err(error) => { p.pad.muted { "Not shown: " (error.message) "." } }
             }
         }
-    }
-}
-
-/// Formats a coverage with one decimal, rounded down.
-pub(super) fn format_coverage(percent: Option<f64>) -> String {
-    match percent {
-        Some(percent) if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
-        _ => format_percent(percent.map(|percent| (percent * 10.0 + 1e-6).floor() / 10.0)),
     }
 }

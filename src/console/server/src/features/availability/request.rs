@@ -103,7 +103,7 @@ impl ReportRequest {
         let mut errors = Errors::default();
         let find_group = |name: &str| {
             let exact = groups.iter().find(|group| group.name == name);
-            let label = |group: &Group| crate::ui::format::group_label(&group.name).to_lowercase();
+            let label = |group: &Group| crate::calc::labels::group_label(&group.name).to_lowercase();
             let found = exact.or_else(|| groups.iter().find(|group| label(group) == name.to_lowercase()));
             found.map(|group| group.id).ok_or("no such group; `elpis group list` shows all groups".to_owned())
         };

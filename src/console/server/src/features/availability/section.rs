@@ -1,10 +1,11 @@
 //! Availability as a section of a generated report.
 
-use super::chart::style;
-use super::panel::format_coverage;
-use super::report::{describe_subject, is_low_coverage, sort_by_availability, verdict_label};
 use super::request::ReportRequest;
 use super::service::{calculate_report, run_blocking};
+use crate::calc::availability::report::{
+    describe_subject, format_coverage, is_low_coverage, sort_by_availability, verdict_label,
+};
+use crate::calc::availability::summary::style;
 use crate::http::error::ApiError;
 use crate::ui::report_table::{
     column, count, duration, export_only, metric, number, numeric, status, table, text, time,

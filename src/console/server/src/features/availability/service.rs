@@ -1,15 +1,15 @@
 //! Loads the data of an availability report and calculates it, for the API and the pages.
 
-use super::report;
 use super::request::ReportRequest;
+use crate::calc::availability::input::{Input, LoadedSamples};
+use crate::calc::availability::report;
 use crate::http::error::ApiError;
 use crate::http::time_input::ClusterClock;
 use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
-use elpis_availability::{Availability, Combination, Definition, Environment, ModuleHistory, TooManyChanges};
-use elpis_monitor::{ModuleId, Value};
-use elpis_store::availability::{AvailabilityData, SelectedModules};
+use elpis_availability::{Availability, Combination};
+use elpis_monitor::Value;
+use elpis_store::availability::SelectedModules;
 use elpis_store::{ModuleRow, ScopedStore};
-use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -21,73 +21,6 @@ const MAX_SAMPLES_PER_MODULE: u32 = 100_000;
 /// A console calculates one report at a time, so that reports leave it a core and database connections.
 static REPORT_SLOT: Semaphore = Semaphore::const_new(1);
 const SLOT_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The input of a calculation.
-pub(super) struct Input {
-    pub(super) selected: SelectedModules,
-    pub(super) data: AvailabilityData,
-    pub(super) samples: LoadedSamples,
-    pub(super) now: i64,
-}
-
-/// The samples of a report by value.
-#[derive(Default)]
-pub(super) struct LoadedSamples {
-    by_module: HashMap<ModuleId, Vec<(i64, f64)>>,
-    /// Whether archived samples are missing.
-    pub(super) history_unavailable: bool,
-}
-
-impl Input {
-    /// Returns the time `days` ago; 0 days means never.
-    pub(super) fn cutoff(&self, days: u32) -> i64 {
-        if days == 0 { i64::MIN } else { self.now - i64::from(days) * 86_400 }
-    }
-
-    /// Returns whether, at or after `from`, a module has values but no status history yet.
-    pub(super) fn has_samples_without_history(&self, from: i64) -> bool {
-        self.samples.by_module.iter().any(|(module, samples)| {
-            let first_change = self.data.histories.get(module).and_then(|history| history.changes.first());
-            samples
-                .first()
-                .is_some_and(|(at, _)| first_change.is_none_or(|(since, _)| *since > from.max(*at)))
-        })
-    }
-
-    pub(super) fn history<'a>(&'a self, row: &'a ModuleRow) -> Result<ModuleHistory<'a>, ApiError> {
-        let ModuleRow { module, state, .. } = row;
-        let agent = self.selected.agents.get(&module.agent);
-        let recorded = self.data.histories.get(&module.id);
-        Ok(ModuleHistory {
-            agent: agent.ok_or_else(|| ApiError::internal(format!("module {} has no agent", module.id)))?,
-            module,
-            state,
-            changes: recorded.map_or(&[], |recorded| &recorded.changes[..]),
-            late: recorded.map_or(&[], |recorded| &recorded.late[..]),
-            disabled: recorded.map_or(&[], |recorded| &recorded.disabled[..]),
-            samples: self.samples.by_module.get(&module.id).map_or(&[], Vec::as_slice),
-        })
-    }
-
-    /// Can take a second, so call it through [`run_blocking`].
-    pub(super) fn calculate(&self, definition: &Definition) -> Result<Availability, ApiError> {
-        let histories: Vec<_> =
-            self.selected.modules.iter().map(|row| self.history(row)).collect::<Result<_, _>>()?;
-        let environment = Environment {
-            zone: &elpis_store::zone(&self.data.settings),
-            holidays: &self.data.settings.calendar,
-            unknown_interval: self.data.settings.unknown_interval,
-            monitoring_outages: &self.data.monitoring_outages,
-            downtimes: &self.data.downtimes,
-            retained_since: self.cutoff(self.data.retention.statuses),
-        };
-        elpis_availability::calculate(definition, &environment, &histories).map_err(|TooManyChanges| {
-            ApiError::bad_request(
-                "these modules and their downtimes change too often in this period; select fewer modules or a shorter period",
-            )
-        })
-    }
-}
 
 /// Runs a calculation outside the threads that serve requests.
 pub(crate) async fn run_blocking<T: Send + 'static>(
@@ -177,7 +110,10 @@ pub(super) async fn calculate_report(
         // The calculation continues if the client disconnects, so it must hold the slot itself.
         let _slot = slot;
         let availability = input.calculate(&request.definition)?;
-        Ok((report::build(&request, &input, &availability), availability))
+        Ok((
+            report::build(&request.definition, request.end, request.target, &input, &availability),
+            availability,
+        ))
     })
     .await
 }

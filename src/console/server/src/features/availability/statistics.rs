@@ -1,7 +1,8 @@
 //! The minimum, maximum, average and sum of modules over a period.
 
-use super::panel::format_coverage;
-use super::service::{Input, LoadedSamples, MAX_STATUS_CHANGES};
+use super::service::MAX_STATUS_CHANGES;
+use crate::calc::availability::input::{Input, LoadedSamples};
+use crate::calc::availability::report::format_coverage;
 use crate::http::error::ApiError;
 use crate::ui::report_table::number;
 use crate::ui::{count_of, ellipsize};

@@ -15,20 +15,14 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
-use elpis_monitor::setting::Setting;
 use elpis_monitor::time::format_time;
 use elpis_node_api::{BackupInfo, BackupRequest, BackupState, HistoryCoverage, Method, NodeApiError};
-use elpis_store::{GeneralSettings, JobState, RunJob, SettingsUpdate};
+use elpis_store::{JobState, RunJob, SettingsUpdate};
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use std::sync::Arc;
 
 pub(super) const PAGE_PATH: &str = "/cluster/backups";
-
-/// Returns whether a general setting concerns backups. Those settings appear only on this page.
-pub(crate) fn is_backup_setting(setting: &Setting<GeneralSettings>) -> bool {
-    ["backup_", "s3_", "sftp_"].iter().any(|prefix| setting.name.starts_with(prefix))
-}
 
 /// What the page shows in response to one of its forms.
 #[derive(Default)]

@@ -24,7 +24,7 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Response {
 /// unknown so that the page still works.
 async fn render(view: &View, app: &App, error: &str) -> Response {
     let stored = stored_certificates(&view.caller, app).await.ok();
-    view.certificate_page(&ActiveCertificate::load(app), stored.as_deref(), error)
+    certificate_page(view, &ActiveCertificate::load(app), stored.as_deref(), error)
 }
 
 pub(crate) async fn submit(
@@ -63,73 +63,69 @@ pub(crate) async fn download(_: View, State(app): State<Arc<App>>) -> Response {
         .into_response()
 }
 
-impl View {
-    /// Renders the Certificate page. `error` is the reason why the last certificate was rejected, or empty.
-    pub(crate) fn certificate_page(
-        &self,
-        current: &ActiveCertificate,
-        stored: Option<&[StoredCertificate]>,
-        error: &str,
-    ) -> Response {
-        let form = FormState::default();
-        let body = html! {
-            div.head { h1 { "Certificate for " (current.node) } a href="/cluster" { "Back to cluster" } }
-            @if !error.is_empty() { p.note.bad role="alert" { (error) } }
-            @if let Some(why) = &current.error {
-                p.note.bad { "The custom certificate's file can no longer be used. Install the certificate again: " (why) }
+/// Renders the Certificate page. `error` is the reason why the last certificate was rejected, or empty.
+pub(crate) fn certificate_page(
+    view: &View,
+    current: &ActiveCertificate,
+    stored: Option<&[StoredCertificate]>,
+    error: &str,
+) -> Response {
+    let form = FormState::default();
+    let body = html! {
+        div.head { h1 { "Certificate for " (current.node) } a href="/cluster" { "Back to cluster" } }
+        @if !error.is_empty() { p.note.bad role="alert" { (error) } }
+        @if let Some(why) = &current.error {
+            p.note.bad { "The custom certificate's file can no longer be used. Install the certificate again: " (why) }
+        }
+        div.stack {
+            section.panel { header { h2 { "Current certificate" } a href="/cluster/certificate.pem" { "Download" } } (details(view, current)) }
+            section.panel.account {
+                header { h2 { "Custom certificate" } span.muted { "for this node's console and agent connections; each node has its own" } }
+                form.pad method="post" action="/cluster/certificate" {
+                    (view.csrf())
+                    (form.field("pem", "Certificate, chain and private key").required()
+                        .hint("Paste them in PEM format. The key must not be encrypted.").multiline_secret())
+                    button.button.main { "Install certificate" }
+                }
             }
-            div.stack {
-                section.panel { header { h2 { "Current certificate" } a href="/cluster/certificate.pem" { "Download" } } (details(self, current)) }
-                section.panel.account {
-                    header { h2 { "Custom certificate" } span.muted { "for this node's console and agent connections; each node has its own" } }
-                    form.pad method="post" action="/cluster/certificate" {
-                        (self.csrf())
-                        (form.field("pem", "Certificate, chain and private key").required()
-                            .hint("Paste them in PEM format. The key must not be encrypted.").multiline_secret())
-                        button.button.main { "Install certificate" }
-                    }
-                }
-                @match stored {
-                    Some([]) => {}
-                    Some(stored) => section.panel { header { h2 { "Stored certificates" } span.muted { "installed through a console, stored in the database and included in backups" } } (self.stored_certificates(stored)) },
-                    None => p.muted { "Stored certificates cannot be listed while the database is unavailable." },
-                }
-                @if current.is_custom {
-                    details.advanced {
-                        summary { "Reset to the default certificate…" }
-                        form.fields method="post" action="/cluster/certificate/own" {
-                            (self.csrf())
-                            p { "This deletes the custom certificate and its private key. Browsers will show a warning, and agents that verify it will no longer connect to " (current.node) "." }
-                            button.button.danger { "Delete custom certificate" }
-                        }
+            @match stored {
+                Some([]) => {}
+                Some(stored) => section.panel { header { h2 { "Stored certificates" } span.muted { "installed through a console, stored in the database and included in backups" } } (stored_list(view, stored)) },
+                None => p.muted { "Stored certificates cannot be listed while the database is unavailable." },
+            }
+            @if current.is_custom {
+                details.advanced {
+                    summary { "Reset to the default certificate…" }
+                    form.fields method="post" action="/cluster/certificate/own" {
+                        (view.csrf())
+                        p { "This deletes the custom certificate and its private key. Browsers will show a warning, and agents that verify it will no longer connect to " (current.node) "." }
+                        button.button.danger { "Delete custom certificate" }
                     }
                 }
             }
-            p.muted { "API: " code { "POST /api/v1/certificate" } " with " code { "{\"pem\": \"…\"}" }
-                ". CLI: " code { "elpis certificate set FILE" } "." }
-        };
-        // No auto-refresh: it would discard form input.
-        self.render("Certificate", "Cluster", &LiveUpdate::Refresh(0), &body)
-    }
+        }
+        p.muted { "API: " code { "POST /api/v1/certificate" } " with " code { "{\"pem\": \"…\"}" }
+            ". CLI: " code { "elpis certificate set FILE" } "." }
+    };
+    // No auto-refresh: it would discard form input.
+    view.render("Certificate", "Cluster", &LiveUpdate::Refresh(0), &body)
 }
 
-impl View {
-    fn stored_certificates(&self, stored: &[StoredCertificate]) -> Markup {
-        html! {
-            div.scroll tabindex="0" role="region" aria-label="Stored certificates" { table {
-                thead { tr { th { "Node" } th { "Host names" } th { "Expires" } th { span.vh { "Actions" } } } }
-                tbody { @for one in stored { tr {
-                    td { (one.node) }
-                    td { (one.info.names.join(", ")) }
-                    td.nowrap { (self.format_time(one.info.not_after, "%Y-%m-%d")) }
-                    td { form method="post" action="/cluster/certificate" {
-                        (self.csrf())
-                        input type="hidden" name="kept" value=(one.node);
-                        button.button aria-label={ "Use on this node: certificate of " (one.node) } { "Use on this node" }
-                    } }
-                } } }
-            } }
-        }
+fn stored_list(view: &View, stored: &[StoredCertificate]) -> Markup {
+    html! {
+        div.scroll tabindex="0" role="region" aria-label="Stored certificates" { table {
+            thead { tr { th { "Node" } th { "Host names" } th { "Expires" } th { span.vh { "Actions" } } } }
+            tbody { @for one in stored { tr {
+                td { (one.node) }
+                td { (one.info.names.join(", ")) }
+                td.nowrap { (view.format_time(one.info.not_after, "%Y-%m-%d")) }
+                td { form method="post" action="/cluster/certificate" {
+                    (view.csrf())
+                    input type="hidden" name="kept" value=(one.node);
+                    button.button aria-label={ "Use on this node: certificate of " (one.node) } { "Use on this node" }
+                } }
+            } } }
+        } }
     }
 }
 

@@ -4,7 +4,7 @@
 //! access and no capabilities: ICMP uses unprivileged ping sockets.
 
 use super::service::parse_requests;
-use crate::app::{App, MAX_CHECK_TESTS};
+use crate::app::App;
 use crate::auth::Caller;
 use crate::features::pinning;
 use crate::http::error::ApiError;
@@ -20,8 +20,19 @@ use elpis_probe::{Limits, Outcome, ProbeResult, Prober};
 use elpis_store::credentials::referenced_names;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
+
+/// Maximum number of concurrent test runs of checks.
+const MAX_CHECK_TESTS: usize = 4;
+
+struct TestPermits(Arc<Semaphore>);
+
+impl Default for TestPermits {
+    fn default() -> TestPermits {
+        TestPermits(Arc::new(Semaphore::new(MAX_CHECK_TESTS)))
+    }
+}
 
 /// Longer than a check with the default settings takes to fail: two attempts of 20 seconds.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -92,8 +103,8 @@ pub(super) async fn run(
 }
 
 /// Takes one of the node's permits for contacting a target on a user's request.
-pub(crate) fn acquire_permit(app: &App) -> Result<SemaphorePermit<'_>, ApiError> {
-    app.check_test_permits.try_acquire().map_err(|_| {
+pub(crate) fn acquire_permit(app: &App) -> Result<OwnedSemaphorePermit, ApiError> {
+    app.state::<TestPermits>().0.clone().try_acquire_owned().map_err(|_| {
         let text = format!("{MAX_CHECK_TESTS} tests are already running on this node; try again in a minute");
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
     })

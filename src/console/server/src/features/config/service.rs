@@ -3,6 +3,7 @@
 use super::{EXPORT, permissions};
 use crate::app::App;
 use crate::auth::Caller;
+use crate::config::export::too_large;
 use crate::config::{Exporter, Object, Plan, sections};
 use crate::http::error::ApiError;
 use crate::http::json::{MAX_BODY_BYTES, changed_object, list_changes};
@@ -39,13 +40,6 @@ fn ensure_known<'a>(mut keys: impl Iterator<Item = &'a str>) -> Result<(), ApiEr
     keys.find(|key| !known.contains(key)).map_or(Ok(()), |key| {
         Err(ApiError::bad_request(format!("unknown section {key:?}; the sections are {}", known.join(", "))))
     })
-}
-
-pub(crate) fn too_large() -> ApiError {
-    ApiError::bad_request(
-        "the configuration is too large for one file; export the agents in parts, such as `elpis config export \
-         --agent 'web*'`, and the other sections with --section",
-    )
 }
 
 /// Fails for a caller who sees only some groups, because a file describes the whole cluster.

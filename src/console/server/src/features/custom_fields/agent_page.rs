@@ -1,15 +1,13 @@
 //! An agent's custom fields: their display, and the page that sets one.
 
-use super::{service, teamviewer};
+use super::service;
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::features::agents::service::find_by_key;
-use crate::features::agents::tabs;
-use crate::features::remote_access::{connect_page, links};
 use crate::http::query::Query;
+use crate::lookup::find_agent;
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::{ErrorPage, ellipsize, flash};
+use crate::ui::{ErrorPage, agent_tabs, ellipsize, flash};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_api::url_encode;
@@ -18,9 +16,6 @@ use elpis_monitor::custom_field::{DisplayedField, display, is_same_name};
 use elpis_store::AgentRow;
 use maud::{Markup, html};
 use std::sync::Arc;
-
-/// The form field that is set if the form was sent from the Connect tab.
-pub(super) const RETURN_TO_CONNECT: &str = "from_connect";
 
 pub(super) fn path(row: &AgentRow) -> String {
     format!("/agents/id:{}/fields", row.agent.id)
@@ -75,7 +70,7 @@ async fn render(view: &View, app: &App, row: &AgentRow, mut form: FormState) -> 
         (form.field("value", "Value").hint("It overrides a value that the agent reports. Leave it empty to remove your value.").text())
     };
     let body = html! {
-        (tabs::header(view, row, "settings"))
+        (agent_tabs::header(view, row, "/settings"))
         div.stack {
             section.panel.stacked-list {
                 header { h2 { "Custom fields" } a.end href=(super::PAGE) { "Field types" } }
@@ -110,7 +105,7 @@ pub(super) async fn show(
     Path(key): Path<String>,
     Query(mut query): Query<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = find_by_key(&view.caller.store(&app)?, &key, view.now).await?;
+    let row = find_agent(&view.caller.store(&app)?, &key, view.now).await?;
     query.retain(|key, _| key == "name");
     render(&view, &app, &row, FormState::new(query)).await
 }
@@ -121,37 +116,11 @@ pub(super) async fn submit(
     Path(key): Path<String>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = find_by_key(&view.caller.store(&app)?, &key, view.now).await?;
+    let row = find_agent(&view.caller.store(&app)?, &key, view.now).await?;
     let form = FormState::new(input);
-    if form.is_checked(RETURN_TO_CONNECT) {
-        return Box::pin(submit_teamviewer_id(&view, &app, &row, form)).await;
-    }
     match service::set_value(&view.caller, &app, row.agent.id, form.get("name"), form.get("value")).await {
         Ok(result) => Ok(flash::redirect_with_undo(&view, &path(&row), &result)),
         Err(error) => Ok((error.status, render(&view, &app, &row, form.with_errors(&error.message)).await?)
             .into_response()),
-    }
-}
-
-/// Saves the form of the Connect tab, and shows that tab again whatever the outcome.
-async fn submit_teamviewer_id(
-    view: &View,
-    app: &App,
-    row: &AgentRow,
-    form: FormState,
-) -> Result<Response, ErrorPage> {
-    view.require_in(&super::SET, row.agent.group)?;
-    let (name, id) = (form.get("name"), form.get("value"));
-    let saved = match teamviewer::validate_id(id) {
-        Ok(()) => service::set_value(&view.caller, app, row.agent.id, name, id).await,
-        Err(error) => Err(error),
-    };
-    match saved {
-        Ok(result) => Ok(flash::redirect_with_undo(view, &links::connect_tab(row.agent.id), &result)),
-        Err(error) => {
-            let form = form.with_errors(&error.message);
-            let page = connect_page::render_with_teamviewer_form(view, app, row, form).await?;
-            Ok((error.status, page).into_response())
-        }
     }
 }

@@ -3,11 +3,10 @@
 use super::service;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::agents::api::find_for_change;
-use crate::features::agents::service::find_by_key;
 use crate::http::json::{ApiResult, command_changes, json_response, parse_body};
 use crate::http::paging::page_response;
 use crate::http::query::Query;
+use crate::lookup::{find_agent, find_agent_for_change};
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::common::{Deleted, PageQuery};
@@ -56,7 +55,7 @@ pub(super) async fn show(
     Query(page): Query<PageQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let row = find_by_key(&store, &key, app.now()).await?;
+    let row = find_agent(&store, &key, app.now()).await?;
     let (_, fields) = service::load(&store, row.agent.id).await?;
     let describe = |one: DisplayedField| CustomFieldValue {
         name: one.name,
@@ -76,7 +75,7 @@ pub(super) async fn set(
     body: Bytes,
 ) -> ApiResult {
     let SetCustomFieldRequest { name, value } = parse_body(&body)?;
-    let row = find_for_change(&caller.store(&app)?, &key, app.now(), "changed").await?;
+    let row = find_agent_for_change(&caller.store(&app)?, &key, app.now(), "changed").await?;
     let result = service::set_value(&caller, &app, row.agent.id, &name, &value).await?;
     Ok(json_response(&command_changes(&result)))
 }

@@ -8,7 +8,7 @@ use elpis_monitor::{AgentId, SettingValues};
 use elpis_store::{CommandResult, ScopedStore, SetAgents, SettingsUpdate};
 
 /// Returns all definitions, and the fields of an agent.
-pub(super) async fn load(
+pub(crate) async fn load(
     store: &ScopedStore,
     agent: AgentId,
 ) -> Result<(Vec<FieldDefinition>, Vec<DisplayedField>), ApiError> {
@@ -22,7 +22,7 @@ pub(super) async fn load(
 }
 
 /// Sets one field of an agent, or removes it if the value is empty. Fails if another field changes concurrently.
-pub(super) async fn set_value(
+pub(crate) async fn set_value(
     caller: &Caller,
     app: &App,
     agent: AgentId,

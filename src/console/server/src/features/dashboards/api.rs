@@ -3,7 +3,7 @@
 use super::service;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::widgets::definition::SETTINGS;
+use crate::calc::widgets::definition::SETTINGS;
 use crate::features::widgets::form::applicable;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, command_changes, json_response, parse_body};

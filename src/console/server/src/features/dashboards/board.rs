@@ -1,7 +1,7 @@
 //! The grid of a dashboard's widgets, for viewing and for editing.
 
 use super::{page, service};
-use crate::features::widgets::definition::Definition;
+use crate::calc::widgets::definition::Definition;
 use crate::features::widgets::html::{RenderContext, render};
 use crate::features::widgets::load::{WidgetRequest, load};
 use crate::http::error::ApiError;

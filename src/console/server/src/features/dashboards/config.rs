@@ -1,8 +1,8 @@
 //! The `dashboards` section of configuration files.
 
 use super::service;
+use crate::calc::widgets::definition::SETTINGS;
 use crate::config::{Exporter, Object, Plan, Section, schema};
-use crate::features::widgets::definition::SETTINGS;
 use crate::http::error::ApiError;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;

@@ -3,12 +3,12 @@
 use super::board::{Mode, render_grid};
 use super::{NAV_ENTRY, PAGE, service};
 use crate::app::App;
+use crate::calc::labels::group_label;
+use crate::calc::widgets::definition::{Definition, Kind, Tiles};
 use crate::features::share_links::share_button;
-use crate::features::widgets::definition::{Definition, Kind, Tiles};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::ErrorPage;
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::wall::{stale_after_s, stale_banner};

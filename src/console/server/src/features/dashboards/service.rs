@@ -1,8 +1,8 @@
 //! Logic for dashboards that the API, the pages and configuration files share.
 
-use crate::features::widgets::definition::{Definition, Kind};
-pub(super) use crate::features::widgets::input::{in_item, parse_whole_number, to_text};
+use crate::calc::widgets::definition::{Definition, Kind};
 use crate::http::error::ApiError;
+pub(super) use crate::http::item_input::{in_item, parse_whole_number, to_text};
 use elpis_monitor::SettingValues;
 use elpis_store::ScopedStore;
 use elpis_store::dashboards::{

@@ -3,8 +3,9 @@
 use super::page::{REFRESH_S, buttons, path, status_badge};
 use super::{pages, service};
 use crate::app::App;
+use crate::calc::labels::group_label;
 use crate::features::availability;
-use crate::ui::format::{group_label, labelled_badge};
+use crate::ui::format::labelled_badge;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, badge, ellipsize};
 use axum::extract::{Path, State};

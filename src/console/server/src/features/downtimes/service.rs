@@ -20,7 +20,7 @@ pub(super) fn describe_scope(downtime: &Downtime, groups: &[Group]) -> String {
     let in_group = match group_name(downtime, groups) {
         _ if downtime.scope.groups.is_empty() => String::new(),
         "" => " in a deleted group".to_owned(),
-        group => format!(" in {}", crate::ui::format::group_label(group)),
+        group => format!(" in {}", crate::calc::labels::group_label(group)),
     };
     match downtime.scope.modules.as_str() {
         "" => format!("{agents}{in_group}"),

@@ -117,7 +117,7 @@ pub fn redeem(dir: &Path, input: &str) -> std::result::Result<(), String> {
 /// Returns the directory of the code file. Fails unless this node is an appliance, because only appliances
 /// have a status screen.
 fn code_dir(app: &App) -> std::result::Result<PathBuf, ApiError> {
-    app.emergency_dir.clone().ok_or_else(|| {
+    app.config.has_screen.then(|| app.config.data.clone()).ok_or_else(|| {
         ApiError::not_found(
             "Emergency login is available only on appliances. On this node, use the operating system's \
              own login.",

@@ -1,9 +1,9 @@
 //! The agents' HTTPS API: enrollment, check-in and reports.
 
-use super::{certificates, installer};
+use super::installer;
 use crate::app::App;
 use crate::auth::enrollment::{self, agent_authority};
-use crate::auth::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest};
+use crate::auth::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest, agent_authority};
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
 use crate::http::routing::{get, post, put};
@@ -59,11 +59,11 @@ fn servers(app: &App) -> (Vec<String>, Vec<String>) {
 
 async fn enrollment_of(app: &App, identity: &Identity) -> Result<Enrollment, ApiError> {
     let authority = agent_authority(app).await?;
-    let validity = certificates::validity(identity.enrolled_at, app.now());
+    let validity = agent_authority::validity(identity.enrolled_at, app.now());
     let (https_servers, tentacle_servers) = servers(app);
     Ok(Enrollment {
         name: identity.name.clone(),
-        certificate: certificates::issue(&authority, identity, &validity)?,
+        certificate: agent_authority::issue(&authority, identity, &validity)?,
         certificate_expires: validity.end,
         authority_key: authority.signing_key.public_key(),
         https_servers,
@@ -76,7 +76,7 @@ async fn enroll(State(app): State<Arc<App>>, request: Request) -> ApiResult {
     let request = SignedRequest::read(request, MAX_MESSAGE_BYTES).await?;
     let EnrollRequest { token, name, encryption_key, info } = request.json()?;
     let (now, token, public_key) = (app.now(), Secret::new(token), request.key);
-    let certificate_expires = certificates::validity(now, now).end;
+    let certificate_expires = agent_authority::validity(now, now).end;
     let command = EnrollAgent { token, name, public_key, encryption_key, info, certificate_expires };
     let identity = enrollment::enroll(&app, &request, &command).await?;
     Ok(json_response(&enrollment_of(&app, &identity).await?))

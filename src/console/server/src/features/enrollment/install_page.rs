@@ -1,13 +1,14 @@
 //! The Install page: the form that creates a token and its command.
 
+use super::recent_commands::RecentCommands;
 use super::{installer, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::redirect;
+use crate::calc::labels::group_label;
 use crate::http::error::ApiError;
 use crate::ui::ErrorPage;
 use crate::ui::form::{self, FormState};
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -101,7 +102,7 @@ pub(super) async fn submit(
     match created {
         Ok(created) => {
             let page = format!("/agents/tokens/{}", created.id);
-            app.recent_install_commands.add(view.caller.name(), created, app.now());
+            app.state::<RecentCommands>().add(view.caller.name(), created, app.now());
             Ok(redirect(&page))
         }
         Err(error) => {

@@ -35,7 +35,7 @@ const PACKAGES: [&str; 7] = [
 pub(super) async fn packages(app: &App) -> (Vec<&'static str>, Vec<&'static str>) {
     let (mut available, mut missing) = (Vec::new(), Vec::new());
     for name in PACKAGES {
-        match tokio::fs::metadata(app.agent_packages.join(name)).await {
+        match tokio::fs::metadata(app.config.agent_packages.join(name)).await {
             Ok(file) if file.is_file() => available.push(name),
             _ => missing.push(name),
         }
@@ -118,7 +118,7 @@ pub(super) async fn package(
         )));
     };
     let unreadable = |error| ApiError::not_found(format!("this node cannot serve {name}: {error}"));
-    let file = tokio::fs::File::open(app.agent_packages.join(name)).await.map_err(unreadable)?;
+    let file = tokio::fs::File::open(app.config.agent_packages.join(name)).await.map_err(unreadable)?;
     let length = file.metadata().await.map_err(unreadable)?.len();
     let headers =
         [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, length.to_string())];

@@ -1,9 +1,9 @@
 //! Logic for tokens and identities that the API and the pages share.
 
-use super::{certificates, installer};
+use super::installer;
 use crate::app::App;
 use crate::auth::enrollment::install_endpoint_certificate;
-use crate::auth::{Caller, secrets};
+use crate::auth::{Caller, agent_authority, secrets};
 use crate::http::error::ApiError;
 use crate::http::time_input::ParseDuration;
 use elpis_api::enrollment::{AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, NewEnrollmentToken};
@@ -67,7 +67,7 @@ pub(super) async fn create_token(
             .duration("expires", Unit::Seconds, 1..=u32::MAX)?
             .unwrap_or(DEFAULT_LIFETIME_S),
         created_by: caller.name().to_owned(),
-        new_authority: certificates::generate_authority()?,
+        new_authority: agent_authority::generate_authority()?,
     };
     let (stored, authority) = caller.execute(app, &command).await?.output;
     install_endpoint_certificate(app, &authority).await?;

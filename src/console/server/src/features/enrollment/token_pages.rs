@@ -1,11 +1,12 @@
 //! The list of enrollment tokens, and the page that shows a token's command and waits for its agents.
 
+use super::recent_commands::RecentCommands;
 use super::{identity_pages, install_page, installer, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
+use crate::calc::labels::group_label;
 use crate::http::error::ApiError;
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, flash, labelled_badge};
@@ -156,7 +157,7 @@ pub(super) async fn show(
     let (agents, total) = service::identities(&view.caller, &app, &filter).await?;
     let enrollable = service::enrollable_groups(&view.caller, &app).await?;
     let is_active = token.state == "active";
-    let created = app.recent_install_commands.get(view.caller.name(), id, view.now);
+    let created = app.state::<RecentCommands>().get(view.caller.name(), id, view.now);
     let command = match created
         .filter(|_| is_active && service::may_manage(&view.caller, &enrollable, &token.group))
     {

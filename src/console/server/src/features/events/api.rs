@@ -2,14 +2,13 @@
 
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::agents;
-use crate::features::modules::service::HISTORY_UNREACHABLE_HEADER;
 use crate::http::csv;
 use crate::http::error::ApiError;
-use crate::http::json::{ApiResult, MAX_ROWS, json_response, parse_body};
+use crate::http::json::{ApiResult, HISTORY_UNREACHABLE_HEADER, MAX_ROWS, json_response, parse_body};
 use crate::http::paging::with_total;
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
+use crate::lookup;
 use crate::ui::format_utc;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
@@ -25,7 +24,7 @@ pub(crate) async fn list(
 ) -> ApiResult {
     let store = caller.store(&app)?;
     let agent = query.agent.as_deref().filter(|agent| !agent.is_empty());
-    let agent = agents::service::find_optional(&store, agent, app.now()).await?.map(|row| row.agent.id);
+    let agent = lookup::find_optional_agent(&store, agent, app.now()).await?.map(|row| row.agent.id);
     let (from, to) = ClusterClock::read(&store, app.now()).await?.parse_range(&query.from, &query.to)?;
     if from.zip(to).is_some_and(|(from, to)| to < from) {
         return Err(ApiError::bad_request("to: the end of the time range is before its start"));

@@ -3,10 +3,10 @@
 use super::MARK;
 use crate::app::App;
 use crate::auth::sign_in::{CsrfForm, safe_redirect_path};
-use crate::features::agents;
 use crate::http::error::ApiError;
 use crate::http::json::MAX_ROWS;
 use crate::http::query::Query;
+use crate::lookup;
 use crate::ui::form::{FormState, Picker};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
@@ -55,7 +55,7 @@ pub(crate) async fn parse_agent_and_times(
     let key = form.get("agent").to_owned();
     let agent = match key.as_str() {
         "" => None,
-        key => match agents::service::find_by_key(store, key, view.now).await {
+        key => match lookup::find_agent(store, key, view.now).await {
             Err(error) if error.status == StatusCode::NOT_FOUND => {
                 form.check("agent", Err("no agent has this name".to_owned()))
             }

@@ -1,18 +1,18 @@
 //! The Graphs tab of an agent: a small graph for each numeric module, all with the same time range.
 
-use super::axis::AxisUnit;
 use super::chart::Chart;
 use super::query::{GraphOptions, GraphQuery, Overlay};
-use super::series::{Series, first_value_at, threshold_range};
 use super::{controls, service};
 use crate::app::App;
-use crate::features::agents;
+use crate::calc::graphs::axis::AxisUnit;
+use crate::calc::graphs::series::{Series, first_value_at, threshold_range};
+use crate::calc::value::format_value;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::lookup;
 use crate::ui::layout::LiveUpdate;
 use crate::ui::list::{Column, List, ListQuery, pager};
-use crate::ui::value::format_value;
-use crate::ui::{ErrorPage, View, badge, ellipsize};
+use crate::ui::{ErrorPage, View, agent_tabs, badge, ellipsize};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::format::{format_number, natural_cmp};
@@ -38,7 +38,7 @@ pub(super) async fn show(
         let text = "The graphs of an agent cover at most 31 days. Choose a shorter range, or open a module's own graph.";
         return Err(ApiError::bad_request(text).into());
     }
-    let agent = agents::service::find_by_key(&store, &key, view.now).await?;
+    let agent = lookup::find_agent(&store, &key, view.now).await?;
     let mut rows =
         store.modules(&ModuleFilter { agent: Some(agent.agent.id), ..ModuleFilter::default() }).await?;
     rows.retain(|row| !row.module.is_text());
@@ -56,7 +56,7 @@ pub(super) async fn show(
     let downtime =
         Box::pin(crate::features::downtimes::notice::render(&view, &app, &agent.agent, None)).await?;
     let body = html! {
-        (agents::tabs::header(&view, &agent, "graphs"))
+        (agent_tabs::header(&view, &agent, "/graphs"))
         (downtime)
         @if histories.iter().any(|history| history.history_unavailable) { (controls::history_unavailable_notice()) }
         section.panel.agent-graphs {

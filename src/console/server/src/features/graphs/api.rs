@@ -1,16 +1,16 @@
 //! A module's history as the time series that its graph shows, in JSON or CSV.
 
-use super::series::first_value_at;
 use super::service::warnings;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::modules;
-use crate::features::modules::service::parse_module_id;
+use crate::calc::graphs::series::first_value_at;
 use crate::http::csv;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response};
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
+use crate::lookup;
+use crate::lookup::parse_module_id;
 use crate::ui::format_utc;
 use axum::extract::{Path, State};
 use elpis_api::modules::{Series, SeriesQuery};
@@ -44,7 +44,7 @@ pub(crate) async fn show(
         None => store.graph_points().await?,
     };
     let window = Window::new((from, to), now, points).map_err(ApiError::bad_request)?;
-    let row = modules::service::find_by_id(&store, parse_module_id(&id)?).await?;
+    let row = lookup::find_module(&store, parse_module_id(&id)?).await?;
     let series = store.module_history(&row.module, window).await?;
     if is_csv {
         return Ok(csv::response(&format!("module-{}.csv", row.module.id), &to_csv(&series)));

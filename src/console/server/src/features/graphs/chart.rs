@@ -1,7 +1,7 @@
 //! Renders a module's history as an SVG chart, embedded in a page or as a standalone file. Performs no I/O.
 
-use super::axis::{AxisUnit, Scale, time_ticks};
-use super::series::Series;
+use crate::calc::graphs::axis::{AxisUnit, Scale, time_ticks};
+use crate::calc::graphs::series::Series;
 use crate::ui::assets;
 use elpis_monitor::format::format_number;
 use elpis_monitor::graph::Point;

@@ -1,10 +1,10 @@
 //! A chart of several modules without controls, which fills its container. Performs no I/O.
 
-use super::axis::AxisUnit;
 use super::chart::Chart;
-use super::module_label;
 use super::page::swatch;
-use super::series::{Series, first_value_at, threshold_range};
+use crate::calc::graphs::axis::AxisUnit;
+use crate::calc::graphs::series::{Series, first_value_at, threshold_range};
+use crate::calc::labels::module_label;
 use elpis_monitor::Status;
 use elpis_store::{ModuleHistory, ModuleRow};
 use jiff::tz::TimeZone;

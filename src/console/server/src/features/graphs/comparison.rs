@@ -1,10 +1,11 @@
 //! The modules that are added to a graph. A graph has two value axes, and therefore shows at most two units.
 
-use super::axis::AxisUnit;
 use super::controls::hidden_fields;
 use super::query::{GraphOptions, MAX_ADDED_MODULES};
-use crate::features::modules;
+use crate::calc::graphs::axis::AxisUnit;
+use crate::calc::labels::module_label;
 use crate::http::error::ApiError;
+use crate::lookup;
 use crate::ui::ellipsize;
 use crate::ui::form::{FormState, Picker};
 use elpis_monitor::{Module, ModuleId};
@@ -35,11 +36,6 @@ impl AddedModule {
     }
 }
 
-/// Names a module with its agent.
-pub(crate) fn module_label(module: &str, agent: &str) -> String {
-    format!("{} on {}", ellipsize(module, 60), ellipsize(agent, 60))
-}
-
 pub(super) struct Comparison {
     pub(super) added: Vec<AddedModule>,
     left_unit: AxisUnit,
@@ -66,7 +62,7 @@ impl Comparison {
         };
         options.added_modules.retain(|id| *id != module.id.0);
         for id in &options.added_modules {
-            let row = modules::service::find_by_id(store, ModuleId(*id)).await?;
+            let row = lookup::find_module(store, ModuleId(*id)).await?;
             check_numeric(module, &row.module)
                 .map_err(|why| ApiError::bad_request(format!("{why}. Remove {id} from the URL")))?;
             comparison.push(row);

@@ -2,7 +2,9 @@
 
 use super::query::{GraphOptions, OVERLAYS, Overlay, PRESET_RANGES};
 use crate::ui::form::FormState;
+use crate::ui::layout::View;
 use crate::ui::url_encode;
+use elpis_monitor::ModuleId;
 use elpis_monitor::time::zone_name;
 use maud::{Markup, html};
 
@@ -72,4 +74,15 @@ pub(super) fn range_form(options: &GraphOptions, extra: Params<'_>) -> Markup {
 
 pub(super) fn history_unavailable_notice() -> Markup {
     html! { p.note role="status" { strong { "The history database is unreachable. " } "Older samples or events are missing until it is available again." } }
+}
+
+pub(crate) fn join_ids(ids: &[ModuleId]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Renders the link that opens the form with these modules and a time range of `range_s` seconds.
+pub(crate) fn save_link(view: &View, modules: &[ModuleId], range_s: i64) -> Markup {
+    html! { @if view.may_open("/graphs/new") {
+        a href={"/graphs/new?modules=" (join_ids(modules)) "&range=" (range_s.max(60))} { "Save graph…" }
+    } }
 }

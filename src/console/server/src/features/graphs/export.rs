@@ -1,9 +1,9 @@
 //! Converts the histories of modules to the charts of reports. Performs no I/O.
 
-use super::axis::{AxisUnit, Scale, time_ticks};
-use super::module_label;
-use super::series::Series;
-use crate::ui::value::format_with_unit;
+use crate::calc::graphs::axis::{AxisUnit, Scale, time_ticks};
+use crate::calc::graphs::series::Series;
+use crate::calc::labels::module_label;
+use crate::calc::value::format_with_unit;
 use elpis_api::reports::{ReportChart, ReportPoint, ReportSeries};
 use elpis_monitor::graph::Point;
 use elpis_pdf::{Axis, LineChart};

@@ -1,19 +1,19 @@
 //! A module's history: the graph with its overlays, the table of values, and the export links.
 
-use super::axis::AxisUnit;
 use super::chart::{Chart, Marker};
-use super::comparison::{Comparison, Placement, module_label};
+use super::comparison::{Comparison, Placement};
 use super::query::{GraphOptions, GraphQuery, Overlay};
-use super::series::{Series, first_value_at, threshold_range};
 use super::{controls, service};
 use crate::app::App;
-use crate::features::modules::page::parse_module_id;
-use crate::features::{modules, saved_graphs};
+use crate::calc::graphs::axis::AxisUnit;
+use crate::calc::graphs::series::{Series, first_value_at, threshold_range};
+use crate::calc::labels::{format_in_zone, module_label};
+use crate::calc::value::format_with_unit;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
-use crate::ui::time::format_in_zone;
-use crate::ui::value::format_with_unit;
+use crate::lookup;
+use crate::lookup::parse_module_path;
 use crate::ui::{ErrorPage, View, ellipsize};
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -256,7 +256,7 @@ impl ModuleGraph {
                 span.end.tools {
                     a href=(csv) download={"module-" (id) ".csv"} { "Save as CSV" }
                     a href={"/modules/" (id) "/graph.svg" (svg_query)} download={"module-" (id) ".svg"} { "Save as SVG" }
-                    @if is_editable { (saved_graphs::save_link(view, &all_modules, to - from)) }
+                    @if is_editable { (super::controls::save_link(view, &all_modules, to - from)) }
                 }
             }
             @if is_editable { (self.comparison.render(&self.options)) }
@@ -316,8 +316,8 @@ pub(crate) async fn download_svg(
     Query(query): Query<GraphQuery>,
     view: View,
 ) -> Result<Response, ErrorPage> {
-    let (store, id) = (view.caller.store(&app)?, parse_module_id(&id)?);
-    let row = modules::service::find_by_id(&store, id).await?;
+    let (store, id) = (view.caller.store(&app)?, parse_module_path(&id)?);
+    let row = lookup::find_module(&store, id).await?;
     let options = query.to_options(&ClusterClock { now: view.now, zone: view.zone.clone() })?;
     let plot = ModuleGraph::load(&store, &row, options, view.now).await?;
     let title = plot.title();

@@ -1,6 +1,6 @@
 //! The hierarchy of agent groups.
 
-use crate::ui::format::group_label;
+use crate::calc::labels::group_label;
 use elpis_monitor::GroupId;
 use elpis_monitor::format::natural_cmp;
 use elpis_store::Group;

@@ -3,8 +3,8 @@
 use super::list_page::{label, priority_badge};
 use super::{NAV_ENTRY, SET, page_url, service, timeline};
 use crate::app::App;
+use crate::calc::labels::{format_span, group_label};
 use crate::ui::form::FormState;
-use crate::ui::format::{format_span, group_label};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, ellipsize, labelled_badge};
 use axum::extract::{Path, State};

@@ -2,7 +2,7 @@
 
 use super::{NAV_ENTRY, OPEN, page_url};
 use crate::app::App;
-use crate::ui::format::group_label;
+use crate::calc::labels::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListPage, ListQuery};
 use crate::ui::{ErrorPage, labelled_badge};

@@ -23,7 +23,7 @@ pub(crate) struct JoinQuery {
 }
 
 pub(crate) async fn show(view: View, Query(query): Query<JoinQuery>) -> Response {
-    view.join_page(&query.address, "")
+    join_page(&view, &query.address, "")
 }
 
 #[derive(Deserialize)]
@@ -41,7 +41,7 @@ pub(crate) async fn submit(
     Ok(match start_join(&view.caller, &app, &request).await {
         // The cluster page updates live and shows the progress of the join.
         Ok(_) => Redirect::to("/cluster").into_response(),
-        Err(error) => (error.status, view.join_page(&request.address, &error.message)).into_response(),
+        Err(error) => (error.status, join_page(&view, &request.address, &error.message)).into_response(),
     })
 }
 
@@ -49,37 +49,35 @@ pub(crate) async fn submit(
 const LIVE_MEDIA_WARNING: &str = "It is running from its install media and loses all data on restart. Install it first: press i on \
      its screen";
 
-impl View {
-    /// Renders the "Add a node" page. `address` is the most recently selected or entered address. `error` is
-    /// the reason why that machine was not added, or empty.
-    pub(crate) fn join_page(&self, address: &str, error: &str) -> Response {
-        let waiting: Vec<_> = self.cluster.iter().flat_map(|status| &status.waiting).collect();
-        let form = FormState::default().with_errors(error);
-        let fields = html! {
-            (form.field("address", "Appliance address").default(address).required().hint("Its IP address, as shown on its screen.").text())
-            (form.field("words", "Join code").required().hint("The six words on the appliance's screen.").text())
-        };
-        let body = html! {
-            div.head { h1 { "Add a node" } a href="/cluster" { "Back to cluster" } }
-            section.panel.account {
-                header { h2 { "New appliance" } span.muted { "it discards its own single-node cluster and joins this one" } }
-                form.pad method="post" action="/cluster/accept" {
-                    @if !waiting.is_empty() { p { "Waiting to join:" @for machine in &waiting {
-                        " " a href={"/cluster/accept?address=" (machine.address)} { (machine.name) " (" (machine.address) ")" }
-                    } } }
-                    (form.with_summary(&fields))
-                    (self.csrf())
-                    button.button.main { "Add node" }
-                }
+/// Renders the "Add a node" page. `address` is the most recently selected or entered address. `error` is
+/// the reason why that machine was not added, or empty.
+pub(crate) fn join_page(view: &View, address: &str, error: &str) -> Response {
+    let waiting: Vec<_> = view.cluster.iter().flat_map(|status| &status.waiting).collect();
+    let form = FormState::default().with_errors(error);
+    let fields = html! {
+        (form.field("address", "Appliance address").default(address).required().hint("Its IP address, as shown on its screen.").text())
+        (form.field("words", "Join code").required().hint("The six words on the appliance's screen.").text())
+    };
+    let body = html! {
+        div.head { h1 { "Add a node" } a href="/cluster" { "Back to cluster" } }
+        section.panel.account {
+            header { h2 { "New appliance" } span.muted { "it discards its own single-node cluster and joins this one" } }
+            form.pad method="post" action="/cluster/accept" {
+                @if !waiting.is_empty() { p { "Waiting to join:" @for machine in &waiting {
+                    " " a href={"/cluster/accept?address=" (machine.address)} { (machine.name) " (" (machine.address) ")" }
+                } } }
+                (form.with_summary(&fields))
+                (view.csrf())
+                button.button.main { "Add node" }
             }
-            p.muted { "If the appliance shows no join code, it already has agents or other nodes. In that case, \
-                create a join code on the " a href="/cluster/actions" { "Actions" }
-                " page and enter it on the appliance. CLI: " code { "elpis cluster accept ADDRESS WORDS" }
-                ". API: " code { "POST /api/v1/cluster/accept" } "." }
-        };
-        // No auto-refresh: it would discard form input.
-        self.render("Add a node", "Cluster", &LiveUpdate::Refresh(0), &body)
-    }
+        }
+        p.muted { "If the appliance shows no join code, it already has agents or other nodes. In that case, \
+            create a join code on the " a href="/cluster/actions" { "Actions" }
+            " page and enter it on the appliance. CLI: " code { "elpis cluster accept ADDRESS WORDS" }
+            ". API: " code { "POST /api/v1/cluster/accept" } "." }
+    };
+    // No auto-refresh: it would discard form input.
+    view.render("Add a node", "Cluster", &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders the machines that are waiting to join, and the progress of the most recent join.

@@ -2,7 +2,8 @@
 
 use super::status::{MapStatus, Statuses};
 use super::{page_url, service};
-use crate::ui::format::{group_label, status_shape};
+use crate::calc::labels::group_label;
+use crate::ui::format::status_shape;
 use crate::ui::{ellipsize, labelled_badge};
 use elpis_store::maps::{Item, ItemKind, Map};
 use maud::{Markup, html};

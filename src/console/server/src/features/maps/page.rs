@@ -3,9 +3,9 @@
 use super::status::Statuses;
 use super::{NAV_ENTRY, PAGE, REFRESH_S, drawing, page_url, service};
 use crate::app::App;
+use crate::calc::labels::group_label;
 use crate::features::share_links::share_button;
 use crate::http::error::ApiError;
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::wall::stale_after_s;

@@ -4,7 +4,7 @@ use super::network::{Agent, Topology};
 use super::status::{MapStatus, Statuses};
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::graphs::module_label;
+use crate::calc::labels::module_label;
 use crate::http::error::ApiError;
 use crate::ui::delay::is_delayed;
 use axum::http::StatusCode;

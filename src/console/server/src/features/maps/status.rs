@@ -1,7 +1,7 @@
 //! The statuses of map items, calculated from the objects that the viewer may see.
 
+use crate::calc::value::format_value;
 use crate::ui::format::state_label;
-use crate::ui::value::format_value;
 use elpis_monitor::{RollupStatus, Status};
 use elpis_store::maps::{Item, ItemKind, Map};
 use elpis_store::{AgentSummary, Group, ModuleRow};

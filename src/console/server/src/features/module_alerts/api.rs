@@ -3,9 +3,9 @@
 
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::modules;
-use crate::features::modules::service::parse_module_id;
 use crate::http::json::{ApiResult, command_changes, json_response, parse_body};
+use crate::lookup;
+use crate::lookup::parse_module_id;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::alerts::{ForcedAlert, ModeRequest};
@@ -14,8 +14,7 @@ use std::sync::Arc;
 
 pub(crate) async fn list(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
     let store = caller.store(&app)?;
-    let alerts =
-        store.module_alerts(&modules::service::find_by_id(&store, parse_module_id(&id)?).await?).await?;
+    let alerts = store.module_alerts(&lookup::find_module(&store, parse_module_id(&id)?).await?).await?;
     let alert =
         |ModuleAlert { rule, mode, fired_since, last_fired }: &ModuleAlert| elpis_api::alerts::ModuleAlert {
             rule: rule.template.name.clone(),

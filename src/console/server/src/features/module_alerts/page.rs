@@ -2,7 +2,7 @@
 
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::features::modules::page::parse_module_id;
+use crate::lookup::parse_module_path;
 use crate::ui::layout::View;
 use crate::ui::{ErrorPage, badge, ellipsize, flash, url_encode};
 use axum::extract::{Path, State};
@@ -74,7 +74,7 @@ pub(crate) async fn set_mode(
     Path(id): Path<String>,
     CsrfForm(form): CsrfForm<AlertForm>,
 ) -> Result<Response, ErrorPage> {
-    let (module, mode) = (parse_module_id(&id)?, AlertMode::parse(&form.mode)?);
+    let (module, mode) = (parse_module_path(&id)?, AlertMode::parse(&form.mode)?);
     view.caller.execute(&app, &SetAlertMode { module, rule: form.rule, mode }).await?;
     Ok(flash::redirect_with(&format!("/modules/{module}"), "saved"))
 }
@@ -85,7 +85,7 @@ pub(crate) async fn force(
     Path(id): Path<String>,
     CsrfForm(form): CsrfForm<AlertForm>,
 ) -> Result<Response, ErrorPage> {
-    let command = ForceAlert { module: parse_module_id(&id)?, rule: form.rule, now_ms: app.now_ms() };
+    let command = ForceAlert { module: parse_module_path(&id)?, rule: form.rule, now_ms: app.now_ms() };
     view.caller.execute(&app, &command).await?;
     Ok(flash::redirect_with_text(
         &view,

@@ -1,17 +1,19 @@
 //! API handlers that list, change (singly or in bulk), run and delete modules.
 
-use super::service::{HISTORY_UNREACHABLE_HEADER, find_by_id, parse_module_id, preview_thresholds};
+use super::service::preview_thresholds;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::agents;
 use crate::features::mibs::names::resolve_settings;
 use crate::http::error::ApiError;
 use crate::http::json::{
-    ApiResult, MAX_ROWS, command_changes, json_response, list_changes, parse_body, parse_settings,
+    ApiResult, HISTORY_UNREACHABLE_HEADER, MAX_ROWS, command_changes, json_response, list_changes,
+    parse_body, parse_settings,
 };
 use crate::http::paging::with_total;
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
+use crate::lookup;
+use crate::lookup::{find_module, parse_module_id};
 use crate::node_status::Status;
 use crate::ui::delay::is_delayed;
 use axum::extract::{Path, State};
@@ -37,9 +39,8 @@ pub(crate) async fn list(
     Query(query): Query<AgentQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let agent = agents::service::find_optional(&store, query.agent.as_deref(), app.now())
-        .await?
-        .map(|row| row.agent.id);
+    let agent =
+        lookup::find_optional_agent(&store, query.agent.as_deref(), app.now()).await?.map(|row| row.agent.id);
     let all = ModuleFilter { agent, ..ModuleFilter::default() };
     let filter =
         ModuleFilter { limit: query.limit.unwrap_or(all.limit), offset: query.offset.unwrap_or(0), ..all };
@@ -66,7 +67,7 @@ fn to_module(row: &ModuleRow, cluster: Option<&Status>, now: i64) -> Module {
 }
 
 pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
-    let row = find_by_id(&caller.store(&app)?, parse_module_id(&id)?).await?;
+    let row = find_module(&caller.store(&app)?, parse_module_id(&id)?).await?;
     let readable = module_settings().iter().filter(|one| {
         let is_readable = one.field_type != FieldType::Secret || is_only_references(&(one.get)(&row.module));
         (one.applies_to)(&row.module) && is_readable
@@ -86,7 +87,7 @@ pub(crate) async fn history(
     Query(query): Query<HistoryQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let module = find_by_id(&store, parse_module_id(&id)?).await?.module;
+    let module = find_module(&store, parse_module_id(&id)?).await?.module;
     let limit = query.limit.unwrap_or(100).clamp(1, MAX_ROWS);
     let clock = ClusterClock::read(&store, app.now()).await?;
     let range = clock.parse_range(&query.from, &query.to)?;
@@ -123,7 +124,7 @@ pub(crate) async fn preview(
     Query(settings): Query<SettingValues>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let row = find_by_id(&store, parse_module_id(&id)?).await?;
+    let row = find_module(&store, parse_module_id(&id)?).await?;
     let preview = preview_thresholds(&store, &row, &settings, app.now()).await?;
     Ok(json_response(&ThresholdPreview { critical: preview.critical, warning: preview.warning }))
 }
@@ -173,7 +174,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
             request.name
         )));
     }
-    let command = SetModules(agents::service::changes(ids.iter().copied(), &settings));
+    let command = SetModules(super::service::changes(ids.iter().copied(), &settings));
     let changes = match request.dry_run {
         true => list_changes(&caller.dry_run(&app, &command).await?.affected),
         false => command_changes(&caller.execute(&app, &command).await?),

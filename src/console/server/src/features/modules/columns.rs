@@ -1,10 +1,10 @@
 //! The parts that all lists of modules share.
 
 use super::SET_MANY;
+use crate::calc::value::{first_counter_sample, format_value};
 use crate::ui::format::state_label;
 use crate::ui::layout::View;
 use crate::ui::list::{BulkAction, Column, List, ListQuery};
-use crate::ui::value::{first_counter_sample, format_value};
 use crate::ui::{badge, ellipsize};
 use elpis_monitor::Status;
 use elpis_monitor::format::trim_stored_number;

@@ -1,14 +1,14 @@
 //! A module's settings page, and bulk editing of modules.
 
-use super::page::parse_module_id;
-use super::{SET, list_page, page, service};
+use super::{SET, list_page, page};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::{redirect, safe_redirect_path};
-use crate::features::agents;
 use crate::features::mibs::{self, names};
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::lookup;
+use crate::lookup::parse_module_path;
 use crate::ui::bulk_edit::{BulkEdit, FormPairs, MAX_SELECTED, Selector, value};
 use crate::ui::edit::{check_confirmation, delete_form, settings_form};
 use crate::ui::form::FormState;
@@ -58,7 +58,7 @@ async fn render_page(
     input: &SettingValues,
     error: &str,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_by_id(&view.caller.store(app)?, id).await?;
+    let row = lookup::find_module(&view.caller.store(app)?, id).await?;
     view.require_in(&SET, row.group)?;
     let consequences = match row.module.is_check() {
         true => "The check will stop, and its samples will be deleted when their retention period ends.",
@@ -81,7 +81,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, parse_module_id(&id)?, &SettingValues::new(), "").await
+    render_page(&view, &app, parse_module_path(&id)?, &SettingValues::new(), "").await
 }
 
 pub(crate) async fn submit(
@@ -90,7 +90,7 @@ pub(crate) async fn submit(
     Path(id): Path<String>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let id = parse_module_id(&id)?;
+    let id = parse_module_path(&id)?;
     if input.get("order").is_some_and(|order| order == "try") {
         return Ok(redirect(&format!("/modules/{id}?{}#limits", threshold_preview_query(&input))));
     }
@@ -124,7 +124,7 @@ pub(crate) async fn delete(
     Path(id): Path<String>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_by_id(&view.caller.store(&app)?, parse_module_id(&id)?).await?;
+    let row = lookup::find_module(&view.caller.store(&app)?, parse_module_path(&id)?).await?;
     check_confirmation(&input, &row.module.name)?;
     view.caller.execute_delete(&app, &DeleteModule(row.module.id)).await?;
     Ok(flash::redirect_with(&format!("/agents/id:{}", row.module.agent), "deleted"))
@@ -138,10 +138,9 @@ async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Resul
         Selector::Ids(ids) => ids,
         // The list on an agent's page.
         Selector::Filters(query) if !query.get("agent_id").is_empty() => {
-            let row =
-                agents::service::find_by_key(store, &format!("id:{}", query.get("agent_id")), now).await?;
-            let modules = agents::module_list::load(store, row.agent.id).await?;
-            agents::module_list::matching(&query, modules).iter().map(|row| row.module.id.0).collect()
+            let row = lookup::find_agent(store, &format!("id:{}", query.get("agent_id")), now).await?;
+            let modules = super::agent_list::load(store, row.agent.id).await?;
+            super::agent_list::matching(&query, modules).iter().map(|row| row.module.id.0).collect()
         }
         Selector::Filters(query) => {
             let search = ModuleSearch { limit: MAX_SELECTED + 1, ..list_page::search(&query) };
@@ -177,7 +176,7 @@ pub(crate) async fn submit_bulk(
     let index = mibs::index(&view.caller, &app).await?;
     let command = |values: &SettingValues| {
         let values = names::resolve_settings_in(&index, values.clone())?;
-        Ok(SetModules(agents::service::changes(ids.iter().copied().map(ModuleId), &values)))
+        Ok(SetModules(super::service::changes(ids.iter().copied().map(ModuleId), &values)))
     };
     Ok(BULK_EDIT.submit((&view, &app), &ids, pairs, command).await?)
 }

@@ -2,11 +2,10 @@
 
 use super::columns;
 use crate::app::App;
-use crate::features::agents::list_page::search_words;
 use crate::features::checks;
 use crate::ui::ErrorPage;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::list::{Column, ListPage, ListQuery};
+use crate::ui::list::{Column, ListPage, ListQuery, search_words};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_store::{ModuleOrder, ModulePattern, ModuleRow, ModuleSearch, ServerKind};

@@ -1,25 +1,26 @@
 //! The page of a single module: its state and the reason for it, its history, and its thresholds with a
 //! preview.
 
-use super::{RUN, SET, service, thresholds};
+use super::{RUN, SET, thresholds};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
+use crate::calc::value::{first_counter_sample, format_value};
 use crate::features::graphs::page::ModuleGraph;
 use crate::features::graphs::query::GraphQuery;
 use crate::features::{
     alerts, availability, checks, derived, events, mibs, module_alerts, notifications, pinning, problems,
 };
-use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::lookup;
+use crate::lookup::parse_module_path;
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::value::{first_counter_sample, format_value};
 use crate::ui::{ErrorPage, badge, ellipsize, flash, format, url_encode};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_monitor::setting::may_contain_secret;
-use elpis_monitor::{ModuleId, ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
+use elpis_monitor::{ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
 use elpis_store::pinning::Pin;
 use elpis_store::{
     CompoundAlert, EventFilter, EventRow, ModuleAlert, ModuleRow, NotificationFilter, NotificationRow,
@@ -56,12 +57,6 @@ impl ModuleQuery {
     }
 }
 
-pub(crate) fn parse_module_id(text: &str) -> Result<ModuleId, ErrorPage> {
-    text.parse()
-        .map(ModuleId)
-        .map_err(|_| ApiError::not_found(format!("module {text} does not exist")).into())
-}
-
 /// The data loaded for the page.
 struct PageData<'a> {
     row: &'a ModuleRow,
@@ -92,7 +87,7 @@ pub(crate) async fn show(
     Query(query): Query<ModuleQuery>,
     view: View,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_by_id(&view.caller.store(&app)?, parse_module_id(&id)?).await?;
+    let row = lookup::find_module(&view.caller.store(&app)?, parse_module_path(&id)?).await?;
     let mut form = FormState::new(query.thresholds());
     render(&view, &app, &row, &query.graph, &mut form).await
 }
@@ -321,7 +316,7 @@ pub(crate) async fn run(
     Path(id): Path<String>,
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
-    let id = parse_module_id(&id)?;
+    let id = parse_module_path(&id)?;
     view.caller.execute(&app, &RunCheck(id)).await?;
     Ok(flash::redirect_with(&format!("/modules/{id}"), "run"))
 }

@@ -1,13 +1,14 @@
 //! The threshold form on a module's page, with a preview against the last day's samples.
 
-use super::page::{self, parse_module_id};
-use super::service;
+use super::{page, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::redirect;
 use crate::features::graphs::query::GraphQuery;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
+use crate::lookup;
+use crate::lookup::parse_module_path;
 use crate::ui::form::{ACTION_FIELD, FormState, changed_values, preview_button, preview_region};
 use crate::ui::{ErrorPage, View, count_of, flash, url_encode};
 use axum::extract::{Path, State};
@@ -41,7 +42,7 @@ pub(crate) async fn submit(
     Query(query): Query<GraphQuery>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_by_id(&view.caller.store(&app)?, parse_module_id(&id)?).await?;
+    let row = lookup::find_module(&view.caller.store(&app)?, parse_module_path(&id)?).await?;
     let mut form = FormState::new(input);
     form.add_errors(&validate(&row.module, &form));
     let status = if form.is_preview() {

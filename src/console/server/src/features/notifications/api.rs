@@ -2,11 +2,11 @@
 
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::modules::service::parse_module_id;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, MAX_ROWS, command_changes, json_response};
 use crate::http::paging::with_total;
 use crate::http::query::Query;
+use crate::lookup::parse_module_id;
 use axum::extract::{Path, State};
 use elpis_api::alerts::{Notification, NotificationQuery};
 use elpis_store::{NotificationLogQuery, NotificationRow, ReviewNotification};

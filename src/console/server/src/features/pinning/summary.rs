@@ -1,6 +1,6 @@
 //! Shows a pin on the pages of agents, modules and groups.
 
-use crate::ui::format::group_label;
+use crate::calc::labels::group_label;
 use crate::ui::layout::View;
 use elpis_store::pinning::{Pin, PinOrigin};
 use maud::{Markup, html};

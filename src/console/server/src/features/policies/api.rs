@@ -3,10 +3,10 @@
 use super::{origin, service, spec};
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::modules::service::parse_module_id;
 use crate::http::json::{ApiResult, command_changes, json_response, parse_body};
 use crate::http::paging::page_response;
 use crate::http::query::Query;
+use crate::lookup::parse_module_id;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::common::{Deleted, PageQuery};

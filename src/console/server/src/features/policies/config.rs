@@ -2,8 +2,8 @@
 
 use super::spec;
 use crate::config::{Exporter, Object, Plan, Section, schema};
-use crate::features::widgets::input::to_text;
 use crate::http::error::ApiError;
+use crate::http::item_input::to_text;
 use crate::http::json::parse_settings;
 use elpis_api::policies::{PolicyMember, PolicyTemplate, SavePolicyRequest, Variables};
 use elpis_monitor::normalize_name;

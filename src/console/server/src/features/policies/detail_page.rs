@@ -6,9 +6,8 @@ use super::{DELETE, NAV_ENTRY, PAGE, SET, breadcrumbs, owner, page_url, spec};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
-use crate::features::templates;
+use crate::calc::labels::group_label;
 use crate::ui::form::FormState;
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, badge, count_of, flash};
 use axum::extract::{Path, State};
@@ -45,7 +44,7 @@ fn settings_panel(view: &View, policy: &PolicyDetail) -> Markup {
             @if let Some(at) = summary.applied_at { dt { "Last applied" } dd { (view.timestamp(at)) } }
             dt { "Modules" } dd { (summary.items.active) }
             @for template in &policy.templates {
-                dt { "Template" } dd { (templates::link(&template.name)) (variable_lines(template.variables.as_ref())) }
+                dt { "Template" } dd { (super::template_links::link(&template.name)) (variable_lines(template.variables.as_ref())) }
             }
             @if !groups.is_empty() { dt { "Agent groups" } dd { (groups.join(", ")) } }
             @if !policy.agent_patterns.is_empty() { dt { "Agent names" } dd.mono { (policy.agent_patterns) } }

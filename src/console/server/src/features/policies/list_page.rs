@@ -2,7 +2,6 @@
 
 use super::{ADD, ADD_PAGE, NAV_ENTRY, link, link_list, service};
 use crate::app::App;
-use crate::features::templates;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, badge, ellipsize, labelled_badge};
@@ -55,7 +54,7 @@ fn list() -> List<'static, PolicySummary> {
             .markup(|row| html! { span.phone-label { "Agents" } (row.agent_count) }),
         Column::new("templates", "Templates", |row: &PolicySummary| row.template_names.join(", "))
             .class("reason")
-            .markup(|row| link_list(&row.template_names, templates::link)),
+            .markup(|row| link_list(&row.template_names, super::template_links::link)),
         Column::new("state", "State", |row: &PolicySummary| row.state.clone()).class("reason").markup(|row| html! {
             (item_badge(&row.state))
             small { @if row.error.is_empty() { (format_exceptions(&row.items)) } @else { (ellipsize(&row.error, 200)) } }
@@ -63,7 +62,7 @@ fn list() -> List<'static, PolicySummary> {
     ];
     List::new("policy", columns).empty(html! {
         strong { "No policies" }
-        "A policy applies " a href=(templates::PAGE) { "templates" } " to agents, including those that are added later."
+        "A policy applies " a href=(super::template_links::PAGE) { "templates" } " to agents, including those that are added later."
     })
 }
 
@@ -83,7 +82,7 @@ pub(super) async fn show(
         div.head {
             h1 { "Policies" }
             div.tools.end {
-                a.button href=(templates::PAGE) { "Templates" }
+                a.button href=(super::template_links::PAGE) { "Templates" }
                 @if view.may(&ADD) { a.button href=(ADD_PAGE) { "Add a policy" } }
             }
         }

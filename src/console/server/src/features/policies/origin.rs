@@ -4,9 +4,8 @@ use super::list_page::item_badge;
 use super::{RESET, link, link_list};
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::features::modules::service::parse_module_id;
-use crate::features::templates;
 use crate::http::error::ApiError;
+use crate::lookup::parse_module_id;
 use crate::ui::layout::View;
 use crate::ui::{ErrorPage, ellipsize, flash};
 use axum::extract::{Path, State};
@@ -65,7 +64,7 @@ pub(crate) async fn module_panel(
             @if !origin.detail.is_empty() { p { (origin.detail) } }
             dl.facts {
                 dt { "Policy" } dd { @if is_policy_visible { (link(&origin.policy)) } @else { (origin.policy) } }
-                dt { "Template" } dd { (templates::link(&origin.template)) }
+                dt { "Template" } dd { (super::template_links::link(&origin.template)) }
                 @if !inherited.is_empty() { dt { "Inherited" } dd { (inherited) } }
                 @if !origin.reason.is_empty() { dt { "Reason" } dd { (origin.reason) } }
                 @for setting in overridden {

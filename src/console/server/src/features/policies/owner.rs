@@ -1,8 +1,8 @@
 //! The group that owns a template or a policy. An empty name stands for all groups.
 
+use crate::calc::labels::group_label;
 use crate::http::error::ApiError;
 use crate::http::operation::Operation;
-use crate::ui::format::group_label;
 use crate::ui::layout::View;
 use elpis_store::ScopedStore;
 

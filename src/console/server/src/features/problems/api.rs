@@ -3,12 +3,12 @@
 use super::service::snooze_end;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::modules::service::parse_module_id;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response, parse_body};
 use crate::http::paging::with_total;
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
+use crate::lookup::parse_module_id;
 use crate::ui::url_encode;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;

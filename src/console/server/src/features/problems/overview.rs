@@ -1,6 +1,6 @@
 //! The overview panels on the Problems page: fault tolerance, modules by state, and groups.
 
-use crate::ui::format::group_label;
+use crate::calc::labels::group_label;
 use crate::ui::layout::{View, format_fault_tolerance};
 use crate::ui::{badge, format, labelled_badge};
 use elpis_monitor::StatusCounts;

@@ -2,7 +2,7 @@
 
 use super::{overview, table};
 use crate::app::App;
-use crate::features::remote_access::links::ConnectButtons;
+use crate::features::problems::connect::ConnectButtons;
 use crate::features::{admission, alerts, checklist, checks, downtimes, news, restore};
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{ListPage, ListQuery};

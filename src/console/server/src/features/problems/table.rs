@@ -1,12 +1,13 @@
 //! The list of problems: its filters, its rows, and its CSV export.
 
 use super::{ACK, UNACK, notified};
-use crate::features::remote_access::links::ConnectButtons;
+use crate::calc::labels::group_label;
+use crate::calc::value::reformat_value;
+use crate::features::problems::connect::ConnectButtons;
 use crate::features::{downtimes, traps};
-use crate::ui::format::{group_label, state_label};
+use crate::ui::format::state_label;
 use crate::ui::layout::View;
 use crate::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
-use crate::ui::value::reformat_value;
 use crate::ui::{badge, ellipsize, labelled_badge, url_encode};
 use elpis_monitor::format::natural_cmp;
 use elpis_store::{Attention, Group, PROBLEM_SEVERITIES, Problem, ProblemFilter};

@@ -3,10 +3,10 @@
 use super::{service, status};
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::agents::service::find_optional;
 use crate::http::json::{ApiResult, MAX_ROWS, command_changes, json_response, parse_body, parse_settings};
 use crate::http::paging::{page_response, with_total};
 use crate::http::query::Query;
+use crate::lookup::find_optional_agent;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::common::{Deleted, PageQuery};
@@ -64,7 +64,7 @@ pub(super) async fn list_sessions(
     Query(query): Query<RemoteSessionQuery>,
 ) -> ApiResult {
     let (now, limit) = (app.now(), query.limit.unwrap_or(DEFAULT_SESSION_LIMIT).min(MAX_ROWS));
-    let agent = find_optional(&caller.store(&app)?, query.agent.as_deref(), now).await?;
+    let agent = find_optional_agent(&caller.store(&app)?, query.agent.as_deref(), now).await?;
     let filter = SessionFilter {
         agent: agent.map(|row| row.agent.id),
         user: query.user.unwrap_or_default().trim().to_owned(),

@@ -3,15 +3,15 @@
 use super::{SET_TARGET, connection_methods, links, service, sessions_page, status, target_panel};
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::features::agents::service::find_by_key;
-use crate::features::agents::tabs;
-use crate::features::custom_fields::TeamViewer;
+use crate::calc::labels::group_label;
+use crate::features::remote_access::teamviewer::TeamViewer;
 use crate::features::remote_sessions::{OPEN, connection_test};
 use crate::http::error::ApiError;
-use crate::ui::ErrorPage;
+use crate::lookup::find_agent;
 use crate::ui::form::FormState;
-use crate::ui::format::{group_label, with_code};
+use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View};
+use crate::ui::{ErrorPage, agent_tabs};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -59,7 +59,7 @@ impl ConnectTab<'_> {
 
     /// Returns the address to which test forms are submitted. The browser scrolls to the result.
     pub(super) fn test_action(&self) -> String {
-        format!("{}#test-result", links::connect_tab(self.row.agent.id))
+        format!("{}#test-result", crate::features::problems::connect::connect_tab(self.row.agent.id))
     }
 
     fn notices(&self) -> Markup {
@@ -125,7 +125,7 @@ async fn render(
         test,
     };
     let body = html! {
-        (tabs::header(view, row, "connect"))
+        (agent_tabs::header(view, row, "/connect"))
         (tab.notices())
         div.cols {
             div.stack {
@@ -153,7 +153,7 @@ pub(super) async fn show(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let row = find_by_key(&view.caller.store(&app)?, &key, view.now).await?;
+    let row = find_agent(&view.caller.store(&app)?, &key, view.now).await?;
     Ok(Box::pin(render(&view, &app, &row, &Test::default(), FormState::default())).await?)
 }
 
@@ -164,7 +164,7 @@ pub(super) async fn test(
     Path(key): Path<String>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let row = find_by_key(&view.caller.store(&app)?, &key, view.now).await?;
+    let row = find_agent(&view.caller.store(&app)?, &key, view.now).await?;
     let mut test = Test { form: FormState::new(input), ..Test::default() };
     let protocol = service::parse_protocol(test.form.get("protocol"))?;
     if !test.form.get("port").is_empty() {

@@ -2,7 +2,7 @@
 
 use super::connect_page::ConnectTab;
 use super::{links, test_result};
-use crate::features::custom_fields::TeamViewer;
+use crate::features::remote_access::teamviewer::TeamViewer;
 use crate::ui::ellipsize;
 use elpis_api::remote_sessions::RemoteTestResult;
 use elpis_remote_protocol::Protocol;

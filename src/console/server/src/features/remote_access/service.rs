@@ -2,8 +2,8 @@
 
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::agents::service::find_optional;
 use crate::http::error::ApiError;
+use crate::lookup::find_optional_agent;
 use elpis_access::Permission::{self, ManageRemoteAccess, OpenRemoteSessions};
 use elpis_api::remote_access as api;
 use elpis_monitor::GroupId;
@@ -39,7 +39,7 @@ pub(super) async fn targets(
     agent: Option<&str>,
 ) -> Result<Vec<RemoteTarget>, ApiError> {
     let store = caller.store(app)?;
-    let mut targets = match find_optional(&store, agent, app.now()).await? {
+    let mut targets = match find_optional_agent(&store, agent, app.now()).await? {
         Some(row) => store.remote_targets(row.agent.id).await?,
         None => store.all_remote_targets().await?,
     };

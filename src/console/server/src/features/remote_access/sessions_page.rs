@@ -4,8 +4,8 @@ use super::{END_SESSION, RECORDING, links, service, status};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
-use crate::features::agents::service::find_optional;
 use crate::http::error::ApiError;
+use crate::lookup::find_optional_agent;
 use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::format::{emphasized_badge, format_elapsed};
 use crate::ui::layout::{LiveUpdate, View};
@@ -64,7 +64,7 @@ fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
         Column::display_only("ID", |one: &RemoteSession| html! { span.phone-label { "ID" } (one.id) }),
         Column::display_only("Session", |one: &RemoteSession| {
             html! {
-                a href=(links::connect_tab(one.agent)) { (ellipsize(&one.agent_name, 80)) }
+                a href=(crate::features::problems::connect::connect_tab(one.agent)) { (ellipsize(&one.agent_name, 80)) }
                 small { (one.protocol.label()) " to " (one.destination) @if !one.gateway_node.is_empty() { ", from " (one.gateway_node) } }
             }
         })
@@ -160,7 +160,7 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let agent =
-        find_optional(&store, Some(query.get("agent")).filter(|key| !key.is_empty()), view.now).await?;
+        find_optional_agent(&store, Some(query.get("agent")).filter(|key| !key.is_empty()), view.now).await?;
     let filter = parse_filter(&query, agent.as_ref().map(|row| row.agent.id))?;
     let (rows, total) = service::sessions(&view.caller, &app, filter).await?;
     let page = ListPage { rows, total };

@@ -5,16 +5,15 @@ use super::{DELETE_TARGET, RESET_HOST_KEY, SET_TARGET, links, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
-use crate::features::agents::service::find_by_key;
-use crate::features::agents::tabs;
 use crate::features::credentials;
 use crate::http::error::ApiError;
 use crate::http::operation::Operation;
 use crate::http::query::Query;
+use crate::lookup::find_agent;
 use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::form::{FormState, shown_when};
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::{ErrorPage, flash};
+use crate::ui::{ErrorPage, agent_tabs, flash};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -50,7 +49,7 @@ impl Subject {
         (key, protocol): &(String, String),
     ) -> Result<Subject, ApiError> {
         let (store, protocol) = (view.caller.store(app)?, service::parse_protocol(protocol)?);
-        let row = find_by_key(&store, key, view.now).await?;
+        let row = find_agent(&store, key, view.now).await?;
         view.require_in(operation, row.agent.group)?;
         let target =
             store.remote_targets(row.agent.id).await?.into_iter().find(|one| one.protocol == protocol);
@@ -77,7 +76,7 @@ impl Subject {
     }
 
     fn connect_tab(&self) -> String {
-        links::connect_tab(self.row.agent.id)
+        crate::features::problems::connect::connect_tab(self.row.agent.id)
     }
 }
 
@@ -205,7 +204,7 @@ async fn render(view: &View, app: &App, subject: &Subject, form: &FormState) -> 
     let verb = if subject.target.is_some() { "Edit" } else { "Add" };
     let title = format!("{verb} {} target", subject.protocol.label());
     let body = html! {
-        (tabs::header(view, &subject.row, "connect"))
+        (agent_tabs::header(view, &subject.row, "/connect"))
         section.panel.remote-form {
             header { h2 { (title) } }
             form.pad method="post" action=(subject.path()) {

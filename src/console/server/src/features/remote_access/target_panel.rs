@@ -54,7 +54,7 @@ fn actions(tab: &ConnectTab, target: &RemoteTarget) -> Markup {
     html! {
         div.tools.end {
             @if tab.is_enabled && tab.may_open() {
-                a.button.main href=(links::new_session(target.agent, target.protocol)) { "Connect" span.vh { " with " (label) } }
+                a.button.main href=(crate::features::problems::connect::new_session(target.agent, target.protocol)) { "Connect" span.vh { " with " (label) } }
                 form method="post" action=(tab.test_action()) {
                     (tab.view.csrf())
                     button.button name="protocol" value=(target.protocol.name()) { "Test connection" span.vh { " with " (label) } }

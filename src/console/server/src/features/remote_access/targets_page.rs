@@ -16,7 +16,7 @@ fn columns(view: &View, is_enabled: bool) -> Vec<Column<'_, RemoteTarget>> {
     vec![
         Column::new("agent", "Agent", |one: &RemoteTarget| one.agent_name.clone())
             .primary()
-            .markup(|one| html! { a href=(links::connect_tab(one.agent)) { (one.agent_name) } }),
+            .markup(|one| html! { a href=(crate::features::problems::connect::connect_tab(one.agent)) { (one.agent_name) } }),
         Column::new("protocol", "Protocol", |one: &RemoteTarget| one.protocol.label().to_owned()),
         Column::new("destination", "Destination", RemoteTarget::describe_destination)
             .class("reason")
@@ -27,7 +27,7 @@ fn columns(view: &View, is_enabled: bool) -> Vec<Column<'_, RemoteTarget>> {
         Column::new("node", "Preferred node", |one: &RemoteTarget| one.node.clone()).hide_when_narrow(),
         Column::actions(move |one: &RemoteTarget| {
             html! { @if is_enabled && view.may_in(&OPEN, one.group) {
-                a.button.soft href=(links::new_session(one.agent, one.protocol)) {
+                a.button.soft href=(crate::features::problems::connect::new_session(one.agent, one.protocol)) {
                     "Connect" span.vh { " to " (one.agent_name) " with " (one.protocol.label()) }
                 }
             } }

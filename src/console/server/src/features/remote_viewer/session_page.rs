@@ -3,9 +3,9 @@
 
 use super::components::{checkbox, full_screen_button, more_menu, render_page};
 use crate::app::App;
-use crate::features::agents::service::find_by_key;
 use crate::http::error::ApiError;
 use crate::http::security_headers::AllowDataImages;
+use crate::lookup::find_agent;
 use crate::ui::ErrorPage;
 use crate::ui::layout::View;
 use axum::extract::{Path, State};
@@ -35,7 +35,7 @@ pub(super) async fn show(
     let protocol = Protocol::from_name(&protocol)
         .ok_or_else(|| ApiError::not_found(format!("unknown protocol {protocol}; use ssh, telnet or vnc")))?;
     let store = view.caller.store(&app)?;
-    let agent = find_by_key(&store, &format!("id:{}", id.trim_start_matches("id:")), view.now).await?.agent;
+    let agent = find_agent(&store, &format!("id:{}", id.trim_start_matches("id:")), view.now).await?.agent;
     let targets = store.remote_targets(agent.id).await?;
     let offers_key = protocol == Protocol::Ssh
         && targets.iter().any(|target| target.protocol == protocol && target.credential.is_empty());

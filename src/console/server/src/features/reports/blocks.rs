@@ -1,9 +1,9 @@
 //! Arranges a generated report as the blocks that both the HTML and the PDF output show. Performs no I/O.
 
 use super::load::LoadedReport;
+use crate::calc::labels::format_in_zone;
 use crate::features::graphs::export::{line_chart, time_axis};
 use crate::ui::ellipsize;
-use crate::ui::time::format_in_zone;
 use elpis_api::reports::{ReportSection, ReportTable, ReportValue};
 use elpis_pdf::{Align, Block, Cell, Column, Document, Metric, Table, Timeline, Tone};
 

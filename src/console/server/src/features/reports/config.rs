@@ -3,8 +3,8 @@
 use super::definition::SETTINGS;
 use super::service;
 use crate::config::{Exporter, Object, Plan, Section, schema};
-use crate::features::widgets::input::to_text;
 use crate::http::error::ApiError;
+use crate::http::item_input::to_text;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::reports::SaveReport;

@@ -1,8 +1,8 @@
 //! Writes a generated report as CSV: its tables one below the other, with unformatted numbers. Performs no I/O.
 
 use super::load::LoadedReport;
+use crate::calc::labels::format_in_zone;
 use crate::http::csv::{BYTE_ORDER_MARK, cell};
-use crate::ui::time::format_in_zone;
 use elpis_api::reports::{ReportSection, ReportValue};
 
 fn heading(name: &str, unit: Option<&str>) -> String {

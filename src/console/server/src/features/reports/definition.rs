@@ -1,9 +1,9 @@
 //! The types of report items and their settings. Forms, the API and configuration files share this parser.
 
-use crate::features::availability::request::ReportRequest;
-use crate::features::widgets::definition::{
+use crate::calc::widgets::definition::{
     Kind as WidgetKind, Parser, Rank, parse_bound, parse_choice, parse_text,
 };
+use crate::features::availability::request::ReportRequest;
 use elpis_api::availability::AvailabilityQuery;
 use elpis_availability::{Combination, Percent, Statistics};
 use elpis_monitor::SettingValues;
@@ -299,7 +299,7 @@ impl Definition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::widgets::input::to_text;
+    use crate::http::item_input::to_text;
 
     fn parse(settings: &Value) -> Result<Definition, String> {
         Definition::parse(&to_text(settings.as_object().unwrap())).map(|(definition, _)| definition)

@@ -9,7 +9,7 @@ use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::features::availability::form::rule_fields;
 use crate::features::widgets::form::source_fields;
-use crate::features::widgets::input::to_text;
+use crate::http::item_input::to_text;
 use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::form::{FormState, shown_when};
 use crate::ui::layout::{LiveUpdate, View};

@@ -3,19 +3,20 @@
 use super::definition::{Definition, Kind, MAX_ROWS, Statistic, SumScope};
 use super::sections;
 use crate::app::App;
+use crate::calc::labels::group_label;
+use crate::calc::widgets::data::Content;
+use crate::calc::widgets::definition as widget;
+use crate::calc::widgets::definition::Rank;
+use crate::calc::widgets::select::{Inventory, MAX_MODULES, Selection};
+use crate::calc::widgets::summarize::common_subject;
 use crate::features::availability::request::ReportRequest;
 use crate::features::availability::{section as sla, statistics};
 use crate::features::graphs::export::charts;
-use crate::features::widgets::data::Content;
-use crate::features::widgets::definition::{self as widget, Rank};
 use crate::features::widgets::load::{
     READ_FAILURE_PREFIX, WidgetRequest, describe_failure, load as load_widgets,
 };
-use crate::features::widgets::select::{Inventory, MAX_MODULES, Selection};
-use crate::features::widgets::summarize::common_subject;
 use crate::http::error::ApiError;
 use crate::http::time_input::ClusterClock;
-use crate::ui::format::group_label;
 use crate::ui::{count_of, ellipsize};
 use axum::http::StatusCode;
 use elpis_api::availability::AvailabilityQuery;

@@ -3,9 +3,9 @@
 use super::generate::{ReportFile, ReportFormat};
 use super::load::{LoadedReport, acquire};
 use super::{csv, html};
+use crate::calc::labels::format_in_zone;
 use crate::features::availability::service::run_blocking;
 use crate::http::error::ApiError;
-use crate::ui::time::format_in_zone;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_api::reports::FAILED_ITEMS_HEADER;

@@ -5,11 +5,12 @@ use super::service::{self, Entry};
 use super::{NAV_ENTRY, PAGE, api, html as report_html, load};
 use crate::app::App;
 use crate::auth::Caller;
+use crate::calc::labels::group_label;
 use crate::features::availability::form::{CUSTOM_PERIOD, encode, period_field, period_label, time_fields};
 use crate::http::query::Query;
 use crate::ui::ErrorPage;
 use crate::ui::form::FormState;
-use crate::ui::format::{group_label, with_code};
+use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
 use axum::extract::{Path, State};
@@ -139,7 +140,7 @@ pub(super) async fn show(
             h1 { (report.summary.name) }
             div.tools.end {
                 (edit_links(&view, &entry))
-                @if view.may(&crate::features::report_schedules::ADD) {
+                @if view.may_open("/reports/schedules/new") {
                     a.button href={"/reports/schedules/new?report=" (entry.reference)} { "Schedule" }
                 }
                 @if status.is_success() { @for format in ReportFormat::ALL {

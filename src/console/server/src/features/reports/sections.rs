@@ -1,14 +1,15 @@
 //! Turns what was read into the tables of a report. Performs no I/O.
 
 use super::definition::Statistic;
+use crate::calc::labels::group_label;
+use crate::calc::value::format_quantity;
+use crate::calc::widgets::definition::Rank;
 use crate::features::availability::statistics::coverage;
 use crate::features::notifications::page::STATE_FILTERS;
-use crate::features::widgets::definition::Rank;
-use crate::ui::format::{group_label, state_label};
+use crate::ui::format::state_label;
 use crate::ui::report_table::{
     column, count, export_only, metric, number, numeric, status, table, text, time,
 };
-use crate::ui::value::format_quantity;
 use crate::ui::{count_of, ellipsize};
 use elpis_api::events::severity_name;
 use elpis_api::reports::{ReportColumn, ReportSection, ReportTable, ReportValue};

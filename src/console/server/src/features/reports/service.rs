@@ -2,10 +2,10 @@
 
 use super::definition::{Definition, Kind, SlaRules, applicable};
 use super::generate::ReportRef;
+use crate::calc::widgets::definition::with_source;
 use crate::features::availability::request::parse_range;
-use crate::features::widgets::definition::with_source;
-use crate::features::widgets::input::{in_item, parse_whole_number, to_text};
 use crate::http::error::ApiError;
+use crate::http::item_input::{in_item, parse_whole_number, to_text};
 use crate::http::time_input::ClusterClock;
 use axum::http::StatusCode;
 use elpis_api::reports::ReportQuery;

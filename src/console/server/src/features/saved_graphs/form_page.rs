@@ -5,11 +5,11 @@ use super::page::{breadcrumbs, path};
 use super::{NAV_ENTRY, PAGE, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::features::graphs::module_label;
+use crate::calc::labels::{group_label, module_label};
+use crate::features::graphs::controls::join_ids;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::{FormState, Picker};
-use crate::ui::format::group_label;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::{ErrorPage, count_of, ellipsize, flash};
 use axum::extract::{Path, State};
@@ -18,23 +18,12 @@ use axum::response::{IntoResponse, Response};
 use elpis_monitor::{ModuleId, SettingValues};
 use elpis_store::ScopedStore;
 use elpis_store::saved_graphs::{DEFAULT_RANGE_S, GraphModules, MAX_MODULES, SaveGraph, SavedGraph};
-use maud::{Markup, html};
+use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
 const LISTED_FIELD: &str = "listed";
 const SAVE_BUTTON: &str = "save";
-
-/// Renders the link that opens the form with these modules and a time range of `range_s` seconds.
-pub(crate) fn save_link(view: &View, modules: &[ModuleId], range_s: i64) -> Markup {
-    html! { @if view.may(&super::ADD) {
-        a href={"/graphs/new?modules=" (join_ids(modules)) "&range=" (range_s.max(60))} { "Save graph…" }
-    } }
-}
-
-fn join_ids(ids: &[ModuleId]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
 
 fn parse_ids(list: &str) -> Result<Vec<ModuleId>, ApiError> {
     let mut ids = Vec::new();

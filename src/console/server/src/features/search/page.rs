@@ -3,12 +3,12 @@
 use super::saved_objects;
 use crate::app::App;
 use crate::auth::sign_in::redirect;
-use crate::features::agents::list_page::search_words;
+use crate::calc::value::format_value;
 use crate::features::agents::state;
 use crate::features::settings;
 use crate::http::query::Query;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::value::format_value;
+use crate::ui::list::search_words;
 use crate::ui::{ErrorPage, ellipsize, url_encode};
 use axum::extract::State;
 use axum::response::Response;

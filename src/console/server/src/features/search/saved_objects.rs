@@ -1,8 +1,8 @@
 //! Finds dashboards, maps, saved graphs, reports and incidents within the caller's groups.
 
-use crate::features::agents::list_page::search_words;
+use crate::calc::labels::group_label;
 use crate::http::error::ApiError;
-use crate::ui::format::group_label;
+use crate::ui::list::search_words;
 use crate::ui::url_encode;
 use elpis_store::incidents::IncidentFilter;
 use elpis_store::{ScopedStore, StoreError};

@@ -4,7 +4,7 @@ use super::key_input::{parse_backup_key, parse_data_key};
 use super::status::describe;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::features::enrollment::generate_authority;
+use crate::auth::agent_authority::generate_authority;
 use crate::http::error::ApiError;
 use crate::tasks::ROLLBACK_WINDOW_S;
 use axum::http::StatusCode;

@@ -3,7 +3,6 @@
 use super::service::save;
 use crate::app::App;
 use crate::auth::CsrfForm;
-use crate::features::backups;
 use crate::ui::form::{self, FormState};
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::time::zone_options;
@@ -45,7 +44,7 @@ async fn render_page(
     form.discard_secrets(&["agents_password"]);
     let fields = |part: Part| {
         html! {
-            @for setting in GENERAL_SETTINGS.iter().filter(|one| !backups::page::is_backup_setting(one) && part_of(one.name) == part) {
+            @for setting in GENERAL_SETTINGS.iter().filter(|one| !super::service::is_backup_setting(one) && part_of(one.name) == part) {
                 @if setting.name == "timezone" {
                     @let current = &general.monitoring.timezone;
                     (form.setting_with(setting, current, |field| field.select(zone_options(current, "Each node's local time zone"))))

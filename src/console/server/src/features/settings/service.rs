@@ -4,7 +4,8 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use elpis_monitor::SettingValues;
-use elpis_store::{CommandResult, SetGeneral, SettingsUpdate, split_node_names};
+use elpis_monitor::setting::Setting;
+use elpis_store::{CommandResult, GeneralSettings, SetGeneral, SettingsUpdate, split_node_names};
 use elpis_tentacle::tls::Authorities;
 
 /// Fails if the new authorities for agents are unusable, which would lock out all agents.
@@ -50,4 +51,9 @@ pub(crate) async fn save(
         return Err(ApiError::bad_request(warning));
     }
     caller.execute(app, &SetGeneral(change)).await
+}
+
+/// Returns whether a general setting concerns backups. Those settings appear only on this page.
+pub(crate) fn is_backup_setting(setting: &Setting<GeneralSettings>) -> bool {
+    ["backup_", "s3_", "sftp_"].iter().any(|prefix| setting.name.starts_with(prefix))
 }

@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::ui::value::format_quantity;
+use crate::calc::value::format_quantity;
 use elpis_api::snmp::OfferedCheck;
 use elpis_monitor::format::{ellipsize, format_number};
 use elpis_monitor::setting::{apply_changes, module_settings};

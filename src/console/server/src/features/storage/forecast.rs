@@ -1,11 +1,11 @@
 //! The predicted size of the numeric samples for a number of modules, and its panel. Performs no I/O.
 
 use super::service::Storage;
+use crate::calc::storage::predict_sizes;
 use crate::ui::form::FormState;
 use elpis_api::database::{PredictedSize, StorageForecast};
 use elpis_monitor::format::format_size;
 use elpis_monitor::setting::parse_u32;
-use elpis_store::GrowthModel;
 use maud::{Markup, html};
 
 const MAX_MODULES: u32 = 100_000_000;
@@ -17,20 +17,7 @@ pub(super) fn parse_modules(input: Option<&str>) -> Result<Option<u32>, String> 
 }
 
 pub(super) fn predict(storage: &Storage, modules: Option<u32>) -> StorageForecast {
-    let (model, modules) = (GrowthModel::of(&storage.samples), modules.unwrap_or(storage.samples.modules));
-    let size = |days: u32| match days {
-        0 => PredictedSize { bytes: (model.bytes_per_day(modules) * 365.0).round(), per_year: true },
-        days => PredictedSize { bytes: model.peak_bytes(modules, days).round(), per_year: false },
-    };
-    StorageForecast {
-        modules,
-        samples_per_module_day: model.samples_per_module_day,
-        saved: model.saved,
-        bytes_per_row: model.bytes_per_row,
-        bytes_per_day: model.bytes_per_day(modules).round(),
-        main: size(storage.main_days),
-        history: storage.history_days.map(size),
-    }
+    predict_sizes(&storage.samples, storage.main_days, storage.history_days, modules)
 }
 
 pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {

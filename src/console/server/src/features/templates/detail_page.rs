@@ -1,11 +1,12 @@
 //! The page of one template, and its deletion.
 
 use super::list_page::origin_label;
-use super::{ADD, ADD_PAGE, NAV_ENTRY, PAGE, SET, breadcrumbs, page_url, service};
+use super::{ADD, ADD_PAGE, NAV_ENTRY, SET, breadcrumbs, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::auth::sign_in::EmptyForm;
 use crate::features::policies;
+use crate::features::policies::template_links::{PAGE, page_url};
 use crate::http::error::ApiError;
 use crate::ui::deletion_dialog::DeletionDialog;
 use crate::ui::layout::{LiveUpdate, View};

@@ -1,8 +1,9 @@
 //! The editor that adds, copies and changes a template.
 
-use super::{ADD, ADD_PAGE, NAV_ENTRY, PAGE, SET, breadcrumbs, page_url, service};
+use super::{ADD, ADD_PAGE, NAV_ENTRY, SET, breadcrumbs, service};
 use crate::app::App;
 use crate::auth::CsrfForm;
+use crate::features::policies::template_links::{PAGE, page_url};
 use crate::features::policies::{owner, preview, revision};
 use crate::ui::form::FormState;
 use crate::ui::layout::{LiveUpdate, View};

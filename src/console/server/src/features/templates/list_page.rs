@@ -1,8 +1,9 @@
 //! The list of templates.
 
-use super::{ADD, ADD_PAGE, NAV_ENTRY, link, service};
+use super::{ADD, ADD_PAGE, NAV_ENTRY, service};
 use crate::app::App;
 use crate::features::policies;
+use crate::features::policies::template_links::link;
 use crate::ui::layout::{LiveUpdate, View, breadcrumbs};
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, labelled_badge};

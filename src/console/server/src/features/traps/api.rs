@@ -5,12 +5,13 @@ use super::{servers, service};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::features::alerts::api::{readable_settings, save};
-use crate::features::{agents, mibs};
+use crate::features::mibs;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, MAX_ROWS, command_changes, json_response, parse_body, parse_settings};
 use crate::http::paging::{page_response, with_total};
 use crate::http::query::Query;
 use crate::http::time_input::ClusterClock;
+use crate::lookup;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::alerts::SaveOptions;
@@ -33,7 +34,7 @@ pub(super) async fn list(
         [query.source, query.oid, query.status, query.search].map(Option::unwrap_or_default);
     let filters = service::parse_filters(&index, &source, &oid, &status).map_err(ApiError::bad_request)?;
     let agent = query.agent.as_deref().filter(|agent| !agent.is_empty());
-    let agent = agents::service::find_optional(&store, agent, app.now()).await?.map(|row| row.agent.id);
+    let agent = lookup::find_optional_agent(&store, agent, app.now()).await?.map(|row| row.agent.id);
     let (from, to) = ClusterClock::read(&store, app.now()).await?.parse_range(&query.from, &query.to)?;
     if from.zip(to).is_some_and(|(from, to)| to < from) {
         return Err(ApiError::bad_request("to: the end of the time range is before its start"));

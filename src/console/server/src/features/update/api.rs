@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(crate) async fn download(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let DownloadRequest { url } =
         if body.is_empty() { DownloadRequest::default() } else { parse_body(&body)? };
-    let url = url.or_else(|| app.update_url.clone()).ok_or_else(|| {
+    let url = url.or_else(|| app.config.update_url.clone()).ok_or_else(|| {
         ApiError::bad_request(
             "no URL was given and this machine has no default (elpis.updates=); send {\"url\": \
              \"https://…\"}"

@@ -8,11 +8,10 @@ use crate::auth::sign_in::check_csrf;
 use crate::features::cluster::nodes::state_badge;
 use crate::http::error::ApiError;
 use crate::node_status::{Status, Update};
-use crate::ui::count_of;
 use crate::ui::form::{ACTION_FIELD, FormState};
 use crate::ui::format::with_code;
 use crate::ui::layout::{LiveUpdate, View};
-use crate::ui::{ErrorPage, labelled_badge};
+use crate::ui::{ErrorPage, count_of, labelled_badge};
 use axum::body::Body;
 use axum::extract::{Multipart, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -50,9 +49,10 @@ async fn render(view: &View, app: &App, error: &str) -> Response {
         Ok(plan) => serde_json::from_value(plan).map_err(|error| error.to_string()),
         Err(refused) => Err(refused.message),
     };
-    view.update_page(
+    update_page(
+        view,
         plan.as_ref().map_err(String::as_str),
-        app.update_url.as_deref().unwrap_or_default(),
+        app.config.update_url.as_deref().unwrap_or_default(),
         error,
     )
 }
@@ -150,82 +150,80 @@ pub(crate) async fn submit_action(
     })
 }
 
-impl View {
-    /// Renders the Update page. `image_url` is this machine's configured download URL for images, or empty.
-    /// `error` is the reason why the last action failed, or empty.
-    pub(crate) fn update_page(
-        &self,
-        plan: Result<&UpdatePlan, &str>,
-        image_url: &str,
-        error: &str,
-    ) -> Response {
-        let status = self.cluster.as_deref();
-        let active_rollout =
-            status.and_then(|status| status.update.as_ref()).filter(|update| update.state == "going");
-        let body = html! {
-            div.head { h1 { "Update" } a href="/cluster" { "Back to cluster" } }
-            @if !error.is_empty() { p.note.bad role="alert" { (error) } }
-            div.stack {
-                @if let Some(status) = status {
-                    section.panel { header { h2 { "Nodes" } } (version_table(status)) }
-                    @if let Some(update) = &status.update { section.panel { (rollout_progress(self, update)) } }
-                }
-                @if active_rollout.is_some() {
-                    form.pad method="post" action="/cluster/update/order" {
-                        (self.csrf())
-                        button.button name="order" value="stop" { "Stop update" }
-                    }
-                } @else {
-                    (self.image_forms(image_url))
-                    section.panel.account { header { h2 { "Rolling update" } } (self.start_form(plan)) }
-                }
+/// Renders the Update page. `image_url` is this machine's configured download URL for images, or empty.
+/// `error` is the reason why the last action failed, or empty.
+pub(crate) fn update_page(
+    view: &View,
+    plan: Result<&UpdatePlan, &str>,
+    image_url: &str,
+    error: &str,
+) -> Response {
+    let status = view.cluster.as_deref();
+    let active_rollout =
+        status.and_then(|status| status.update.as_ref()).filter(|update| update.state == "going");
+    let body = html! {
+        div.head { h1 { "Update" } a href="/cluster" { "Back to cluster" } }
+        @if !error.is_empty() { p.note.bad role="alert" { (error) } }
+        div.stack {
+            @if let Some(status) = status {
+                section.panel { header { h2 { "Nodes" } } (version_table(status)) }
+                @if let Some(update) = &status.update { section.panel { (rollout_progress(view, update)) } }
             }
-            p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
-        };
-        // Refresh only during a rollout; at other times it would clear the selected file.
-        self.render(
-            "Update",
-            "Cluster",
-            &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }),
-            &body,
-        )
-    }
+            @if active_rollout.is_some() {
+                form.pad method="post" action="/cluster/update/order" {
+                    (view.csrf())
+                    button.button name="order" value="stop" { "Stop update" }
+                }
+            } @else {
+                (image_forms(view, image_url))
+                section.panel.account { header { h2 { "Rolling update" } } (start_form(view, plan)) }
+            }
+        }
+        p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
+    };
+    // Refresh only during a rollout; at other times it would clear the selected file.
+    view.render(
+        "Update",
+        "Cluster",
+        &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }),
+        &body,
+    )
+}
 
-    fn image_forms(&self, image_url: &str) -> Markup {
-        let form = FormState::default();
-        html! {
-            section.panel.account {
-                header { h2 { "Image" } span.muted { "must be signed by the publisher of the installed image" } }
-                form.pad method="post" action="/cluster/update/image" enctype="multipart/form-data" {
-                    (self.csrf())
-                    div.field { label for="f-image" { "Image file (elpis-VERSION.iso)" } input #f-image type="file" name="image" accept=".iso" required; }
-                    button.button.main { "Upload to this node" }
-                }
-                form.pad method="post" action="/cluster/update/fetch" {
-                    (self.csrf())
-                    (form.field("url", "Image URL").default(image_url).placeholder("https://").required()
-                        .hint("Instead of an upload, this node downloads the image.").typed("url"))
-                    button.button { "Download image" }
-                }
+fn image_forms(view: &View, image_url: &str) -> Markup {
+    let form = FormState::default();
+    html! {
+        section.panel.account {
+            header { h2 { "Image" } span.muted { "must be signed by the publisher of the installed image" } }
+            form.pad method="post" action="/cluster/update/image" enctype="multipart/form-data" {
+                (view.csrf())
+                div.field { label for="f-image" { "Image file (elpis-VERSION.iso)" } input #f-image type="file" name="image" accept=".iso" required; }
+                button.button.main { "Upload to this node" }
+            }
+            form.pad method="post" action="/cluster/update/fetch" {
+                (view.csrf())
+                (form.field("url", "Image URL").default(image_url).placeholder("https://").required()
+                    .hint("Instead of an upload, this node downloads the image.").typed("url"))
+                button.button { "Download image" }
             }
         }
     }
+}
 
-    fn start_form(&self, plan: Result<&UpdatePlan, &str>) -> Markup {
-        let plan = match plan {
-            Ok(plan) => plan,
-            Err(why) => return html! { p.pad.muted { (why) } },
-        };
-        let needs_pause = plan.blockers.iter().any(|text| text.contains("--with-pause"));
-        html! {
-            form.pad method="post" action="/cluster/update/order" {
-                (self.csrf())
-                p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (count_of(plan.seconds / 60, "minute")) ". Each node "
-                    "is drained, restarted and monitored for a minute before the next one is updated." }
-                @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (with_code(text)) } } } }
-                @if needs_pause { (FormState::default().field("with_pause", "Allow monitoring to pause during the update").checkbox()) }
-                button.button.main name="order" value="start" { "Update all nodes" }
-            }
+fn start_form(view: &View, plan: Result<&UpdatePlan, &str>) -> Markup {
+    let plan = match plan {
+        Ok(plan) => plan,
+        Err(why) => return html! { p.pad.muted { (why) } },
+    };
+    let needs_pause = plan.blockers.iter().any(|text| text.contains("--with-pause"));
+    html! {
+        form.pad method="post" action="/cluster/update/order" {
+            (view.csrf())
+            p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (count_of(plan.seconds / 60, "minute")) ". Each node "
+                "is drained, restarted and monitored for a minute before the next one is updated." }
+            @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (with_code(text)) } } } }
+            @if needs_pause { (FormState::default().field("with_pause", "Allow monitoring to pause during the update").checkbox()) }
+            button.button.main name="order" value="start" { "Update all nodes" }
         }
     }
 }

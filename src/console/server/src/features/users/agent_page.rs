@@ -2,11 +2,10 @@
 
 use super::{access_page, report};
 use crate::app::App;
-use crate::features::agents::service::find_by_key;
-use crate::features::agents::tabs;
-use crate::ui::ErrorPage;
+use crate::lookup::find_agent;
 use crate::ui::layout::{LiveUpdate, View};
 use crate::ui::list::{Column, List, ListQuery};
+use crate::ui::{ErrorPage, agent_tabs};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::access::{AgentViewer, Grant};
@@ -19,7 +18,7 @@ pub(crate) async fn show(
     Path(key): Path<String>,
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
-    let row = find_by_key(&view.caller.store(&app)?, &key, app.now()).await?;
+    let row = find_agent(&view.caller.store(&app)?, &key, app.now()).await?;
     let access = report::agent_access(&view.caller, &app, &row).await?;
     let columns = vec![
         Column::new("name", "Name", |user: &AgentViewer| user.name.clone())
@@ -34,7 +33,7 @@ pub(crate) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (tabs::header(&view, &row, "access"))
+        (agent_tabs::header(&view, &row, "/access"))
         section.panel {
             header { h2 { "Who can see this agent" } }
             (list.render(&view, &query, &page))

@@ -5,11 +5,11 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::auth::password::{given_or_generated, policy, set_password};
 use crate::auth::sign_in::PasswordOrigin;
-use crate::features::agents::service::find_by_key;
 use crate::http::error::ApiError;
 use crate::http::json::{ApiResult, json_response, parse_body};
 use crate::http::paging::page_response;
 use crate::http::query::Query;
+use crate::lookup::find_agent;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
@@ -56,7 +56,7 @@ pub(crate) async fn agent_access(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
 ) -> ApiResult {
-    let row = find_by_key(&caller.store(&app)?, &key, app.now()).await?;
+    let row = find_agent(&caller.store(&app)?, &key, app.now()).await?;
     Ok(json_response(&report::agent_access(&caller, &app, &row).await?))
 }
 

@@ -1,9 +1,9 @@
 //! The form fields for a widget's settings.
 
-use super::definition::{TYPES, find_type};
+use crate::calc::labels::group_label;
+use crate::calc::widgets::definition::{TYPES, find_type};
 use crate::http::error::ApiError;
 use crate::ui::form::{FormState, Picker, shown_when};
-use crate::ui::format::group_label;
 use elpis_monitor::SettingValues;
 use elpis_store::ScopedStore;
 use maud::{Markup, html};

@@ -1,8 +1,9 @@
 //! Renders loaded widgets as HTML. Performs no I/O.
 
-use super::data::{Content, DELAYED, LoadedWidget, ProblemRow, Reading, Tile};
-use crate::features::availability::summary::AvailabilitySummary;
-use crate::features::graphs::{compact, module_label};
+use crate::calc::availability::summary::AvailabilitySummary;
+use crate::calc::labels::module_label;
+use crate::calc::widgets::data::{Content, DELAYED, LoadedWidget, ProblemRow, Reading, Tile};
+use crate::features::graphs::compact;
 use crate::node_status::Status;
 use crate::ui::format::{emphasized_badge, format_elapsed, state_label};
 use crate::ui::{badge, count_of, labelled_badge};

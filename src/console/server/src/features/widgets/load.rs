@@ -1,10 +1,11 @@
 //! Loads many widgets at once. They share their reads, so the number of queries does not grow with the number of widgets.
 
-use super::data::LoadedWidget;
-use super::definition::{Definition, Kind};
-use super::select::{Inventory, Reads, matches_modules};
-use super::summarize::Details;
-use crate::features::availability::summary::{self, AvailabilitySummary};
+use crate::calc::availability::summary::AvailabilitySummary;
+use crate::calc::widgets::data::LoadedWidget;
+use crate::calc::widgets::definition::{Definition, Kind};
+use crate::calc::widgets::select::{Inventory, Reads, matches_modules};
+use crate::calc::widgets::summarize::Details;
+use crate::features::availability::summary;
 use crate::http::error::ApiError;
 use crate::node_status::Status;
 use crate::ui::delay::is_delayed;

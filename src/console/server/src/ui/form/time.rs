@@ -2,7 +2,7 @@
 //! method of [`Field`] that renders it, and methods of [`FormState`] that set and read its value.
 
 use super::{Field, FormState, shown_when};
-use crate::ui::time::format_in_zone;
+use crate::calc::labels::format_in_zone;
 use elpis_monitor::time::{
     Direction, Unit, format_duration, parse_duration_in, parse_recurrence, parse_time,
 };

@@ -1,6 +1,6 @@
 //! Exports agents and modules, with only the settings that differ from those of a new one.
 
-use super::default_module;
+use crate::config::export::default_module;
 use crate::config::{Exporter, Object};
 use crate::http::error::ApiError;
 use elpis_monitor::self_monitoring::{AGENT_ALIAS, is_built_in};
@@ -32,7 +32,7 @@ pub(super) async fn agents(exporter: &mut Exporter) -> Result<Value, ApiError> {
         store.compounds()
     )?;
     if modules.len() >= STORE_ROW_LIMIT || agents.len() >= STORE_ROW_LIMIT {
-        return Err(crate::features::config::service::too_large());
+        return Err(crate::config::export::too_large());
     }
     let names: HashMap<AgentId, String> =
         agents.iter().map(|row| (row.agent.id, row.agent.name.clone())).collect();

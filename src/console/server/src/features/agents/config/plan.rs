@@ -1,6 +1,6 @@
 //! Parses the agents and modules of a configuration file.
 
-use super::default_module;
+use crate::config::export::default_module;
 use crate::config::{Object, Plan, take_text};
 use crate::features::checks::default_names::{DefaultNames, StoredChecks, omits_text, stored_checks};
 use crate::features::custom_fields::config::report_invalid_values;

@@ -1,9 +1,8 @@
-//! Decides which agents, modules and problems each widget shows. Performs no I/O.
+//! Decides which agents, modules and problems each widget shows.
 
 use super::definition::{Kind, Tiles};
-use crate::ui::count_of;
 use elpis_monitor::alert::{Scope, matches_wildcard};
-use elpis_monitor::format::natural_cmp;
+use elpis_monitor::format::{count_of, natural_cmp};
 use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
 use elpis_store::saved_graphs::{self, SavedGraph};
 use elpis_store::widgets::{ModuleNames, WidgetSource, split_patterns};
@@ -21,11 +20,11 @@ const MAX_TOTAL_MODULES: usize = 20_000;
 
 /// What the viewer may see. A part that no widget needs is empty, and one that could not be read holds the reason.
 pub(crate) struct Inventory {
-    pub(super) groups: Vec<Group>,
-    pub(super) agents: Vec<AgentSummary>,
-    pub(super) module_names: Result<ModuleNames, String>,
-    pub(super) saved_graphs: Result<Vec<SavedGraph>, String>,
-    pub(super) problems: Result<Vec<Problem>, String>,
+    pub(crate) groups: Vec<Group>,
+    pub(crate) agents: Vec<AgentSummary>,
+    pub(crate) module_names: Result<ModuleNames, String>,
+    pub(crate) saved_graphs: Result<Vec<SavedGraph>, String>,
+    pub(crate) problems: Result<Vec<Problem>, String>,
 }
 
 /// The objects of one widget.
@@ -34,16 +33,16 @@ pub(crate) struct Selection<'a> {
     /// The name of the widget's saved graph or group.
     pub(crate) name: Option<&'a str>,
     /// The widget's group.
-    pub(super) group: Option<GroupId>,
+    pub(crate) group: Option<GroupId>,
     pub(crate) agents: Vec<&'a AgentSummary>,
     /// The modules that must be read in full.
     pub(crate) modules: Vec<ModuleId>,
-    pub(super) problems: Vec<&'a Problem>,
+    pub(crate) problems: Vec<&'a Problem>,
     pub(crate) notes: Vec<String>,
 }
 
 /// Returns a state's position in a list that starts with the most severe.
-pub(super) fn severity_rank(state: &str) -> usize {
+pub(crate) fn severity_rank(state: &str) -> usize {
     ["critical", "alert_fired", "warning", "unknown", "not_init", "delayed", "normal"]
         .iter()
         .position(|one| *one == state)
@@ -51,7 +50,7 @@ pub(super) fn severity_rank(state: &str) -> usize {
 }
 
 /// Returns whether a widget selects modules by name.
-pub(super) fn matches_modules(kind: &Kind, source: &WidgetSource) -> bool {
+pub(crate) fn matches_modules(kind: &Kind, source: &WidgetSource) -> bool {
     match kind {
         Kind::Graph => source.graph_id.is_none(),
         Kind::StatusGrid { tiles } => *tiles == Tiles::Modules,
@@ -61,7 +60,7 @@ pub(super) fn matches_modules(kind: &Kind, source: &WidgetSource) -> bool {
 }
 
 /// Returns whether an agent is enabled and has an enabled module.
-pub(super) fn is_monitored(row: &AgentSummary) -> bool {
+pub(crate) fn is_monitored(row: &AgentSummary) -> bool {
     !row.agent.disabled && row.counts.total() > 0
 }
 
@@ -92,7 +91,7 @@ impl Inventory {
         }
     }
 
-    pub(super) fn select(
+    pub(crate) fn select(
         &self,
         kind: &Kind,
         source: &WidgetSource,
@@ -277,15 +276,15 @@ impl Inventory {
 
 /// The distinct modules that all widgets together read.
 #[derive(Default)]
-pub(super) struct Reads {
-    pub(super) rows: HashSet<ModuleId>,
-    pub(super) histories: HashSet<ModuleId>,
+pub(crate) struct Reads {
+    pub(crate) rows: HashSet<ModuleId>,
+    pub(crate) histories: HashSet<ModuleId>,
     availabilities: HashSet<ModuleId>,
 }
 
 impl Reads {
     /// Adds the modules of a widget, unless that would exceed a limit.
-    pub(super) fn add(&mut self, kind: &Kind, modules: &[ModuleId]) -> Result<(), String> {
+    pub(crate) fn add(&mut self, kind: &Kind, modules: &[ModuleId]) -> Result<(), String> {
         let mut sets = vec![(&mut self.rows, MAX_TOTAL_MODULES, "All widgets")];
         match kind {
             Kind::Graph => sets.push((&mut self.histories, MAX_TOTAL_GRAPH_MODULES, "All graphs")),

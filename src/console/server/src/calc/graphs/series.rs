@@ -6,18 +6,18 @@ use elpis_store::{ModuleHistory, ModuleRow};
 
 /// One series of a chart: a module's values, possibly from another period for comparison.
 #[derive(Default)]
-pub(super) struct Series {
+pub(crate) struct Series {
     /// The CSS class that styles the series.
-    pub(super) class: String,
+    pub(crate) class: String,
     /// The values. Where a point does not begin at the end of the previous one, the line has a gap.
-    pub(super) points: Vec<Point>,
+    pub(crate) points: Vec<Point>,
     /// The value at the end of the time range.
-    pub(super) last: Option<f64>,
-    pub(super) is_on_right_axis: bool,
+    pub(crate) last: Option<f64>,
+    pub(crate) is_on_right_axis: bool,
 }
 
 impl Series {
-    pub(super) fn new(class: &str, module: &Module, history: &ModuleHistory) -> Series {
+    pub(crate) fn new(class: &str, module: &Module, history: &ModuleHistory) -> Series {
         let all = history.graph.points();
         let points = if module.is_text() { all.to_vec() } else { measured_points(all, &history.unknown) };
         let reaches_end = points.last().map(|point| point.to) == all.last().map(|point| point.to);
@@ -26,7 +26,7 @@ impl Series {
     }
 
     /// Like [`Series::new`], but the series of a disabled module ends at its last sample.
-    pub(super) fn of_row(class: &str, row: &ModuleRow, history: &ModuleHistory) -> Series {
+    pub(crate) fn of_row(class: &str, row: &ModuleRow, history: &ModuleHistory) -> Series {
         let mut series = Series::new(class, &row.module, history);
         if row.module.disabled {
             let end = row.state.utimestamp.saturating_add(1);
@@ -64,14 +64,14 @@ fn measured_points(points: &[Point], unknown: &[(i64, i64)]) -> Vec<Point> {
 }
 
 /// Returns the time of a numeric module's first value if there is none to carry into the range that starts at `from`.
-pub(super) fn first_value_at(module: &Module, history: &ModuleHistory, from: i64) -> Option<i64> {
+pub(crate) fn first_value_at(module: &Module, history: &ModuleHistory, from: i64) -> Option<i64> {
     let first = history.graph.points().first()?.from;
     (first > from && !module.is_text() && !history.history_unavailable).then_some(first)
 }
 
 /// Returns the value range to shade for one of a module's thresholds; `None` if the threshold is off or is not a single
 /// absolute range.
-pub(super) fn threshold_range(module: &Module, threshold: &Threshold) -> Option<(f64, f64)> {
+pub(crate) fn threshold_range(module: &Module, threshold: &Threshold) -> Option<(f64, f64)> {
     let is_numeric = !matches!(module.module_type.kind(), ValueKind::Text | ValueKind::Boolean);
     if !is_numeric || threshold.percentage || threshold.min == threshold.max {
         return None;

@@ -1,14 +1,14 @@
 //! The loaded contents of widgets, independent of the output format. A `state` is the name of a status, `disabled` or
 //! `delayed`.
 
-use crate::features::availability::summary::AvailabilitySummary;
+use crate::calc::availability::summary::AvailabilitySummary;
 use elpis_monitor::{ModuleId, StatusCounts};
 use elpis_store::{ModuleHistory, ModuleRow};
 
 /// The state of a module that is disabled, or whose agent is.
 pub(crate) const DISABLED: &str = "disabled";
 /// The state of a normal module whose status may be out of date because Elpis has fallen behind.
-pub(super) const DELAYED: &str = "delayed";
+pub(crate) const DELAYED: &str = "delayed";
 
 /// A widget that is ready to be rendered.
 pub(crate) struct LoadedWidget {

@@ -1,14 +1,12 @@
-//! Turns what was read into the data of each widget. Performs no I/O.
+//! Turns what was read into the data of each widget.
 
 use super::data::{Content, DELAYED, DISABLED, LoadedWidget, ProblemRow, Reading, Tile};
 use super::definition::{Definition, Kind, Rank, Tiles};
 use super::select::{Selection, is_monitored, severity_rank};
-use crate::features::availability::summary::AvailabilitySummary;
-use crate::features::graphs::module_label;
-use crate::ui::format::group_label;
-use crate::ui::value::format_value;
-use crate::ui::{count_of, ellipsize};
-use elpis_monitor::format::natural_cmp;
+use crate::calc::availability::summary::AvailabilitySummary;
+use crate::calc::labels::{group_label, module_label};
+use crate::calc::value::format_value;
+use elpis_monitor::format::{count_of, ellipsize, natural_cmp};
 use elpis_monitor::{AgentId, GroupId, ModuleId, RollupStatus, Status, StatusCounts};
 use elpis_store::{AgentSummary, Group, ModuleHistory, ModuleRow};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -16,17 +14,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 const MAX_TILES: usize = 200;
 
 /// The data that was read for all widgets.
-pub(super) struct Details<'a> {
-    pub(super) groups: &'a [Group],
-    pub(super) disabled_agents: HashSet<AgentId>,
-    pub(super) delayed: HashSet<ModuleId>,
-    pub(super) rows: HashMap<ModuleId, ModuleRow>,
+pub(crate) struct Details<'a> {
+    pub(crate) groups: &'a [Group],
+    pub(crate) disabled_agents: HashSet<AgentId>,
+    pub(crate) delayed: HashSet<ModuleId>,
+    pub(crate) rows: HashMap<ModuleId, ModuleRow>,
     /// Why `rows` could not be read.
-    pub(super) rows_error: Option<String>,
-    pub(super) histories: Result<HashMap<ModuleId, ModuleHistory>, String>,
+    pub(crate) rows_error: Option<String>,
+    pub(crate) histories: Result<HashMap<ModuleId, ModuleHistory>, String>,
     /// By the index of the widget.
-    pub(super) availabilities: Result<HashMap<usize, Result<AvailabilitySummary, String>>, String>,
-    pub(super) span: (i64, i64),
+    pub(crate) availabilities: Result<HashMap<usize, Result<AvailabilitySummary, String>>, String>,
+    pub(crate) span: (i64, i64),
 }
 
 /// The modules of one widget.
@@ -160,7 +158,7 @@ fn grid(mut tiles: Vec<Tile>, notes: &mut Vec<String>) -> Content {
 }
 
 impl Details<'_> {
-    pub(super) fn summarize(
+    pub(crate) fn summarize(
         &self,
         index: usize,
         definition: &Definition,

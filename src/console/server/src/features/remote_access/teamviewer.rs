@@ -1,20 +1,27 @@
 //! An agent's TeamViewer ID, for the broker method of the Connect tab.
 
-use super::{agent_page, service};
+use crate::app::App;
+use crate::auth::CsrfForm;
+use crate::features::custom_fields::service;
+use crate::features::remote_access::connect_page;
 use crate::http::error::ApiError;
-use crate::ui::ellipsize;
+use crate::lookup::find_agent;
 use crate::ui::form::FormState;
 use crate::ui::layout::View;
-use elpis_monitor::AgentId;
+use crate::ui::{ErrorPage, ellipsize, flash};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
 use elpis_monitor::custom_field::{
     CustomFieldType, DisplayedField, FieldDefinition, TEAMVIEWER_FIELD, display, is_same_name,
 };
+use elpis_monitor::{AgentId, SettingValues};
 use elpis_store::{AgentRow, ScopedStore};
 use maud::{Markup, html};
+use std::sync::Arc;
 
 /// Fails unless the input is empty or a TeamViewer ID. The form asks for an ID, so this applies even to a field without
 /// a definition, which otherwise accepts any text.
-pub(super) fn validate_id(input: &str) -> Result<(), ApiError> {
+fn validate_id(input: &str) -> Result<(), ApiError> {
     let definition =
         FieldDefinition { name: TEAMVIEWER_FIELD.to_owned(), field_type: CustomFieldType::TeamViewer };
     let error = display(&[definition], TEAMVIEWER_FIELD, input).error;
@@ -73,11 +80,11 @@ impl TeamViewer {
                 },
                 (None, _) => p.muted { "This agent has no TeamViewer ID." },
             }
-            @if view.may_in(&super::SET, row.agent.group) {
+            @if view.may_in(&crate::features::custom_fields::SET, row.agent.group) {
                 @match (&self.field_name, self.link()) {
                     (Some(name), Some(_)) => details.advanced open[!self.form.is_valid()] { summary { "Change the ID" } (self.form(view, row, name)) },
                     (Some(name), None) => (self.form(view, row, name)),
-                    (None, _) => p { "To enter one, " a href=(super::PAGE) { "define a custom field" } " of the type TeamViewer ID." },
+                    (None, _) => p { "To enter one, " a href=(crate::features::custom_fields::PAGE) { "define a custom field" } " of the type TeamViewer ID." },
                 }
             }
         }
@@ -88,13 +95,41 @@ impl TeamViewer {
         let input = self.form.field("value", "TeamViewer ID").hint(hint).text();
         html! {
             // The form is far down the page, where the response would otherwise not show its errors.
-            form #teamviewer-form method="post" action={(agent_page::path(row)) "#teamviewer-form"} {
+            form #teamviewer-form method="post" action={"/agents/id:" (row.agent.id) "/teamviewer#teamviewer-form"} {
                 (view.csrf())
                 input type="hidden" name="name" value=(name);
-                input type="hidden" name=(agent_page::RETURN_TO_CONNECT) value="yes";
                 (self.form.with_summary(&input))
                 div.tools { button.button disabled[!view.writable] { "Save ID" } }
             }
+        }
+    }
+}
+
+/// Saves the ID, and shows the Connect tab again whatever the outcome.
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let row = find_agent(&view.caller.store(&app)?, &key, view.now).await?;
+    view.require_in(&crate::features::custom_fields::SET, row.agent.group)?;
+    let form = FormState::new(input);
+    let (name, id) = (form.get("name"), form.get("value"));
+    let saved = match validate_id(id) {
+        Ok(()) => service::set_value(&view.caller, &app, row.agent.id, name, id).await,
+        Err(error) => Err(error),
+    };
+    match saved {
+        Ok(result) => Ok(flash::redirect_with_undo(
+            &view,
+            &crate::features::problems::connect::connect_tab(row.agent.id),
+            &result,
+        )),
+        Err(error) => {
+            let form = form.with_errors(&error.message);
+            let page = connect_page::render_with_teamviewer_form(&view, &app, &row, form).await?;
+            Ok((error.status, page).into_response())
         }
     }
 }

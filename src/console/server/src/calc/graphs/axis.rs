@@ -1,7 +1,7 @@
 //! PURE: The value axes and the time axis of a chart.
 
-use crate::ui::time::format_in_zone;
-use crate::ui::value::format_with_unit;
+use crate::calc::labels::format_in_zone;
+use crate::calc::value::format_with_unit;
 use elpis_monitor::format::{ellipsize, format_number};
 use elpis_monitor::time::offset_at;
 use elpis_monitor::{Module, ValueKind};
@@ -15,7 +15,7 @@ const MAX_MAGNITUDE: f64 = 1e150;
 
 /// What a value axis measures. Modules share an axis only if this is equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum AxisUnit {
+pub(crate) enum AxisUnit {
     /// Up or down.
     Boolean,
     /// A number with this unit, which may be empty.
@@ -23,7 +23,7 @@ pub(super) enum AxisUnit {
 }
 
 impl AxisUnit {
-    pub(super) fn of(module: &Module) -> AxisUnit {
+    pub(crate) fn of(module: &Module) -> AxisUnit {
         match module.module_type.kind() {
             ValueKind::Boolean => AxisUnit::Boolean,
             // The graph of a text module counts its changes.
@@ -33,7 +33,7 @@ impl AxisUnit {
     }
 
     /// Names the unit within a sentence.
-    pub(super) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             AxisUnit::Boolean => "up/down".to_owned(),
             AxisUnit::Number(unit) if unit.is_empty() => "no unit".to_owned(),
@@ -44,15 +44,15 @@ impl AxisUnit {
 
 /// The range of a value axis, and its labelled values.
 #[derive(Debug, PartialEq)]
-pub(super) struct Scale {
-    pub(super) low: f64,
-    pub(super) high: f64,
-    pub(super) ticks: Vec<(f64, String)>,
+pub(crate) struct Scale {
+    pub(crate) low: f64,
+    pub(crate) high: f64,
+    pub(crate) ticks: Vec<(f64, String)>,
 }
 
 impl Scale {
     /// Returns a scale that includes all `values`, with about `intervals` intervals between its ticks.
-    pub(super) fn fit(unit: &AxisUnit, values: impl Iterator<Item = f64>, intervals: u8) -> Scale {
+    pub(crate) fn fit(unit: &AxisUnit, values: impl Iterator<Item = f64>, intervals: u8) -> Scale {
         let AxisUnit::Number(unit) = unit else {
             return Scale {
                 low: -0.1,
@@ -98,7 +98,7 @@ fn round_step(rough: f64) -> f64 {
 }
 
 /// Returns about `max_ticks` or fewer times within the range that are round in `zone`, with their labels.
-pub(super) fn time_ticks((from, to): (i64, i64), zone: &TimeZone, max_ticks: i64) -> Vec<(i64, String)> {
+pub(crate) fn time_ticks((from, to): (i64, i64), zone: &TimeZone, max_ticks: i64) -> Vec<(i64, String)> {
     let fits = |step: &i64| (to - from) / step <= max_ticks;
     if let Some(step) = [60, 300, 600, 1800, 3600, 7200, 10_800, 21_600, 43_200].into_iter().find(fits) {
         return clock_ticks((from, to), zone, step);

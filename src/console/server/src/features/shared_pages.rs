@@ -2,14 +2,17 @@
 
 use crate::app::App;
 use crate::auth::share_links::{PATH_PREFIX, SharedContent, Visitor};
+use crate::calc::labels::format_in_zone;
+use crate::feature::Feature;
 use crate::features::widgets::html::RenderContext;
 use crate::features::{dashboards, maps};
 use crate::http::error::ApiError;
+use crate::http::routing::get;
 use crate::http::serve::Peer;
 use crate::ui::assets;
 use crate::ui::layout::{html_document_with_head, html_response, theme};
-use crate::ui::time::format_in_zone;
 use crate::ui::wall::{stale_after_s, stale_banner, without_links};
+use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
@@ -21,6 +24,9 @@ use elpis_store::share_links::{LinkState, ShareLink, SharedObject};
 use maud::{Markup, html};
 use std::sync::Arc;
 use std::time::Duration;
+
+pub(super) static FEATURE: Feature =
+    Feature { public_routes: || Router::new().route("/share/{*path}", get(serve)), ..Feature::EMPTY };
 
 /// The start of the query string that requests a map's background image. A URL that consists of only a query keeps the
 /// token out of the page.
@@ -132,7 +138,7 @@ async fn respond(app: &Arc<App>, request: &Parts) -> Result<Response, ApiError> 
     Ok(render_page(request, &content))
 }
 
-pub(super) async fn serve(State(app): State<Arc<App>>, request: Request) -> Response {
+async fn serve(State(app): State<Arc<App>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let result = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(respond(&app, &request))).await;
     let result = result.unwrap_or_else(|_| Err(ApiError::unavailable("the request took too long")));

@@ -1,10 +1,9 @@
 //! The list of modules on an agent's page.
 
-use super::list_page::search_words;
 use crate::features::modules::columns;
 use crate::http::error::ApiError;
 use crate::ui::layout::View;
-use crate::ui::list::{Column, List, ListQuery};
+use crate::ui::list::{Column, List, ListQuery, search_words};
 use crate::ui::sparkline::{Span, Sparklines};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{Agent, AgentId, effective_interval};
@@ -34,7 +33,7 @@ pub(crate) fn matching(query: &ListQuery, mut rows: Vec<ModuleRow>) -> Vec<Modul
     rows
 }
 
-pub(super) fn filters(query: &ListQuery, rows: &[ModuleRow]) -> Markup {
+pub(crate) fn filters(query: &ListQuery, rows: &[ModuleRow]) -> Markup {
     let mut groups: Vec<&str> =
         rows.iter().map(|row| row.module.group_name()).filter(|name| !name.is_empty()).collect();
     groups.sort_by(|a, b| natural_cmp(a, b));
@@ -45,14 +44,14 @@ pub(super) fn filters(query: &ListQuery, rows: &[ModuleRow]) -> Markup {
     }
 }
 
-pub(super) fn span(agent: &Agent, rows: &[ModuleRow]) -> Span {
+pub(crate) fn span(agent: &Agent, rows: &[ModuleRow]) -> Span {
     Span::for_interval(
         rows.iter().map(|row| effective_interval(agent, &row.module)).min().unwrap_or(agent.interval_s),
     )
 }
 
 /// Describes the list. Sparklines are read for one page, so paging and export do without them.
-pub(super) fn list<'a>(
+pub(crate) fn list<'a>(
     view: &'a View,
     sparklines: Option<(Span, &'a Sparklines)>,
     shows_groups: bool,

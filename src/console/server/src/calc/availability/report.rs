@@ -1,25 +1,26 @@
-//! Converts calculated timelines to a report. Performs no I/O.
+//! Converts calculated timelines to a report.
 
-use super::request::ReportRequest;
-use super::service::Input;
-use crate::ui::{count_of, ellipsize};
-pub(super) use elpis_api::availability::is_low_coverage;
-use elpis_api::availability::{AvailabilityMetrics, AvailabilityReport, ModuleAvailability, OutageEntry};
-use elpis_availability::{Availability, Outage, Percent, Totals, mean_time_to_recovery};
+use crate::calc::availability::input::Input;
+pub(crate) use elpis_api::availability::is_low_coverage;
+use elpis_api::availability::{
+    AvailabilityMetrics, AvailabilityReport, ModuleAvailability, OutageEntry, format_percent,
+};
+use elpis_availability::{Availability, Definition, Outage, Percent, Totals, mean_time_to_recovery};
 use elpis_monitor::downsample::can_downsample;
+use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::time::zone_name;
 
 const MAX_OUTAGES: usize = 1000;
 const MAX_MODULES_PER_OUTAGE: usize = 5;
 
 /// Describes the modules that a combination leaves out.
-pub(super) fn ignored_note(count: usize) -> Option<String> {
+pub(crate) fn ignored_note(count: usize) -> Option<String> {
     (count > 0)
         .then(|| format!("Not included: {} without any data in the period.", count_of(count, "module")))
 }
 
 /// Returns the status and the label of a target's result. A target that was met with little data is not shown as healthy.
-pub(super) fn verdict_label(metrics: &AvailabilityMetrics) -> (&'static str, &'static str) {
+pub(crate) fn verdict_label(metrics: &AvailabilityMetrics) -> (&'static str, &'static str) {
     match metrics.target_met {
         Some(true) if is_low_coverage(metrics.coverage_percent) => ("unknown", "Met, low coverage"),
         Some(true) => ("normal", "Met"),
@@ -29,19 +30,19 @@ pub(super) fn verdict_label(metrics: &AvailabilityMetrics) -> (&'static str, &'s
 }
 
 /// Returns the sort key of a percentage.
-pub(super) fn rank(percent: Option<f64>) -> i64 {
+pub(crate) fn rank(percent: Option<f64>) -> i64 {
     percent.map_or(-1, |percent| (percent * 10_000.0).round() as i64)
 }
 
 /// Puts the least available modules first, followed by those with the least data.
-pub(super) fn sort_by_availability(modules: &mut [ModuleAvailability]) {
+pub(crate) fn sort_by_availability(modules: &mut [ModuleAvailability]) {
     modules.sort_by_key(|row| {
         (rank(row.metrics.availability_percent.or(Some(100.0))), rank(row.metrics.coverage_percent))
     });
 }
 
 /// Names the modules of a report, and how they are combined.
-pub(super) fn describe_subject(report: &AvailabilityReport) -> String {
+pub(crate) fn describe_subject(report: &AvailabilityReport) -> String {
     match report.modules.as_slice() {
         [only] => format!("{} on {}", ellipsize(&only.module, 100), ellipsize(&only.agent, 100)),
         all => match report.combination.as_str() {
@@ -87,10 +88,10 @@ fn metrics(totals: &Totals, count: usize, outages: &[Outage], target: Option<Tar
 }
 
 /// Returns why a report by value is only an estimate; empty if it is exact.
-fn estimate_notes(request: &ReportRequest, input: &Input) -> Vec<String> {
-    let (start, downsampling) = (request.definition.period.start, &input.data.downsampling);
+fn estimate_notes(definition: &Definition, input: &Input) -> Vec<String> {
+    let (start, downsampling) = (definition.period.start, &input.data.downsampling);
     let mut notes = Vec::new();
-    if request.definition.value_range.is_none() {
+    if definition.value_range.is_none() {
         return notes;
     }
     let is_downsampled = downsampling.skip_reason().is_none()
@@ -115,8 +116,8 @@ fn estimate_notes(request: &ReportRequest, input: &Input) -> Vec<String> {
 }
 
 /// Returns the reasons for missing data.
-fn coverage_notes(request: &ReportRequest, input: &Input, overall: &AvailabilityMetrics) -> Vec<String> {
-    let (start, retention) = (request.definition.period.start, input.data.retention);
+fn coverage_notes(definition: &Definition, input: &Input, overall: &AvailabilityMetrics) -> Vec<String> {
+    let (start, retention) = (definition.period.start, input.data.retention);
     let mut notes = Vec::new();
     if is_low_coverage(overall.coverage_percent) {
         notes.push(
@@ -129,10 +130,7 @@ fn coverage_notes(request: &ReportRequest, input: &Input, overall: &Availability
             retention.statuses
         ));
     }
-    if request.definition.value_range.is_some()
-        && overall.unknown_s > 0
-        && start < input.cutoff(retention.samples)
-    {
+    if definition.value_range.is_some() && overall.unknown_s > 0 && start < input.cutoff(retention.samples) {
         notes.push(format!(
             "Samples older than {} days may have been deleted; their time is unknown. A report by status is not affected.",
             retention.samples
@@ -141,21 +139,21 @@ fn coverage_notes(request: &ReportRequest, input: &Input, overall: &Availability
     notes
 }
 
-pub(super) fn build(
-    request: &ReportRequest,
+/// `end` is the requested end of the period, which may be in the future.
+pub(crate) fn build(
+    definition: &Definition,
+    end: i64,
+    target_percent: Option<Percent>,
     input: &Input,
     availability: &Availability,
 ) -> AvailabilityReport {
-    let (definition, rows) = (&request.definition, &input.selected.modules);
+    let rows = &input.selected.modules;
     let zone = elpis_store::zone(&input.data.settings);
-    let future = definition.hours.timeline(
-        &(definition.period.end..request.end),
-        &zone,
-        &input.data.settings.calendar,
-    );
+    let future =
+        definition.hours.timeline(&(definition.period.end..end), &zone, &input.data.settings.calendar);
     let future_s =
         future.spans().filter(|(_, is_open)| *is_open).map(|(span, _)| span.end - span.start).sum();
-    let target = request.target.map(|percent| Target { percent, future_s });
+    let target = target_percent.map(|percent| Target { percent, future_s });
     let modules = rows.iter().zip(&availability.modules).map(|(row, timeline)| ModuleAvailability {
         id: row.module.id.0,
         agent: row.agent_alias.clone(),
@@ -178,22 +176,30 @@ pub(super) fn build(
     });
     let overall =
         metrics(&availability.totals(&definition.period), availability.overall().len(), &outages, target);
-    let estimates = estimate_notes(request, input);
+    let estimates = estimate_notes(definition, input);
     AvailabilityReport {
         from: definition.period.start,
         to: definition.period.end,
         timezone: zone_name(&zone).to_owned(),
-        target_percent: request.target.map(Percent::to_f64),
+        target_percent: target_percent.map(Percent::to_f64),
         combination: definition.combination.name().to_owned(),
         estimated: !estimates.is_empty(),
         notes: [
             estimates,
             Vec::from_iter(ignored_note(availability.ignored)),
-            coverage_notes(request, input, &overall),
+            coverage_notes(definition, input, &overall),
         ]
         .concat(),
         metrics: overall,
         modules: modules.collect(),
         outages: entries.collect(),
+    }
+}
+
+/// Formats a coverage with one decimal, rounded down.
+pub(crate) fn format_coverage(percent: Option<f64>) -> String {
+    match percent {
+        Some(percent) if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
+        _ => format_percent(percent.map(|percent| (percent * 10.0 + 1e-6).floor() / 10.0)),
     }
 }

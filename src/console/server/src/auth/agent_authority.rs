@@ -58,14 +58,14 @@ pub(crate) fn generate_authority() -> Result<Authority, ApiError> {
 }
 
 /// Returns the validity, in Unix seconds, of the certificate that an agent should have at `now`.
-pub(super) fn validity(enrolled_at: i64, now: i64) -> Range<i64> {
+pub(crate) fn validity(enrolled_at: i64, now: i64) -> Range<i64> {
     let issued = enrolled_at + (now - enrolled_at).max(0) / RENEWAL_INTERVAL_S * RENEWAL_INTERVAL_S;
     issued - DAY_S..issued + LIFETIME_S
 }
 
 /// Returns an agent's client certificate as PEM. Ed25519 signatures are deterministic, so every node issues the same
 /// certificate for the same validity, and it need not be stored.
-pub(super) fn issue(
+pub(crate) fn issue(
     authority: &Authority,
     identity: &Identity,
     validity: &Range<i64>,

@@ -1,6 +1,6 @@
 //! PURE: Formats values with their units for pages. The API keeps the plain form of [`Module::format_value`].
 
-use super::format::format_span;
+use crate::calc::labels::format_span;
 use elpis_monitor::format::format_number;
 use elpis_monitor::{Module, ModuleState, Status, ValueKind};
 
