@@ -1,43 +1,49 @@
-//! Configuration files. Each feature contributes the [`Section`]s for what users configure in it.
-//!
-//! To add one, create `features/NAME/config.rs` with a `SECTIONS` list, and name it in the `config` field of the
-//! `FEATURE`. With a settings table, [`Exporter::settings`], [`Plan::changed_values`] and
-//! [`schema::object`] do nearly everything, and include later settings automatically.
+//! Configuration export and import. The other features contribute the sections.
 
-pub(crate) mod export;
-mod plan;
-pub(crate) mod schema;
-mod secret;
-pub(crate) mod yaml;
+pub(crate) mod api;
+pub(crate) mod page;
+mod permissions;
+pub(crate) mod service;
 
-pub(crate) use export::Exporter;
-pub(crate) use plan::{FollowUp, Object, Plan, take_text};
+use axum::extract::DefaultBodyLimit;
+use elpis_access::Permission::{ManageCluster, View};
+use elpis_api::common::ChangesWithNotice;
+use elpis_api::config::{ConfigExport, Document, ExportQuery};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
-use crate::feature::Feature;
-use crate::http::error::ApiError;
-use serde_json::Value;
-use std::pin::Pin;
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    manual: "how-to/config",
+    pages: &[
+        page!("/settings/config", &EXPORT, get(page::show)),
+        page!("/settings/config/export", &EXPORT, get(page::download)),
+    ],
+    forms: &[page!(
+        "/settings/config",
+        &APPLY,
+        post(page::submit).layer(DefaultBodyLimit::max(page::MAX_FORM_BYTES))
+    )],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 5, "/settings/config", "Configuration file")
+        .with_loader(summary)],
+    ..Feature::EMPTY
+};
 
-pub(crate) type SectionFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> + Send + 'a>>;
-
-/// A top-level key of a configuration file.
-pub(crate) struct Section {
-    pub(crate) key: &'static str,
-    /// The description in the OpenAPI document.
-    pub(crate) help: &'static str,
-    /// Sections are written and applied in this order, so a section may refer to objects of those before it.
-    pub(crate) position: u16,
-    /// Returns the JSON Schema of the section.
-    pub(crate) schema: fn() -> Value,
-    /// Returns the stored configuration. Applying the result must change nothing.
-    pub(crate) export: for<'a> fn(&'a mut Exporter) -> SectionFuture<'a, Value>,
-    /// Adds the commands that the section's value requires. It must not change anything itself.
-    pub(crate) plan: for<'a> fn(&'a mut Plan, Value) -> SectionFuture<'a, ()>,
+fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move {
+        Ok(caller.may_in_all_groups(&EXPORT).then(|| "export or import everything as YAML".to_owned()))
+    })
 }
 
-/// Returns the sections of all features, in order.
-pub(crate) fn sections(features: &[&Feature]) -> Vec<&'static Section> {
-    let mut sections: Vec<&Section> = features.iter().flat_map(|feature| feature.config).collect();
-    sections.sort_by_key(|section| section.position);
-    sections
+operations! {
+    EXPORT = op!("config export", GET "/api/v1/config", View, api::export, NO_PARAMS,
+        "Export the configuration as one document, with references in place of secrets")
+        .query::<ExportQuery>().response::<ConfigExport>();
+    APPLY = op!("config apply", POST "/api/v1/config", ManageCluster, api::apply, NO_PARAMS,
+        "Apply a configuration document; anything that it omits is left unchanged")
+        .body::<Document>().with_config_sections().response::<ChangesWithNotice>();
 }

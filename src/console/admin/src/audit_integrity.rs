@@ -1,0 +1,58 @@
+//! The verification of the audit log, and its stream to a syslog server.
+
+mod api;
+mod config;
+mod page;
+mod stream;
+mod stream_page;
+mod verification;
+
+use elpis_access::Permission::{ManageSecurity, ViewAudit, ViewSystem};
+use elpis_api::audit_integrity::{AcceptBreakRequest, AuditStream, AuditStreamTest, AuditVerification};
+use elpis_api::common::Changes;
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_store::AUDIT_STREAM_SETTINGS;
+
+pub(super) static FEATURE: Feature = Feature {
+    config: config::SECTIONS,
+    operations: OPERATIONS,
+    pages: &[
+        page!("/settings/audit-integrity", &VERIFY, get(page::show)),
+        page!("/settings/audit-stream", &SHOW_STREAM, get(stream_page::show)),
+    ],
+    forms: &[
+        page!("/settings/audit-integrity/accept", &ACCEPT, post(page::accept)),
+        page!("/settings/audit-stream", &SET_STREAM, post(stream_page::submit)),
+        page!("/settings/audit-stream/test", &TEST_STREAM, post(stream_page::test)),
+    ],
+    menu: &[
+        MenuEntry::new(Menu::Settings(Topic::Access), 21, "/settings/audit-integrity", "Audit log integrity")
+            .with_summary("whether records were altered"),
+        MenuEntry::new(Menu::Settings(Topic::Access), 22, "/settings/audit-stream", "Audit log streaming")
+            .with_summary("a copy of every record on a syslog server"),
+    ],
+    manual: "how-to/audit",
+    ..Feature::EMPTY
+};
+
+operations! {
+    VERIFY = op!("audit verify", GET "/api/v1/audit/verify", ViewAudit, api::verify, NO_PARAMS,
+        "Verify that no audit record was modified, deleted or inserted")
+        .response::<AuditVerification>();
+    ACCEPT = op!("audit accept", POST "/api/v1/audit/accept", ManageSecurity, api::accept, NO_PARAMS,
+        "Accept the current findings of the verification with a signed checkpoint, and verify again")
+        .body::<AcceptBreakRequest>().response::<AuditVerification>();
+    SHOW_STREAM = op!("audit stream show", GET "/api/v1/audit/stream", ViewSystem, api::show_stream, NO_PARAMS,
+        "Show the settings and state of the audit log's stream to a syslog server")
+        .response::<AuditStream>();
+    SET_STREAM = op!("audit stream set", PATCH "/api/v1/audit/stream", ManageSecurity, api::set_stream,
+        || settings(ParamLocation::Body, AUDIT_STREAM_SETTINGS).collect(),
+        "Change the syslog server to which the audit log is streamed")
+        .response::<Changes>();
+    TEST_STREAM = op!("audit stream test", POST "/api/v1/audit/stream/test", ManageSecurity, api::test_stream, NO_PARAMS,
+        "Send a test message to the audit log's syslog server")
+        .response::<AuditStreamTest>();
+}

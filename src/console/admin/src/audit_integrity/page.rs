@@ -1,0 +1,98 @@
+//! The Audit log integrity page: verifies the log, and lets an administrator accept a break.
+
+use super::verification;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_api::audit_integrity::{AuditVerification, ChainHead, ChainNote};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const PATH: &str = "/settings/audit-integrity";
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render(&view, &app, &FormState::default()).await
+}
+
+pub(super) async fn accept(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let form = FormState::new(input);
+    Ok(match verification::accept(&view.caller, &app, form.get("reason").to_owned()).await {
+        Ok(count) => {
+            flash::redirect_with_text(&view, PATH, &format!("{}.", verification::describe_acceptance(count)))
+        }
+        Err(error) => {
+            (error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response()
+        }
+    })
+}
+
+async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
+    let result = verification::verify(&view.caller, app).await?;
+    let job = view.caller.store(app)?.audit_job_state().await?.unwrap_or_default();
+    let is_broken = !result.findings.is_empty();
+    let body = html! {
+        (breadcrumbs()) div.head { h1 { "Audit log integrity" } span.sub { "verified just now" } }
+        p.note.bad[is_broken].info[result.state == "intact"] { (with_code(&result.summary)) ". " a href=(PATH) { "Verify again" } }
+        @if let Some(stall) = job.stall(view.now).filter(|_| result.head.is_some()) { p.note { (with_code(&stall)) } }
+        div.stack {
+            @if is_broken { (findings_panel(view, &result, form)) }
+            @if let Some(head) = &result.head { (head_panel(view, head)) }
+            @if !result.notes.is_empty() { (notes_panel(view, &result.notes)) }
+        }
+        p.muted { "CLI: " code { "elpis audit verify" } "." }
+    };
+    // No auto-refresh: verification reads the whole log.
+    Ok(view.render("Audit log integrity", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+fn findings_panel(view: &View, result: &AuditVerification, form: &FormState) -> Markup {
+    let unlisted = result.finding_count.saturating_sub(result.findings.len() as u64);
+    html! { section.panel {
+        header { h2 { "Findings" } }
+        div.pad {
+            ul { @for finding in &result.findings { li { (finding.description) } } }
+            @if unlisted > 0 { p.muted { "And " (unlisted) " more." } }
+            p { "Compare these records with your syslog server or a backup, and find out who can write to the database." }
+        }
+        @if view.may(&super::ACCEPT) { form.pad method="post" action="/settings/audit-integrity/accept" {
+            (view.csrf())
+            (form.with_summary(&form.field("reason", "Result of the investigation")
+                .hint("Accepting is recorded and signed, and every verification reports it.").required().text()))
+            div.tools { button.button.danger disabled[!view.writable] { "Accept these findings" } }
+        } }
+    } }
+}
+
+fn head_panel(view: &View, head: &ChainHead) -> Markup {
+    html! { section.panel {
+        header { h2 { "Signed head" } span.muted { "stored by the cluster, outside the database" } }
+        div.scroll tabindex="0" role="region" aria-label="Details of the signed head" { table { tbody {
+            tr { th scope="row" { "Signed" } td { (view.timestamp(head.signed_at)) } }
+            tr { th scope="row" { "Link" } td { (head.sequence) } }
+            tr { th scope="row" { "Hash" } td { code { (head.hash) } } }
+            tr { th scope="row" { "Public key" } td { code { (head.public_key) } } }
+        } } }
+    } }
+}
+
+fn notes_panel(view: &View, notes: &[ChainNote]) -> Markup {
+    html! { section.panel {
+        header { h2 { "Checkpoints" } }
+        div.scroll tabindex="0" role="region" aria-label="List of checkpoints" { table {
+            thead { tr { th { "Time" } th.num { "Link" } th { "Event" } } }
+            tbody { @for note in notes { tr {
+                td.nowrap { (view.timestamp(note.timestamp)) } td.num { (note.sequence) } td { (note.description) }
+            } } }
+        } }
+    } }
+}

@@ -1,0 +1,99 @@
+//! Logic for the audit log's stream that the API, the page and configuration files share.
+
+use elpis_api::audit_integrity::{AuditStream, AuditStreamTest};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_log_forwarder::{Client, Message};
+use elpis_monitor::setting::FieldType;
+use elpis_store::audit_chain::AuditJobState;
+use elpis_store::{AUDIT_STREAM_SETTINGS, AuditStreamSettings, CommandResult, SetAuditStream};
+use jiff::Timestamp;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time in which a server that rejects the client certificate or the message closes the connection.
+const REJECTION_WAIT: Duration = Duration::from_secs(1);
+
+fn client(settings: &AuditStreamSettings) -> Result<Client, ApiError> {
+    let create = |address| Client::new(address, &settings.ca, &settings.cert, settings.key.expose());
+    settings.address().and_then(create).map_err(ApiError::bad_request)
+}
+
+pub(super) async fn load(caller: &Caller, app: &App) -> Result<(AuditStreamSettings, AuditStream), ApiError> {
+    let store = caller.store(app)?;
+    let (settings, job) =
+        (store.audit_stream_settings().await?, store.audit_job_state().await?.unwrap_or_default());
+    let stream = describe(&settings, &job, app.now());
+    Ok((settings, stream))
+}
+
+fn describe(settings: &AuditStreamSettings, job: &AuditJobState, now: i64) -> AuditStream {
+    let server = &settings.server;
+    let error = [&job.chain_error, &job.stream_error].into_iter().find(|error| !error.is_empty());
+    let (state, summary) = match error {
+        _ if server.is_empty() => ("off", "The audit log is not streamed".to_owned()),
+        _ if !job.waiting_for.is_empty() => {
+            ("unknown", format!("Streaming is waiting for {}", job.waiting_for))
+        }
+        _ if !job.is_current(now) || job.stream_server != *server => (
+            "unknown",
+            format!("The audit job has not reported on {server} yet; if this lasts, see `elpis job list`"),
+        ),
+        Some(error) => ("failing", format!("Streaming fails, and will resume where it stopped: {error}")),
+        None => ("streaming", format!("The audit log is streamed to {server}")),
+    };
+    let readable = AUDIT_STREAM_SETTINGS.iter().filter(|setting| setting.field_type != FieldType::Secret);
+    AuditStream {
+        state: state.to_owned(),
+        summary,
+        position: if server.is_empty() { 0 } else { job.stream_position },
+        settings: readable.map(|setting| (setting.name.to_owned(), (setting.get)(settings))).collect(),
+    }
+}
+
+/// Fails unless the command is valid and its certificates and key can be used, which the store cannot check.
+pub(super) fn validate(command: &SetAuditStream, stored: &AuditStreamSettings) -> Result<(), ApiError> {
+    let (settings, _) = command.preview(stored)?;
+    if settings.server.is_empty() { Ok(()) } else { client(&settings).map(drop) }
+}
+
+pub(super) async fn save(
+    caller: &Caller,
+    app: &App,
+    command: &SetAuditStream,
+) -> Result<CommandResult<()>, ApiError> {
+    validate(command, &caller.store(app)?.audit_stream_settings().await?)?;
+    caller.execute(app, command).await
+}
+
+/// Sends a test message from this node, and audits the outcome even if the client disconnects in the meantime.
+pub(super) async fn test(caller: &Caller, app: &Arc<App>) -> Result<AuditStreamTest, ApiError> {
+    let (caller, app) = (caller.clone(), app.clone());
+    let task = tokio::spawn(async move { send_test_message(&caller, &app).await });
+    task.await.map_err(|error| ApiError::internal(error.to_string()))?
+}
+
+async fn send_test_message(caller: &Caller, app: &App) -> Result<AuditStreamTest, ApiError> {
+    let settings = caller.store(app)?.audit_stream_settings().await?;
+    let (client, node) = (client(&settings)?, app.link.welcome().name.clone());
+    let text = serde_json::json!({ "cluster": app.link.welcome().cluster, "test": true }).to_string();
+    let time = Timestamp::from_millisecond(app.now_ms()).unwrap_or(Timestamp::UNIX_EPOCH);
+    let frame = Message::audit(false, time, &node, &text).frame();
+    let result = Box::pin(async {
+        let mut connection = client.connect(0).await?;
+        connection.write(&frame).await?;
+        timeout(REJECTION_WAIT, connection.closed()).await.unwrap_or(Ok(()))
+    })
+    .await;
+    let outcome = result.as_ref().map_or_else(|error| format!("failed: {error}"), |()| "passed".to_owned());
+    caller
+        .audit_local_change(app, &format!("test of the audit stream to {} {outcome}", settings.server))
+        .await?;
+    let summary = match &result {
+        Ok(()) => format!("{} accepted a test message over TLS", settings.server),
+        Err(error) => format!("{error}; check the address, the firewall and the certificates"),
+    };
+    Ok(AuditStreamTest { delivered: result.is_ok(), summary, node })
+}

@@ -1,0 +1,83 @@
+//! The Audit log streaming page: the syslog server, its state and a test.
+
+use super::stream;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_api::audit_integrity::AuditStreamTest;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_store::{AUDIT_STREAM_SETTINGS, SetAuditStream, SettingsUpdate};
+use maud::html;
+use std::sync::Arc;
+
+const PATH: &str = "/settings/audit-stream";
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render(&view, &app, &FormState::default(), None).await
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, expected) = form::changed_values(&input);
+    let command =
+        SetAuditStream(SettingsUpdate { values: values.clone(), expected, ..SettingsUpdate::default() });
+    Ok(match stream::save(&view.caller, &app, &command).await {
+        Ok(result) => flash::redirect_after_save(PATH, &result),
+        Err(error) => {
+            let mut form = FormState::new(values).with_errors(&error.message);
+            form.discard_secrets(&["key"]);
+            (error.status, render(&view, &app, &form, None).await?).into_response()
+        }
+    })
+}
+
+pub(super) async fn test(
+    view: View,
+    State(app): State<Arc<App>>,
+    _: CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let result = stream::test(&view.caller, &app).await?;
+    render(&view, &app, &FormState::default(), Some(&result)).await
+}
+
+async fn render(
+    view: &View,
+    app: &App,
+    form: &FormState,
+    test: Option<&AuditStreamTest>,
+) -> Result<Response, ErrorPage> {
+    let (settings, status) = stream::load(&view.caller, app).await?;
+    let fields = |names: &[&str]| {
+        html! { @for setting in AUDIT_STREAM_SETTINGS.iter().filter(|setting| names.contains(&setting.name)) {
+            @if setting.name == "key" {
+                (form.setting_with(setting, settings.key.expose(), |field| field.multiline_secret()))
+            } @else { (form.setting(setting, &settings)) }
+        } }
+    };
+    let body = html! {
+        (breadcrumbs()) div.head { h1 { "Audit log streaming" } span.sub { "to a syslog server, over TLS" } }
+        @if let Some(test) = test { p.note.bad[!test.delivered].info[test.delivered] role="status" { "Test from " (test.node) ": " (test.summary) } }
+        p.note.bad[status.state == "failing"].info[status.state == "streaming"] { (with_code(&status.summary)) "." }
+        @if view.may(&super::SET_STREAM) { section.panel {
+            form.pad method="post" action=(PATH) {
+                (view.csrf())
+                (form.with_summary(&html! { (fields(&["server", "ca"])) (form::advanced("Client authentication", &fields(&["cert", "key"]))) }))
+                div.tools { button.button.main disabled[!view.writable] { "Save settings" } }
+            }
+            @if !settings.server.is_empty() { form.pad method="post" action="/settings/audit-stream/test" {
+                (view.csrf())
+                button.button disabled[!view.writable] { "Test the saved settings" }
+            } }
+        } }
+        p.muted { "CLI: " code { "elpis audit stream show" } "." }
+    };
+    Ok(view.render("Audit log streaming", "Settings", &LiveUpdate::Refresh(0), &body))
+}

@@ -1,0 +1,107 @@
+//! Verifies the audit log against the head in Raft, and accepts breaks.
+
+use axum::http::StatusCode;
+use elpis_api::audit_integrity::{AuditVerification, ChainFinding, ChainHead, ChainNote};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::{Caller, node_error};
+use elpis_console_core::http::error::ApiError;
+use elpis_monitor::format::count_of;
+use elpis_node_api::{AuditHead, AuditSeal, read_audit_seal};
+use elpis_store::audit_chain::{
+    AcceptBreak, ChainKey, Checkpoint, Extent, Finding, SignedHead, Verification,
+};
+use tokio::sync::Semaphore;
+
+/// Limits the concurrent verifications of a console, because each reads the whole log.
+static PERMITS: Semaphore = Semaphore::const_new(2);
+
+fn chain_key(app: &App) -> Result<ChainKey, ApiError> {
+    let wrapping_key = app.link.map().borrow().wrapping_key;
+    Ok(ChainKey::derive(wrapping_key.map(|key| key.0))?)
+}
+
+/// Returns the head and the result, or why the log cannot be verified yet.
+async fn run(caller: &Caller, app: &App) -> Result<Result<(SignedHead, Verification), String>, ApiError> {
+    let store = caller.store(app)?;
+    let _permit = PERMITS.acquire().await.map_err(|error| ApiError::internal(error.to_string()))?;
+    let head = match read_audit_seal(&app.node.socket).await.map_err(node_error)? {
+        Some(AuditSeal { head, recovery: None }) => head,
+        seal => {
+            let state = store
+                .audit_job_state()
+                .await?
+                .filter(|state| state.is_current(app.now()))
+                .unwrap_or_default();
+            let advice = match (state.waiting_for.as_str(), state.chain_error.as_str()) {
+                ("", "") => "try again in a minute, or check the audit job with `elpis job list`".to_owned(),
+                ("", error) => error.to_owned(),
+                (blocker, _) => format!("waiting for {blocker}"),
+            };
+            let since = if seal.is_some() { "since the database was recovered" } else { "yet" };
+            return Ok(Err(format!("The audit log has not been sealed {since}; {advice}")));
+        }
+    };
+    let AuditHead { sequence, hash, settled_id, signed_at, public_key, signature } = head;
+    let head = SignedHead { sequence, hash, settled_id, signed_at, public_key, signature };
+    let verification = store.verify_audit_chain(&chain_key(app)?, &head, Extent::All, app.now()).await?;
+    Ok(Ok((head, verification)))
+}
+
+pub(super) async fn verify(caller: &Caller, app: &App) -> Result<AuditVerification, ApiError> {
+    Ok(match run(caller, app).await? {
+        Ok((head, verification)) => describe(head, &verification),
+        Err(summary) => {
+            AuditVerification { state: "pending".to_owned(), summary, ..AuditVerification::default() }
+        }
+    })
+}
+
+/// Accepts the current findings, and returns their number.
+pub(super) async fn accept(caller: &Caller, app: &App, reason: String) -> Result<usize, ApiError> {
+    let (head, Verification { findings, .. }) =
+        run(caller, app).await?.map_err(|why| ApiError::new(StatusCode::CONFLICT, why))?;
+    let user = caller.name().to_owned();
+    let command = AcceptBreak { key: chain_key(app)?, head_sequence: head.sequence, findings, user, reason };
+    caller.execute(app, &command).await?;
+    Ok(command.findings.len())
+}
+
+/// Returns the confirmation for the number of accepted findings.
+pub(super) fn describe_acceptance(count: usize) -> String {
+    match count {
+        0 => "Nothing was accepted, because there are no findings".to_owned(),
+        _ => format!("{} accepted", count_of(count, "finding")),
+    }
+}
+
+fn describe(head: SignedHead, verification: &Verification) -> AuditVerification {
+    let Verification { sealed, unsealed, finding_count, .. } = *verification;
+    let counts = format!("{} sealed, {unsealed} not sealed yet", count_of(sealed, "record"));
+    let (state, summary) = match verification.findings.first() {
+        Some(first) => ("broken", format!("The audit log has been tampered with: {first}; {counts}")),
+        None => ("intact", format!("The audit log is intact: {counts}")),
+    };
+    let finding = |finding: &Finding| ChainFinding {
+        kind: finding.kind.as_str().to_owned(),
+        record: finding.record_id,
+        sequence: finding.first,
+        count: finding.count,
+        description: finding.to_string(),
+    };
+    let note = |(sequence, checkpoint): &(u64, Checkpoint)| ChainNote {
+        sequence: *sequence,
+        timestamp: checkpoint.at,
+        description: checkpoint.event.to_string(),
+    };
+    let SignedHead { sequence, hash, signed_at, public_key, .. } = head;
+    AuditVerification {
+        state: state.to_owned(),
+        summary,
+        sealed,
+        unsealed,
+        head: Some(ChainHead { sequence, hash, signed_at, public_key }),
+        findings: verification.findings.iter().map(finding).collect(),
+        finding_count,
+        notes: verification.checkpoints.iter().map(note).collect(),
+    }
+}

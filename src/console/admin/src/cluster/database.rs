@@ -1,0 +1,139 @@
+//! The database on the Cluster page: the primary, the ack set, replication lag and disk space.
+
+use elpis_console_core::node_status::{Database, Disk, Node, PrimaryWait, ReplicaStatus};
+use elpis_console_core::ui::format::emphasized_badge;
+use elpis_console_core::ui::{View, labelled_badge};
+use maud::{Markup, html};
+
+/// Renders the status of a database that a master has confirmed, as one short statement that an on-call operator
+/// can rely on. `is_readable` is whether this node can read from it.
+pub(super) fn summary(database: &Database, is_readable: bool) -> Markup {
+    let location = match &database.primary {
+        Some(primary) => format!("primary on {primary}"),
+        None if database.mode.is_empty() => return labelled_badge("critical", "not configured"),
+        None => "external database".to_owned(),
+    };
+    if database.waits.is_some() {
+        return html! { (labelled_badge("critical", "no primary")) small { "waiting for missing nodes" } };
+    }
+    if !is_readable && !database.failing_over {
+        return html! { (labelled_badge("critical", "unreachable")) small { (location) } };
+    }
+    if database.primary.is_none() {
+        let (state, label) = if database.ready { ("normal", "ready") } else { ("warning", "not ready") };
+        return html! { (emphasized_badge(state, label)) small { (location) } };
+    }
+    let ack_set = database.ack_set.join(", ");
+    let (mark, label, detail) = match database.mode.as_str() {
+        _ if database.failing_over => ("critical", "no primary", "failover in progress".to_owned()),
+        "sync" => {
+            let choice = if database.ack_set.len() > 1 { "one of " } else { "" };
+            ("normal", "replicated", format!("every commit is also stored on {choice}{ack_set}"))
+        }
+        "waiting" => (
+            "warning",
+            "catching up",
+            format!("replicating to {ack_set}; not yet confirmed to have all data"),
+        ),
+        _ => ("critical", "no replica", "losing this node would lose data: add a node".to_owned()),
+    };
+    html! { (emphasized_badge(mark, label)) small { @if !database.failing_over { (location) "; " } (detail) } }
+}
+
+/// Renders which nodes the database is waiting for, the position of each replica, and the recovery command.
+pub(super) fn primary_wait(view: &View, waits: &PrimaryWait) -> Markup {
+    html! {
+        section.panel {
+            header { h2 { "No primary database" } @if waits.since > 0 { span.muted { "since " (view.timestamp(waits.since / 1000)) } } }
+            div.pad {
+                p { (waits.text) }
+                ul { @for replica in &waits.positions { li {
+                    strong { (replica.node) } @if replica.is_online { " (online)" } @else { " (unreachable)" }
+                    @match replica.position {
+                        Some(position) => { " was at position " (position) " on " (view.timestamp(replica.heard / 1000)) }
+                        None => ": position unknown",
+                    }
+                } } }
+                @if !waits.command.is_empty() { p { "If the missing nodes are permanently lost, run " code { (waits.command) } "." } }
+            }
+        }
+    }
+}
+
+/// Renders a node's database role.
+pub(super) fn role_badge(node: &Node) -> Markup {
+    let Some(ReplicaStatus { main, lag_ms, in_ack_set: in_s, is_working: works }) = &node.database else {
+        return labelled_badge("unknown", "unknown");
+    };
+    if node.state == "down" && main != "none" {
+        return labelled_badge("unknown", "unreachable");
+    }
+    let lag =
+        lag_ms.filter(|ms| *ms >= 1000).map(|ms| format!(", {} s behind", ms / 1000)).unwrap_or_default();
+    match (main.as_str(), *in_s, *works) {
+        ("primary", _, true) => labelled_badge("normal", "primary"),
+        ("primary", ..) => labelled_badge("critical", "primary, not writable"),
+        ("replica", true, true) => labelled_badge("normal", &format!("semi-sync replica{lag}")),
+        ("replica", true, false) => labelled_badge("critical", "semi-sync replica, not acknowledging"),
+        ("replica", ..) => labelled_badge("warning", &format!("async replica{lag}")),
+        ("joining", ..) => labelled_badge("not_init", "seeding"),
+        (other, ..) => html! { span.muted { (other) } },
+    }
+}
+
+/// Renders the free space on a node's database disk.
+pub(super) fn disk_space(node: &Node) -> Markup {
+    let Some(Disk { room, free_bytes, reserve_bytes, reserve_wanted_bytes, .. }) = &node.disk else {
+        return html! { span.muted { "unknown" } };
+    };
+    let free = match free_bytes {
+        0..0x4000_0000 => format!("{} MiB free", free_bytes >> 20),
+        _ => format!("{} GiB free", free_bytes >> 30),
+    };
+    let reserve_note = if reserve_bytes < reserve_wanted_bytes { ", reserve in use" } else { "" };
+    match room.as_str() {
+        "enough" => html! { (free) },
+        "low" => labelled_badge("warning", &format!("low: {free}{reserve_note}")),
+        level => labelled_badge("critical", &format!("{level}: {free}{reserve_note}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shows_database_faults() {
+        let mut database =
+            Database { primary: Some("n1".into()), mode: "sync".into(), ..Database::default() };
+        database.ack_set = vec!["n2".into(), "n3".into()];
+        let render = |database: &Database| summary(database, true).into_string();
+        assert!(!summary(&database, false).into_string().contains("replicated"));
+        assert!(render(&database).contains("every commit is also stored on one of n2, n3"));
+        database.mode = "single".into();
+        assert!(render(&database).contains("losing this node would lose data"));
+        database.failing_over = true;
+        assert!(render(&database).contains("no primary"));
+        let render_role = |value: Option<ReplicaStatus>| {
+            role_badge(&Node { database: value, ..Node::default() }).into_string()
+        };
+        assert!(render_role(None).contains("unknown"));
+        let unverified = Some(ReplicaStatus { main: "joining".into(), ..ReplicaStatus::default() });
+        let dead = Node { state: "down".into(), database: unverified, ..Node::default() };
+        assert!(role_badge(&dead).into_string().contains("unreachable"));
+        let behind =
+            ReplicaStatus { main: "replica".into(), in_ack_set: true, is_working: true, lag_ms: Some(4_200) };
+        assert!(render_role(Some(behind.clone())).contains("semi-sync replica, 4 s behind"));
+        assert!(
+            render_role(Some(ReplicaStatus { is_working: false, ..behind })).contains("not acknowledging")
+        );
+        let render_disk =
+            |value: Option<Disk>| disk_space(&Node { disk: value, ..Node::default() }).into_string();
+        assert!(render_disk(None).contains("unknown"));
+        let value =
+            Disk { room: "enough".into(), free_bytes: 7 << 30, reserve_wanted_bytes: 9, ..Disk::default() };
+        assert!(render_disk(Some(value.clone())).contains("7 GiB free"));
+        let short = render_disk(Some(Disk { room: "full".into(), free_bytes: 5 << 20, ..value }));
+        assert!(short.contains("full: 5 MiB free, reserve in use"), "{short}");
+    }
+}

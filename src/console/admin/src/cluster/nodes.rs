@@ -1,0 +1,182 @@
+//! The node cards on the Cluster page.
+
+use super::database;
+use crate::cluster_actions::page::{confirmation_url, hidden_fields};
+use crate::cluster_actions::service::ClusterAction;
+use elpis_console_core::node_status::{Node, Status};
+use elpis_console_core::ui::format::emphasized_badge;
+use elpis_console_core::ui::{View, labelled_badge, url_encode};
+use elpis_monitor::format::natural_cmp;
+use maud::{Markup, html};
+
+/// Renders a card for each node. `staleness` follows each last known state.
+pub(super) fn cards(view: &View, status: &Status, staleness: &Markup) -> Markup {
+    if status.nodes.is_empty() {
+        return html! { section.panel { div.empty {
+            strong { "No nodes" } "This node is not part of a cluster. Run " code { "elpis cluster init" } " to create one, or " code { "elpis join" } " to join one."
+        } } };
+    }
+    let mut nodes: Vec<&Node> = status.nodes.iter().collect();
+    nodes.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    html! { div.node-cards { @for node in nodes {
+        section.panel.node-card.wraps data-node=(node.name) {
+            header {
+                h2 { (node.name) }
+                @if status.master.as_ref() == Some(&node.name) { span.muted { "master" } }
+                @if status.node == Some(node.id) { span.muted { "this console" } }
+                span.end { (state_badge(node)) }
+            }
+            (facts(status, node, staleness))
+            @if view.caller.may(&super::NODE_COMMAND) && status.is_current() { (actions(view, status, node)) }
+            (details(status, node))
+        }
+    } } }
+}
+
+/// Renders a node's state.
+pub(crate) fn state_badge(node: &Node) -> Markup {
+    let has_failed_service = node.services.values().any(|state| state != "up");
+    let (state, label) = match node.state.as_str() {
+        "up" if node.lease_ms_left <= 0 => ("critical", "not responding"),
+        "up" if !node.unfit.is_empty() => ("critical", "unhealthy"),
+        "up" if has_failed_service || check_failure(node).is_some() => ("warning", "degraded"),
+        "up" => ("normal", "up"),
+        "draining" if node.shards == 0 && node.probes == 0 => ("warning", "drained"),
+        "draining" => ("warning", "draining"),
+        "joining" => ("not_init", "joining"),
+        state @ ("down" | "unreachable" | "no quorum") => ("critical", state),
+        other => ("unknown", other),
+    };
+    emphasized_badge(state, label)
+}
+
+/// Returns why a node cannot run checks, unless that is intended or has the same cause as its being unhealthy.
+fn check_failure(node: &Node) -> Option<&str> {
+    let is_disabled = node.roles_off.iter().any(|role| role == "network-server");
+    Some(node.cannot_probe.as_str()).filter(|why| !why.is_empty() && !is_disabled && *why != node.unfit)
+}
+
+/// Returns a node's problem without the database driver's message, which is left to the details.
+fn without_cause(problem: &str) -> &str {
+    problem.split_once(": database error: ").map_or(problem, |(summary, _)| summary)
+}
+
+fn facts(status: &Status, node: &Node, staleness: &Markup) -> Markup {
+    let is_online = status.is_current() && node.state != "down";
+    let has_managed_database = status.database.primary.is_some();
+    html! {
+        dl.facts.pad {
+            @if let Some(state) = &node.last_known_state { dt { "Last known" } dd { (state) (staleness) } }
+            @else { dt { "Work" } dd { (describe_work(node, status.shards.total)) } }
+            @if has_managed_database { dt { "Database" } dd { (database::role_badge(node)) } }
+            @if has_managed_database && is_online && node.disk.is_some() { dt { "Disk" } dd { (database::disk_space(node)) } }
+            dt { "Services" } dd { @if is_online { (service_states(node)) } @else { (labelled_badge("unknown", "unknown")) } }
+            @if !node.roles_off.is_empty() { dt { "Roles" } dd { "disabled: " (node.roles_off.join(", ")) } }
+            @if is_online && !node.unfit.is_empty() { dt { "Problem" } dd.stale { (without_cause(&node.unfit)) } }
+            @if let Some(why) = check_failure(node).filter(|_| is_online) { dt { "Problem" } dd.stale { "cannot run checks: " (without_cause(why)) } }
+            dt { "Version" } dd { (node.version) }
+        }
+    }
+}
+
+/// Describes a node's share of the work. Agents are spread evenly over the shards, so it is approximate.
+fn describe_work(node: &Node, total_shards: u64) -> String {
+    let share = |shards: u64| match shards {
+        0 => "no".to_owned(),
+        _ if shards >= total_shards => "all".to_owned(),
+        _ => format!("about {}\u{a0}% of", ((shards * 100 + total_shards / 2) / total_shards).clamp(1, 99)),
+    };
+    match (node.shards, node.probes) {
+        (0, 0) if node.drained => "none (drained)".to_owned(),
+        (0, 0) => "none".to_owned(),
+        (agents, checks) if agents == checks => format!("{} agents and checks", share(agents)),
+        (agents, checks) => format!("{} agents, {} checks", share(agents), share(checks)),
+    }
+}
+
+fn service_states(node: &Node) -> Markup {
+    let up = node.services.values().filter(|state| *state == "up").count();
+    html! {
+        @if node.services.is_empty() { (labelled_badge("unknown", "unknown")) }
+        @else if up == node.services.len() { (labelled_badge("normal", &format!("all {up} up"))) }
+        @else { div.services { @for (name, state) in node.services.iter().filter(|(_, state)| *state != "up") {
+            @let mark = match state.as_str() { "starting" => "not_init", "hung" => "warning", _ => "critical" };
+            (labelled_badge(mark, &format!("{name} {state}")))
+        } } }
+    }
+}
+
+/// Renders the actions that apply to a node: first those that can be undone, then the final ones.
+fn actions(view: &View, status: &Status, node: &Node) -> Markup {
+    let (name, is_down) = (node.name.as_str(), node.state == "down");
+    let is_drained = node.drained || node.state == "draining";
+    let can_be_primary =
+        !is_down && status.database.mode == "sync" && status.database.ack_set.contains(&node.name);
+    let link = |class: &str, action: ClusterAction, label: &str| {
+        html! { a class=(class) data-dialog href=(confirmation_url(action, name)) { (label) "…" span.vh { " " (name) } } }
+    };
+    html! {
+        div.pad.tools {
+            @if is_drained || (!is_down && status.nodes.len() > 1) {
+                @let (action, label) = if is_drained { (ClusterAction::Undrain, "Undrain") } else { (ClusterAction::Drain, "Drain") };
+                form method="post" action="/cluster/actions" {
+                    (hidden_fields(view, action, name))
+                    button.button id={"drain-" (node.id)} { (label) span.vh { " " (name) } }
+                }
+            }
+            (link("button", ClusterAction::Roles, "Roles"))
+            @if can_be_primary { (link("button", ClusterAction::Switchover, "Make primary")) }
+            @if !is_down { a.button href={"/cluster/drill?node=" (url_encode(name))} { "Run a drill…" span.vh { " " (name) } } }
+        }
+        @if status.nodes.len() > 1 {
+            div.final {
+                @if is_down { (link("button quiet", ClusterAction::Replace, "Replace")) }
+                (link("button quiet", ClusterAction::Remove, "Remove from cluster"))
+            }
+        }
+    }
+}
+
+/// The remaining lease time is omitted, because it changes with every update.
+fn details(status: &Status, node: &Node) -> Markup {
+    html! {
+        details.folded id={"node-" (node.id)} {
+            summary id={"node-" (node.id) "-toggle"} { "Details" span.vh { " of " (node.name) } }
+            dl.facts.pad {
+                @if !node.unfit.is_empty() { dt { "Error" } dd { (node.unfit) } }
+                dt { "Address" } dd.mono { (node.address) }
+                dt { "ID" } dd { (node.id) }
+                dt { "Vote" } dd { @if node.voter { "voter" } @else { "learner" } }
+                dt { "Lease" } dd { @if !status.is_current() { "unknown" } @else if node.lease_ms_left > 0 { "valid" } @else { "none" } }
+                dt { "Session" } dd { (node.session) }
+                dt { "Shards" } dd { span data-shards { (node.shards) } " evaluated, " (node.probes) " checked" @if !status.is_current() { " (last known)" } }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn describes_split_roles() {
+        for (shards, probes, expected) in [
+            (1365, 1365, "about 33\u{a0}% of agents and checks"),
+            (2048, 0, "about 50\u{a0}% of agents, no checks"),
+            (0, 4096, "no agents, all checks"),
+            (0, 0, "none"),
+        ] {
+            assert_eq!(describe_work(&Node { shards, probes, ..Node::default() }, 4096), expected);
+        }
+    }
+
+    #[test]
+    fn a_disabled_network_server_is_not_a_fault() {
+        let cannot_probe = "network-server is down".to_owned();
+        let mut node = Node { state: "up".into(), lease_ms_left: 1, cannot_probe, ..Node::default() };
+        assert!(state_badge(&node).into_string().contains("degraded"));
+        node.roles_off = vec!["network-server".into()];
+        assert!(state_badge(&node).into_string().contains(">up<"));
+    }
+}

@@ -1,0 +1,174 @@
+//! The live Cluster page: a summary, one card per node, and the failovers with their measured timings. Works without
+//! the database.
+
+use super::{database, failovers, nodes, warnings};
+use crate::join;
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::health::Fault;
+use elpis_console_core::node_status::{Event, Profile, Status};
+use elpis_console_core::ui::format::emphasized_badge;
+use elpis_console_core::ui::layout::{LiveUpdate, View, format_fault_tolerance};
+use elpis_console_core::ui::menu::{self, Menu};
+use elpis_console_core::ui::{ellipsize, labelled_badge};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// Maximum number of failovers and events to show.
+pub(crate) const MAX_ENTRIES: usize = 12;
+/// The menu entry that is shown as the page's main button.
+const ADD_NODE_PATH: &str = "/cluster/accept";
+
+pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
+    let content = body(&app, &view).await;
+    view.render("Cluster", "Cluster", &LiveUpdate::Stream("/live/cluster"), &content)
+}
+
+/// Renders the part of the page that is updated live.
+pub(crate) async fn body(app: &App, view: &View) -> Markup {
+    let status = match &view.cluster {
+        Some(status) => Some(status.clone()),
+        None => app.node.last_known().await.map(Arc::new),
+    };
+    let Some(status) = status else {
+        return html! {
+            div.head { h1 { "Cluster" } (labelled_badge("unknown", "unknown")) }
+            p { "The node daemon is not responding. Check it with " code { "systemctl status elpis-node" } "." }
+        };
+    };
+    let last_contact_ms = status.majority.as_ref().map(|loss| loss.since);
+    let last_contact_ms = last_contact_ms.or_else(|| Some(app.now_ms() - app.node.unconfirmed_for_ms()?));
+    let staleness = html! { @if let Some(at_ms) = last_contact_ms { "; no updates since " (view.timestamp(at_ms / 1000)) } };
+    render(view, &status, &staleness)
+}
+
+/// `staleness` follows each last known state, and says how old it is.
+fn render(view: &View, status: &Status, staleness: &Markup) -> Markup {
+    let (buttons, links): (Vec<_>, Vec<_>) =
+        menu::entries(view.features, Menu::Cluster, view.caller.access())
+            .into_iter()
+            .partition(|entry| entry.path == ADD_NODE_PATH);
+    html! {
+        div.head {
+            h1 { "Cluster " (status.cluster) }
+            div.tools.end { @for entry in buttons { a.button.main href=(entry.path) { (entry.label) } } }
+        }
+        nav.chips.cluster-links aria-label="Cluster" { @for entry in links { a href=(entry.path) { (entry.label) } } }
+        (warnings::render(view, &status.warnings))
+        (summary(view, status, staleness))
+        div.stack {
+            @if let Some(loss) = status.majority.as_ref().filter(|loss| !loss.command.is_empty()) {
+                section.panel { header { h2 { "If the missing nodes are permanently lost" } }
+                    p.pad { "Power them off, then run on " (loss.on) ": " code { (loss.command) } } }
+            }
+            @if let Some(waits) = &status.database.waits { (database::primary_wait(view, waits)) }
+            @if !status.waiting.is_empty() || status.accept.is_some() {
+                section.panel { header { h2 { "Machines waiting to join" } span.muted { "as announced by the machines on this network" } }
+                    (join::page::waiting_machines(status, view.caller.may(&join::ACCEPT))) }
+            }
+            (nodes::cards(view, status, staleness))
+            section.panel { header { h2 { "Failovers" } } (failovers::timeline(view, status)) }
+            details #cluster-details.panel.folded { summary #cluster-details-toggle { "Details" } (details(status)) }
+            details #node-log.panel.folded { summary #node-log-toggle { "Log of this node" } (event_table(view, &status.events)) }
+        }
+    }
+}
+
+fn summary(view: &View, status: &Status, staleness: &Markup) -> Markup {
+    let unknown = labelled_badge("unknown", "unknown");
+    let database = &status.database;
+    html! {
+        dl.tell.wraps {
+            div { dt { "Monitoring" } dd { (monitoring(view, status)) } }
+            div { dt { "Fault tolerance" } dd {
+                @if status.is_current() {
+                    (emphasized_badge(status.tolerance_state(), &format_fault_tolerance(status.can_lose))) small { (status.reason) }
+                } @else if let Some(loss) = &status.majority {
+                    @let voters = status.nodes.iter().filter(|node| node.voter).count();
+                    (labelled_badge("critical", "no quorum"))
+                    small { (voters.saturating_sub(loss.missing.len())) " of " (voters) " nodes reachable, " (voters / 2 + 1) " required" }
+                } @else { (unknown) small { (status.reason) } }
+            } }
+            div { dt { "Database" } dd {
+                @if status.is_current() { (database::summary(database, view.fault != Some(Fault::NoDatabase))) }
+                @else { (unknown) small {
+                    @match &database.primary { Some(primary) => { "last known primary: " (primary) } None => "not confirmed by a master", }
+                    (staleness)
+                } }
+            } }
+            @for (address, node) in &status.addresses {
+                div { dt { "Virtual IP" } dd { (address) small {
+                    @if !status.is_current() { "current node unknown" } @else if node.is_empty() { "not assigned yet" } @else { "assigned to " (node) }
+                } } }
+            }
+        }
+    }
+}
+
+/// Renders whether all agents are being monitored.
+fn monitoring(view: &View, status: &Status) -> Markup {
+    let (state, label, detail) = match &view.fault {
+        Some(Fault::NotStoring(_)) => ("critical", "incomplete", "some results are not being stored"),
+        Some(Fault::NoReport) => ("unknown", "unknown", "no recent results were stored"),
+        Some(_) => ("critical", "stopped", "as seen from this node"),
+        None if !status.is_current() => ("unknown", "unknown", "no contact with a master"),
+        None if status.database.failing_over || status.database.waits.is_some() => {
+            ("critical", "interrupted", "the database has no primary")
+        }
+        None if status.shards.owned < status.shards.total => {
+            ("critical", "incomplete", "some agents are not assigned to a working node")
+        }
+        None if status.nodes.iter().any(|node| node.shards > 0 && !node.unfit.is_empty()) => {
+            ("critical", "incomplete", "some results are not being stored")
+        }
+        None if !view.writable => ("unknown", "unknown", "this node is reconnecting"),
+        None if status.moves > 0 => ("normal", "running", "work is moving between nodes"),
+        None => ("normal", "running", "every agent is assigned to a node"),
+    };
+    html! { (emphasized_badge(state, label)) small { (detail) } }
+}
+
+fn details(status: &Status) -> Markup {
+    html! {
+        dl.facts.pad {
+            dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) span.muted { " · grants leases and assigns work" } }
+            dt { "Generation" } dd { (status.generation) }
+            dt { "Term" } dd { (status.term) }
+            dt { "Shards" } dd {
+                @if status.is_current() { (status.shards.owned) " of " (status.shards.total) " assigned, " (status.moves) " moving" } @else { "unknown" }
+                span.muted { " · each is a fixed set of agents" }
+            }
+            dt { "Database epoch" } dd { (status.database.epoch) }
+            @if let Some(profile) = &status.profile {
+                dt { "Timing profile" } dd { (profile.wanted) span.muted { " · " (profile_description(profile)) } }
+            }
+        }
+    }
+}
+
+/// Describes the progress of a timing profile change or, if there is none, the profile that the measured
+/// headroom allows.
+fn profile_description(profile: &Profile) -> String {
+    let Profile { lease_profile, waits, fits, .. } = profile;
+    match (profile.settled, waits.is_empty(), fits.is_empty()) {
+        (false, true, _) => format!("change in progress; leases follow the {lease_profile} profile"),
+        (false, false, _) => {
+            format!("change in progress; leases follow the {lease_profile} profile; waiting for {waits}")
+        }
+        (true, _, true) => "sets failover speed".to_owned(),
+        (true, _, false) => format!("sets failover speed; measured delays allow the {fits} profile"),
+    }
+}
+
+fn event_table(view: &View, events: &[Event]) -> Markup {
+    if events.is_empty() {
+        return html! { div.empty { "No log entries." } };
+    }
+    html! { table { tbody { @for event in events.iter().take(MAX_ENTRIES) { tr {
+        td.muted { (view.timestamp(event.at_ms / 1000)) }
+        td.nowrap.less { (event.role) }
+        td.nowrap.less { (event.kind) }
+        td.text { (ellipsize(&event.text, 400)) }
+    } } } } }
+}

@@ -1,0 +1,26 @@
+//! API handlers for administrative cluster actions.
+
+use super::service;
+use super::service::ClusterAction;
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_api::cluster::ActionRequest;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::json::{ApiResult, parse_body};
+use std::sync::Arc;
+
+/// `POST /api/v1/cluster/ACTION`.
+pub(crate) async fn perform(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(action): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let request: ActionRequest = parse_body(&body)?;
+    let (node, roles) = (request.node.as_deref(), request.roles.as_deref());
+    let response = service::perform(&caller, &app, ClusterAction::from_name(&action)?, node, roles).await?;
+    Ok(Json(response).into_response())
+}

@@ -1,0 +1,175 @@
+//! The dialogs that explain an action on a node or a virtual IP, and ask before it is performed.
+
+use super::page::hidden_fields;
+use super::service::ClusterAction;
+use axum::response::Response;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::node_status::{Node, Status};
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_node_api::{Role, RoleSelection};
+use maud::{Markup, html};
+
+/// The checkbox for the node's database replica. Each role's checkbox has the name of the role.
+const REPLICA_FIELD: &str = "database";
+
+/// Renders the dialog for `action` on `target`, which is a node's name or a virtual IP.
+pub(super) fn page(
+    view: &View,
+    action: ClusterAction,
+    target: &str,
+    form: &FormState,
+    warning: Option<&str>,
+) -> Result<Response, ApiError> {
+    let status = view.cluster.as_deref();
+    let status = status
+        .ok_or_else(|| ApiError::unavailable("The node daemon is not responding. Use another node."))?;
+    let not_found = |what: &str| {
+        ApiError::not_found(format!(
+            "The cluster has no {what} {:?}. Select one on the Cluster page.",
+            ellipsize(target, 64)
+        ))
+    };
+    let node = || status.nodes.iter().find(|node| node.name == target).ok_or_else(|| not_found("node"));
+    let text = |text: &str| html! { p { (text) } };
+    let (title, button, fields) = match action {
+        ClusterAction::Drain => (
+            format!("Drain {}", node()?.name),
+            "Drain node",
+            text("Its work moves to other nodes without interruption."),
+        ),
+        ClusterAction::Undrain => {
+            (format!("Undrain {}", node()?.name), "Undrain node", text("It will be assigned work again."))
+        }
+        ClusterAction::Roles => {
+            (format!("Roles of {target}"), "Save roles", role_fields(status, node()?, form))
+        }
+        ClusterAction::Switchover => (
+            format!("Make {} the primary database", node()?.name),
+            "Make primary",
+            text("Writes pause briefly. No data is lost."),
+        ),
+        ClusterAction::Replace => (
+            format!("Replace {}", node()?.name),
+            "Create join code",
+            text(
+                "The machine that joins with this code takes over the node's name, and the old node is removed permanently. Do not boot the old disk again.",
+            ),
+        ),
+        ClusterAction::Remove => (
+            format!("Remove {target} from the cluster"),
+            "Remove permanently",
+            removal_fields(status, node()?, form),
+        ),
+        ClusterAction::RemoveAddress if status.addresses.contains_key(target) => (
+            format!("Remove the virtual IP {target}"),
+            "Remove virtual IP",
+            text("Agents and browsers that use this address will no longer reach the cluster."),
+        ),
+        ClusterAction::RemoveAddress => return Err(not_found("virtual IP")),
+        ClusterAction::AddNode | ClusterAction::AddAddress => {
+            return Err(ApiError::not_found("This action has no page of its own. Open Cluster > Actions."));
+        }
+    };
+    let is_final =
+        matches!(action, ClusterAction::Remove | ClusterAction::Replace | ClusterAction::RemoveAddress);
+    let body = html! {
+        section.panel.sheet {
+            header { h1 #dialog-title { (title) } }
+            form.pad method="post" action="/cluster/actions" {
+                @if let Some(warning) = warning { p.note { (with_code(warning)) } }
+                (form.with_summary(&fields))
+                div.tools { button.button.danger[is_final].main[!is_final] { (button) } a.button.quiet href="/cluster" data-close { "Cancel" } }
+                (hidden_fields(view, action, target))
+            }
+        }
+    };
+    Ok(view.render(&title, "Cluster", &LiveUpdate::Refresh(0), &body))
+}
+
+fn has_replica(node: &Node) -> bool {
+    node.database.as_ref().is_some_and(|replica| replica.main != "none")
+}
+
+fn removal_fields(status: &Status, node: &Node, form: &FormState) -> Markup {
+    let remaining = status.nodes.len() - 1;
+    html! {
+        p {
+            "This cannot be undone: the machine must be reset before it can join again."
+            @if has_replica(node) { " The cluster loses this node's copy of the database." }
+            " The cluster will have " (count_of(remaining, "node"))
+            @if remaining < 3 { ", too few to tolerate a node failure" } "."
+        }
+        @if node.state == "up" { p { "For maintenance, drain the node instead." } }
+        (form.field("confirm", "Node name").hint("Enter it to confirm the removal.").required().text())
+    }
+}
+
+fn role_fields(status: &Status, node: &Node, form: &FormState) -> Markup {
+    let checkbox = |name: &str, label: &str, hint: &str, is_on: bool| {
+        form.field(name, label).hint(hint).default(if is_on { "yes" } else { "no" }).checkbox()
+    };
+    let role = |role: Role, label: &str, hint: &str| {
+        checkbox(role.as_str(), label, hint, !node.roles_off.iter().any(|off| off == role.as_str()))
+    };
+    html! {
+        p { "A node hands over the work of the roles that it loses. At least one node must keep each role." }
+        (role(Role::TentacleServer, "Tentacle server", "Accepts connections from agents."))
+        (role(Role::DataServer, "Data server", "Evaluates and stores the data of agents and checks."))
+        (role(Role::NetworkServer, "Network server", "Runs checks."))
+        (role(Role::Console, "Console", "Serves these pages and the API."))
+        // Without a master, the replica's state is unknown, and leaving the checkbox out leaves it unchanged.
+        @if node.database.is_some() && status.database.primary.is_some() {
+            (checkbox(REPLICA_FIELD, "Database replica", "Stores a copy of the database.", has_replica(node)))
+        }
+    }
+}
+
+/// Returns the roles that a form selects, either as text in `roles` or with checkboxes.
+pub(super) fn selected_roles(form: &FormState) -> Option<String> {
+    let is_submitted = |name: &str| form.values().contains_key(name);
+    if !Role::SWITCHABLE.iter().all(|role| is_submitted(role.as_str())) {
+        return form.values().get("roles").cloned();
+    }
+    let roles = Role::SWITCHABLE.into_iter().filter(|role| form.is_checked(role.as_str())).collect();
+    let switch = |name: &str| is_submitted(name).then(|| form.is_checked(name));
+    let selection = RoleSelection {
+        roles,
+        replica: switch(REPLICA_FIELD),
+        tentacle: switch(Role::TentacleServer.as_str()),
+    };
+    // The short form, `all`, would also enable what the form leaves unchanged.
+    let text = selection.to_string();
+    let Some(rest) = text.strip_prefix("all") else { return Some(text) };
+    let enabled = [(selection.replica, ",database"), (selection.tentacle, ",tentacle-server")];
+    let enabled: String =
+        enabled.iter().filter(|(is_on, _)| *is_on == Some(true)).map(|(_, word)| *word).collect();
+    Some(Role::SWITCHABLE.map(Role::as_str).join(",") + rest + &enabled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checkboxes_select_exactly_the_checked_roles() {
+        for (checked, replica) in
+            [("yes", None), ("yes", Some(true)), ("yes", Some(false)), ("no", None), ("no", Some(true))]
+        {
+            let mut form = FormState::default();
+            for role in Role::SWITCHABLE {
+                form.set(role.as_str(), checked);
+            }
+            if let Some(is_on) = replica {
+                form.set(REPLICA_FIELD, if is_on { "yes" } else { "no" });
+            }
+            let selection: RoleSelection = selected_roles(&form).unwrap().parse().unwrap();
+            assert_eq!(
+                (selection.roles.len(), selection.replica),
+                (if checked == "yes" { 3 } else { 0 }, replica)
+            );
+        }
+    }
+}

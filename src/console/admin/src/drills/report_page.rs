@@ -1,0 +1,152 @@
+//! The progress and the report of a failover drill, and the list of past drills.
+
+use super::service;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::drills::Drill;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::format::{emphasized_badge, with_code};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// The steps of a running drill, with their labels.
+const STEPS: [(&str, &str); 4] = [
+    ("starting", "Starting"),
+    ("failing_over", "Failing over"),
+    ("restoring", "Restoring the node"),
+    ("measuring", "Counting check runs"),
+];
+
+pub(crate) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let drill = service::find(&app, &id).await?;
+    let is_running = drill.verdict.is_none();
+    let title = format!("{} failover drill of {}", kind_label(&drill), drill.node);
+    let body = html! {
+        div.head {
+            h1 { (title) }
+            span #drill-verdict { (emphasized_badge(verdict_state(&drill), drill.outcome())) }
+            div.tools.end {
+                @if is_running {
+                    a.button.no-script href={"/cluster/drills/" (drill.id)} { "Refresh" }
+                } @else if view.caller.may(&super::START) {
+                    a.button href={"/cluster/drill?node=" (url_encode(&drill.node)) "&kind=" (url_encode(&drill.kind))} { "Run again…" }
+                }
+                a.button href="/cluster/drills" { "Past drills" }
+            }
+        }
+        @if is_running { (progress(&view, &app, &drill)) } @else {
+            p #drill-summary .note.info[drill.outcome() == "passed"].bad[drill.outcome() == "failed"] role="status" { (with_code(&drill.summary)) }
+        }
+        dl.tell.drill-figures { @for (label, text) in drill.figures() { div { dt { (label) } dd { (text) } } } }
+        div.cols {
+            section.panel {
+                header { h2 { "Timeline" } }
+                @if drill.timeline.is_empty() { p.pad.muted { "Nothing has happened yet." } } @else {
+                    ol.steps.pad { @for event in &drill.timeline { li { (event.text) small { (drill.format_offset(event)) } } } }
+                }
+            }
+            section.panel { header { h2 { "Details" } } (details(&view, &drill)) }
+        }
+    };
+    let refresh = LiveUpdate::Refresh(u32::from(is_running));
+    Ok(view.render(&format!("{title}: {}", drill.outcome()), "Cluster", &refresh, &body))
+}
+
+fn progress(view: &View, app: &App, drill: &Drill) -> Markup {
+    let step = (1..).zip(STEPS).find(|(_, (step, _))| *step == drill.step);
+    let has_no_master = view.cluster.as_ref().is_some_and(|status| status.master.is_none());
+    html! {
+        p.note.info role="status" {
+            @if let Some((number, (_, label))) = step { strong { "Step " (number) " of " (STEPS.len()) ": " (label) ". " } }
+            @if has_no_master { "The drill is waiting for the cluster to have a master. " }
+            @if drill.is_abrupt() && app.link.welcome().name == drill.node {
+                "This page comes from " (drill.node) ", so it pauses while that node is offline. "
+            }
+            "The drill continues if you close this page."
+        }
+    }
+}
+
+fn details(view: &View, drill: &Drill) -> Markup {
+    let roles = match (drill.was_master, drill.was_primary) {
+        (true, true) => ", the master and primary database",
+        (true, false) => ", the master",
+        (false, true) => ", the primary database",
+        (false, false) => "",
+    };
+    html! {
+        dl.facts.pad {
+            dt { "Node" } dd { (drill.node) (roles) }
+            dt { "Started" } dd { (view.timestamp(drill.started_ms / 1000)) " by " (drill.user) }
+            @if let Some(ended_ms) = drill.ended_ms { dt { "Ended" } dd { (view.timestamp(ended_ms / 1000)) } }
+            dt { "Times" }
+            dd { @if drill.is_abrupt() { "Counted from the crash. Full redundancy includes the 15 seconds that the node stays offline." } @else { "Counted from the start of the drain. A planned failover needs no detection." } }
+            dt { "Runs" } dd { "All network check runs that were due from 10 seconds before the failover until full redundancy." }
+        }
+    }
+}
+
+pub(crate) async fn list(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let drills = service::list(&app).await?;
+    let figure = |key, label, index: usize, rank: fn(&Drill) -> Option<i64>| {
+        let text = move |drill: &Drill| drill.figures().into_iter().nth(index).unwrap_or_default().1;
+        Column::new(key, label, text).rank(move |drill| rank(drill).unwrap_or(-1)).numeric()
+    };
+    let columns = vec![
+        Column::new("started", "Started", |drill: &Drill| view.format_time(drill.started_ms / 1000, "%Y-%m-%d %H:%M:%S"))
+            .markup(|drill| html! { a href={"/cluster/drills/" (drill.id)} { (view.timestamp(drill.started_ms / 1000)) } })
+            .rank(|drill| drill.started_ms)
+            .primary(),
+        Column::new("node", "Node", |drill: &Drill| drill.node.clone()),
+        Column::new("kind", "Failover", |drill: &Drill| kind_label(drill).to_owned()).hide_on_phone(),
+        Column::new("verdict", "Verdict", |drill: &Drill| drill.outcome().to_owned())
+            .markup(|drill| labelled_badge(verdict_state(drill), drill.outcome())),
+        figure("detect", "Detect", 0, |drill| drill.detected_ms).hide_when_narrow(),
+        figure("reassign", "Reassign", 1, |drill| drill.reassigned_ms).hide_when_narrow(),
+        figure("result", "First result", 2, |drill| drill.first_result_ms).hide_on_phone(),
+        figure("missed", "Missed", 3, |drill| drill.runs_missed?.try_into().ok()).hide_on_phone(),
+        figure("duplicated", "Duplicated", 4, |drill| drill.runs_duplicated?.try_into().ok()).hide_when_narrow(),
+        figure("redundant", "Full redundancy", 5, |drill| drill.redundant_ms).hide_when_narrow(),
+        Column::new("user", "User", |drill: &Drill| drill.user.clone()).hide_when_narrow(),
+    ];
+    let list = List::new("drill", columns).empty(
+        html! { strong { "No drills yet" } "A drill stops a node on purpose and measures the failover." },
+    );
+    let page = list.paginate(&query, drills);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head {
+            h1 { "Past drills" }
+            span.sub { "The latest 100 reports are retained" }
+            div.tools.end { @if view.caller.may(&super::START) { a.button.main href="/cluster/drill" { "Run a drill…" } } a.button href="/cluster" { "Cluster" } }
+        }
+        section.panel { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Past drills", "Cluster", &LiveUpdate::Refresh(10), &body))
+}
+
+fn kind_label(drill: &Drill) -> &'static str {
+    if drill.is_abrupt() { "Abrupt" } else { "Planned" }
+}
+
+fn verdict_state(drill: &Drill) -> &'static str {
+    match drill.outcome() {
+        "passed" => "normal",
+        "failed" => "critical",
+        "interrupted" => "warning",
+        _ => "not_init",
+    }
+}

@@ -1,0 +1,54 @@
+//! Agent groups.
+
+pub(crate) mod api;
+pub(crate) mod config;
+pub(crate) mod page;
+pub mod tree;
+
+use elpis_access::Permission::{EditChecks, View};
+use elpis_api::common::{Changes, Deleted, PageQuery};
+use elpis_api::groups::{AddedGroup, Group};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::count_of;
+use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
+use elpis_store::GROUP_SETTINGS;
+
+pub(super) static FEATURE: Feature = Feature {
+    config: config::SECTIONS,
+    operations: OPERATIONS,
+    pages: &[
+        page!("/settings/groups", &LIST, get(page::show)),
+        page!("/settings/groups/{id}", &SET, get(page::show_edit)),
+        page!("/settings/groups/{id}/delete", &DELETE, get(page::show_delete)),
+    ],
+    forms: &[
+        page!("/settings/groups", &SET, post(page::submit), actions: [("add", &ADD), ("delete", &DELETE)]),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 20, "/settings/groups", "Groups")
+        .with_loader(summary)],
+    manual: "how-to/agents#what-reports-change",
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("group list", GET "/api/v1/groups", View, api::list, NO_PARAMS, "List agent groups")
+        .query::<PageQuery>().response::<Vec<Group>>();
+    ADD = op!("group add", POST "/api/v1/groups", EditChecks, api::add,
+        || settings(ParamLocation::Body, GROUP_SETTINGS).map(|field| Field { required: field.name == "name", ..field }).collect(), "Add a group")
+        .response::<AddedGroup>();
+    SET = op!("group set", PATCH "/api/v1/groups/{group}", EditChecks, api::set,
+        || std::iter::once(path("group", "Group name")).chain(settings(ParamLocation::Body, GROUP_SETTINGS)).collect(),
+        "Rename a group or change its settings")
+        .response::<Changes>();
+    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", EditChecks, api::delete,
+        || vec![path("group", "Group name")], "Delete an empty group")
+        .response::<Deleted>();
+}
+
+fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
+    Box::pin(async move { Ok(Some(count_of(caller.store(app)?.groups().await?.len(), "group"))) })
+}

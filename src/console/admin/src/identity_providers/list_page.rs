@@ -1,0 +1,117 @@
+//! The list of providers, and the deletion of one.
+
+use super::{LIST_PATH, service};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::identity_providers::IdentityProvider;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::providers::{ProviderType, types};
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+fn state(view: &View, provider: &IdentityProvider) -> Markup {
+    html! {
+        @match provider.state.as_str() {
+            "failing" => {
+                (labelled_badge("critical", "Failing"))
+                span.under-line { (view.relative_time(provider.last_error_time)) ": " (provider.last_error) }
+            }
+            "disabled" => "Disabled",
+            _ => "Enabled",
+        }
+        @if provider.mappings.is_empty() { span.under-line { "No mappings, so no new user can sign in" } }
+    }
+}
+
+fn columns(view: &View) -> Vec<Column<'_, IdentityProvider>> {
+    let type_title = |one: &IdentityProvider| {
+        ProviderType::from_name(&one.provider_type).map_or("", types::title).to_owned()
+    };
+    vec![
+        Column::new("name", "Provider", |one: &IdentityProvider| one.name.clone()).primary().markup(|one| {
+            html! { (one.name) @if one.label != one.name { span.under-line { (one.label) } } }
+        }),
+        Column::new("type", "Type", type_title),
+        Column::new("users", "Users", |one: &IdentityProvider| one.users.to_string())
+            .rank(|one| one.users)
+            .hide_when_narrow(),
+        Column::new("state", "Status", |one: &IdentityProvider| one.state.clone())
+            .class("reason")
+            .markup(move |one| state(view, one)),
+        Column::actions(|one: &IdentityProvider| {
+            html! {
+                a.button href={(LIST_PATH) "/" (one.name) "/test"} { "Test" span.vh { " " (one.name) } }
+                a.button href={(LIST_PATH) "/" (one.name) "/edit"} { "Edit" span.vh { " " (one.name) } }
+                a.button href={(LIST_PATH) "/" (one.name) "/delete"} data-dialog { "Delete…" span.vh { " " (one.name) } }
+            }
+        }),
+    ]
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let providers = service::load(&view.caller, &app).await?;
+    let list = List::new("provider", columns(&view)).empty(html! {
+        strong { "No sign-in providers" }
+        "Add one to let people sign in with their company account. Local users can always sign in."
+    });
+    let page =
+        list.paginate(&query, providers.rows.iter().map(|row| service::describe(row, &providers)).collect());
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { "Sign-in providers" } span.sub { "directories and single sign-on" }
+            div.tools.end { a.button.main href={(LIST_PATH) "/new"} { "Add provider" } }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Sign-in providers", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let list = service::load(&view.caller, &app).await?;
+    let provider = service::describe(list.find(&name)?, &list);
+    let title = format!("Delete the provider {}?", provider.name);
+    let body = html! {
+        form.panel.sheet method="post" action={(LIST_PATH) "/" (provider.name) "/delete"} aria-labelledby="sheet-title" {
+            header { h1 #sheet-title { (title) } }
+            div.pad {
+                (view.csrf())
+                p {
+                    "This will also delete its " (count_of(provider.users, "user")) ", with their roles, sessions, API \
+                     tokens and second factors. To keep the accounts, disable the provider instead."
+                }
+                div.tools {
+                    button.button.danger disabled[!view.writable] { "Delete provider" }
+                    a.button.quiet href=(LIST_PATH) data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    service::delete(&view.caller, &app, &name).await?;
+    Ok(flash::redirect_with(LIST_PATH, "deleted"))
+}

@@ -1,0 +1,96 @@
+//! The page that tests a provider step by step, and shows what to register at it.
+
+use super::{LIST_PATH, service};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::SecretString;
+use elpis_api::identity_providers::{ProviderTest, ProviderTestRequest};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::providers::{ProviderType, types};
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use elpis_monitor::SettingValues;
+use elpis_store::identity_providers::{ProviderList, ProviderRow};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+fn result_panel(test: &ProviderTest) -> Markup {
+    html! {
+        section.panel { div.pad {
+            h2 { (if test.ok { "The test passed" } else { "The test failed" }) }
+            ol { @for step in &test.steps { li {
+                (if step.ok { labelled_badge("normal", "OK") } else { labelled_badge("critical", "Failed") })
+                " " strong { (step.name) } ": " (step.detail)
+            } } }
+            @if !test.groups.is_empty() {
+                h3 { "External groups" }
+                ul { @for group in &test.groups { li { code { (group) } } } }
+            }
+        } }
+    }
+}
+
+fn render(
+    view: &View,
+    row: &ProviderRow,
+    list: &ProviderList,
+    form: &FormState,
+    test: Option<&ProviderTest>,
+) -> Response {
+    let (provider, provider_type) = (service::describe(row, list), row.provider.provider_type);
+    let title = format!("Test the provider {}", provider.name);
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { (title) } span.sub { (types::title(provider_type)) }
+            div.tools.end { a.button href={(LIST_PATH) "/" (provider.name) "/edit"} { "Edit provider" } }
+        }
+        @if !provider.last_error.is_empty() {
+            div.note.bad { strong { "Last error, " (view.relative_time(provider.last_error_time)) ": " } (provider.last_error) }
+        }
+        @if let Some(test) = test { (result_panel(test)) }
+        section.panel { form.pad method="post" action={(LIST_PATH) "/" (provider.name) "/test"} {
+            (view.csrf())
+            @for (label, url) in &provider.service_urls { p { (label) ": " code { (url) } } }
+            @if provider_type == ProviderType::Ldap {
+                (form.field("user", "User name").hint("Optional. Shows this user's groups and roles.").text())
+                (form.field("password", "Password").hint("Optional. A wrong one counts towards the directory's lock-out.").secret())
+            } @else {
+                (form.field("groups", "External groups").hint("Optional, one per line. Shows the roles that a member would get.").multiline())
+            }
+            div.tools { button.button.main { "Run test" } a.button.quiet href=(LIST_PATH) { "All providers" } }
+        } }
+    };
+    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let list = service::load(&view.caller, &app).await?;
+    Ok(render(&view, list.find(&name)?, &list, &FormState::default(), None))
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    CsrfForm(mut input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (password, form) = (input.remove("password").map(SecretString), FormState::new(input));
+    let groups = form
+        .get("groups")
+        .lines()
+        .map(str::trim)
+        .filter(|group| !group.is_empty())
+        .map(str::to_owned)
+        .collect();
+    let request = ProviderTestRequest { user: form.get("user").to_owned(), password, groups };
+    let list = service::load(&view.caller, &app).await?;
+    let test = service::test(&view.caller, &app, &list, &name, request).await?;
+    Ok(render(&view, list.find(&name)?, &list, &form, Some(&test)))
+}

@@ -1,0 +1,51 @@
+//! The Password policy page.
+
+use super::SET;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_store::SettingsUpdate;
+use elpis_store::access::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
+use maud::html;
+use std::sync::Arc;
+
+const PAGE_PATH: &str = "/settings/password-policy";
+
+async fn render_page(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
+    let policy = view.caller.store(app)?.password_policy().await?;
+    let body = html! {
+        (breadcrumbs()) div.head { h1 { "Password policy" } span.sub { "for local users" } }
+        section.panel { form.pad method="post" action=(PAGE_PATH) {
+            (view.csrf())
+            p { "The maximum age also applies to existing passwords. The other rules apply when a password is next changed." }
+            (form.with_summary(&html! { @for setting in PASSWORD_POLICY_SETTINGS { (form.setting(setting, &policy)) } }))
+            @if view.caller.may(&SET) { div.tools { button.button.main disabled[!view.writable] { "Save policy" } } }
+        } }
+    };
+    Ok(view.render("Password policy", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render_page(&view, &app, &FormState::default()).await
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, expected) = form::changed_values(&input);
+    let update = SettingsUpdate { values: values.clone(), expected, ..SettingsUpdate::default() };
+    Ok(match view.caller.execute(&app, &SetPasswordPolicy(update)).await {
+        Ok(result) => flash::redirect_after_save(PAGE_PATH, &result),
+        Err(error) => {
+            let form = FormState::new(values).with_errors(&error.message);
+            (error.status, render_page(&view, &app, &form).await?).into_response()
+        }
+    })
+}

@@ -1,0 +1,34 @@
+//! Shows a pin on the pages of agents, modules and groups.
+
+use elpis_console_core::ui::layout::View;
+use elpis_reports::labels::group_label;
+use elpis_store::pinning::{Pin, PinOrigin};
+use maud::{Markup, html};
+
+/// Renders node names, each with its state unless it is up.
+pub(crate) fn nodes(view: &View, names: &[String]) -> Markup {
+    let state = |name: &str| match view.cluster.as_ref()?.nodes.iter().find(|node| node.name == name) {
+        Some(node) => Some(node.state.as_str()).filter(|state| *state != "up"),
+        None => Some("not in the cluster"),
+    };
+    html! {
+        @for (index, name) in names.iter().enumerate() {
+            @if index > 0 { ", " }
+            (name) @if let Some(state) = state(name) { " (" (state) ")" }
+        }
+    }
+}
+
+/// Renders the entry of a description list that shows the pin of an agent, if it has one.
+pub fn fact(view: &View, pin: Option<&Pin>) -> Markup {
+    html! {
+        @if let Some(pin) = pin {
+            dt { "Pinned nodes" }
+            dd { (nodes(view, &pin.nodes)) span.under-line { @match &pin.origin {
+                PinOrigin::Agent(_) => "set on the agent",
+                PinOrigin::Group(name) => { "inherited from group " (group_label(name)) }
+                PinOrigin::HiddenGroup => "inherited from a parent group",
+            } } }
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The list of plugins, and the download and deletion of one.
+
+use super::{PAGE, service};
+use axum::extract::{Path, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use elpis_api::plugins::Plugin;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_monitor::format::{ellipsize, format_size};
+use elpis_monitor::plugin::builtin_plugin;
+use elpis_store::plugins::DeletePlugin;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// Number of checks that a row of the list names.
+const CHECKS_PER_ROW: usize = 3;
+const SHORT_HASH_CHARS: usize = 16;
+
+/// Renders links to the first `limit` checks that run a plugin.
+pub(super) fn check_links(plugin: &Plugin, limit: usize) -> Markup {
+    let others = plugin.checks.saturating_sub(plugin.used_by.len().min(limit) as u64);
+    html! {
+        @if plugin.checks == 0 { "no check" }
+        @for (index, check) in plugin.used_by.iter().take(limit).enumerate() {
+            @if index > 0 { ", " }
+            a href={"/modules/" (check.id)} { (check.name) " on " (check.agent) }
+        }
+        @if others > 0 { " and " (others) " more" }
+    }
+}
+
+fn actions(plugin: &Plugin) -> Markup {
+    let (url, subject) = (format!("{PAGE}/{}", plugin.name), html! { span.vh { " " (plugin.name) } });
+    html! { @if plugin.size.is_some() {
+        a.button href={(url) "/edit"} { "Edit" (subject) }
+        a.button href={(url) "/file"} download { "Download" (subject) }
+        a.button href={(url) "/delete"} data-dialog { "Delete…" (subject) }
+    } }
+}
+
+fn columns(view: &View) -> Vec<Column<'_, Plugin>> {
+    let mut columns = vec![
+        Column::new("name", "Plugin", |one: &Plugin| one.name.clone()).primary().markup(|one| {
+            html! { (one.name) @if !one.description.is_empty() { span.under-line { (one.description) } } }
+        }),
+        Column::new("output", "Output format", |one: &Plugin| one.output.clone()).hide_when_narrow(),
+        Column::new("sha256", "SHA-256", |one: &Plugin| one.sha256.clone()).hide_when_narrow().markup(|one| {
+            html! { @if let Some(size) = one.size {
+                span.mono title=(one.sha256) { (ellipsize(&one.sha256, SHORT_HASH_CHARS)) }
+                span.under-line { (format_size(f64::from(size))) }
+            } }
+        }),
+        Column::new("uploader", "Uploaded by", |one: &Plugin| one.uploader.clone()).markup(move |one| {
+            html! {
+                @if let Some(at) = one.uploaded_at {
+                    span.phone-label { "Uploaded by " } (one.uploader) span.under-line { (view.timestamp(at)) }
+                } @else { "built in" }
+            }
+        }),
+        Column::new("checks", "Used by", |one: &Plugin| one.checks.to_string())
+            .rank(|one| one.checks.cast_signed())
+            .class("reason")
+            .markup(|one| html! { span.phone-label { "Used by " } (check_links(one, CHECKS_PER_ROW)) }),
+    ];
+    if service::may_manage(&view.caller) {
+        columns.push(Column::actions(actions));
+    }
+    columns
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let rows = view.caller.store(&app)?.plugins().await?;
+    let list = List::new("plugin", columns(&view));
+    let page = list.paginate(&query, rows.iter().map(service::describe).collect());
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { "Plugins" } span.sub { "add a check such as " code { "plugin NAME ARGUMENTS" } " to run one" }
+            @if service::may_manage(&view.caller) { div.tools.end { a.button.main href="/plugins/new" { "Upload plugin" } } }
+            @else { div.tools.end { a href="/manual/how-to/plugins#upload-a-plugin" { "Uploading needs the permission upload-plugins" } } }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Plugins", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn download(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let (_, content) = service::download(&view.caller, &app, &name).await?;
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)];
+    Ok((headers, content).into_response())
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let plugin = service::describe(&service::find_uploaded(&view.caller, &app, &name).await?);
+    let replaces_builtin = builtin_plugin(&name).is_some();
+    let is_needed = plugin.checks > 0 && !replaces_builtin;
+    let title =
+        if is_needed { format!("The plugin {name} is in use") } else { format!("Delete the plugin {name}?") };
+    let body = html! {
+        form.panel.sheet method="post" action={(PAGE) "/" (name) "/delete"} aria-labelledby="sheet-title" {
+            header { h1 #sheet-title { (title) } }
+            div.pad {
+                (view.csrf())
+                @if is_needed {
+                    p { "To delete it, first change or delete " (count_of(plugin.checks, "check")) ": " (check_links(&plugin, usize::MAX)) "." }
+                } @else if replaces_builtin {
+                    p { "Its file will be deleted from all nodes, and checks will run the built-in plugin with this name." }
+                } @else {
+                    p { "No check uses it. Its file will be deleted from all nodes." }
+                }
+                div.tools {
+                    @if !is_needed { button.button.danger disabled[!view.writable] { "Delete plugin" } }
+                    a.button.quiet href=(PAGE) data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute_delete(&app, &DeletePlugin(name)).await?;
+    Ok(flash::redirect_with(PAGE, "deleted"))
+}

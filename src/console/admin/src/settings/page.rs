@@ -1,0 +1,87 @@
+//! The General settings page: cluster-wide settings that apply to all agents.
+
+use super::service::save;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::time::zone_options;
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_store::{GENERAL_SETTINGS, SettingsUpdate};
+use maud::html;
+use std::sync::Arc;
+
+/// The settings that are not folded away.
+const BASIC: [&str; 5] = ["timezone", "special_days", "new_agents", "agents_password", "unknown_interval"];
+
+/// The parts of the form.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Basic,
+    RemoteAccess,
+    Advanced,
+}
+
+fn part_of(setting: &str) -> Part {
+    match setting {
+        _ if BASIC.contains(&setting) => Part::Basic,
+        _ if setting.starts_with("remote_") => Part::RemoteAccess,
+        _ => Part::Advanced,
+    }
+}
+
+async fn render_page(
+    view: &View,
+    app: &App,
+    input: &SettingValues,
+    error: &str,
+) -> Result<Response, ErrorPage> {
+    let general = view.caller.store(app)?.general_settings().await?;
+    let mut form = FormState::new(input.clone()).with_errors(error);
+    form.discard_secrets(&["agents_password"]);
+    let fields = |part: Part| {
+        html! {
+            @for setting in GENERAL_SETTINGS.iter().filter(|one| !super::service::is_backup_setting(one) && part_of(one.name) == part) {
+                @if setting.name == "timezone" {
+                    @let current = &general.monitoring.timezone;
+                    (form.setting_with(setting, current, |field| field.select(zone_options(current, "Each node's local time zone"))))
+                } @else { (form.setting(setting, &general)) }
+            }
+        }
+    };
+    let body = html! {
+        (breadcrumbs()) div.head { h1 { "General" } span.sub { "settings for all agents, on every node" } }
+        section.panel { form.pad method="post" action="/settings/general" {
+            (view.csrf())
+            (form.with_summary(&html! {
+                (fields(Part::Basic))
+                (form::advanced("Remote sessions", &fields(Part::RemoteAccess)))
+                (form::advanced("Advanced settings", &fields(Part::Advanced)))
+            }))
+            @if view.caller.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
+        } }
+    };
+    Ok(view.render("General", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render_page(&view, &app, &SettingValues::new(), "").await
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, expected) = form::changed_values(&input);
+    let change = SettingsUpdate { values: values.clone(), expected, ..SettingsUpdate::default() };
+    Ok(match save(&view.caller, &app, change).await {
+        Ok(result) => flash::redirect_after_save("/settings/general", &result),
+        Err(error) => {
+            (error.status, render_page(&view, &app, &values, &error.message).await?).into_response()
+        }
+    })
+}

@@ -1,0 +1,58 @@
+//! The page of the sign-in settings.
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_store::SettingsUpdate;
+use elpis_store::sign_in::{SIGN_IN_SETTINGS, SetSignIn};
+use maud::html;
+use std::sync::Arc;
+
+/// The heading before the first setting of each part of the form.
+const HEADINGS: [(&str, &str); 3] =
+    [("idle_timeout", "Sessions"), ("notice", "Sign-in page"), ("user_failures", "Lockout")];
+
+async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
+    let stored = view.caller.store(app)?.sign_in_settings().await?;
+    let fields = html! {
+        @for setting in SIGN_IN_SETTINGS {
+            @for (_, heading) in HEADINGS.iter().filter(|(first, _)| *first == setting.name) { h2 { (heading) } }
+            (form.setting(setting, &stored))
+        }
+    };
+    let body = html! {
+        (breadcrumbs())
+        div.head { h1 { "Sign-in" } span.sub { "shorter timeouts also apply to open sessions" } }
+        section.panel { form.pad method="post" action="/settings/sign-in" {
+            (form.with_summary(&fields))
+            (view.csrf())
+            @if view.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
+        } }
+    };
+    Ok(view.render("Sign-in", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render(&view, &app, &FormState::default()).await
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, expected) = form::changed_values(&input);
+    let command = SetSignIn(SettingsUpdate { expected, ..SettingsUpdate::new((), values.clone()) });
+    match view.caller.execute(&app, &command).await {
+        Ok(result) => Ok(flash::redirect_after_save("/settings/sign-in", &result)),
+        Err(error) => {
+            let form = FormState::new(values).with_errors(&error.message);
+            Ok((error.status, render(&view, &app, &form).await?).into_response())
+        }
+    }
+}

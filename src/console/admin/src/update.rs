@@ -1,0 +1,54 @@
+//! Cluster updates.
+
+pub(crate) mod api;
+pub mod download;
+pub(crate) mod page;
+pub mod service;
+
+use axum::extract::DefaultBodyLimit;
+use elpis_access::Permission::{ManageCluster, ViewSystem};
+use elpis_api::cluster::DownloadRequest;
+use elpis_api::node_documents::{UpdateImage, UpdateOptions, UpdatePlan};
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/cluster/update", &CONTROL, get(page::show))],
+    forms: &[
+        page!("/cluster/update/image", &IMAGE, post(page::submit_image).layer(DefaultBodyLimit::disable())),
+        page!(
+            "/cluster/update/fetch",
+            &FETCH,
+            post(page::submit_download).layer(DefaultBodyLimit::max(MAX_URL_FORM_BYTES))
+        ),
+        page!("/cluster/update/order", &CONTROL, post(page::submit_action)),
+    ],
+    menu: &[
+        MenuEntry::new(Menu::Cluster, 60, "/cluster/update", "Update"),
+        MenuEntry::new(Menu::Settings(Topic::System), 20, "/cluster/update", "Update")
+            .with_keywords(&["upgrade"])
+            .with_summary("rolling update, one node at a time"),
+    ],
+    manual: "how-to/upgrade",
+    ..Feature::EMPTY
+};
+
+operations! {
+    PLAN = op!("update plan", GET "/api/v1/update", ViewSystem, api::plan, NO_PARAMS, "Show what an update would do")
+        .response::<UpdatePlan>();
+    IMAGE = op!("update image", PUT "/api/v1/update/image", ManageCluster, api::upload, NO_PARAMS, "Upload an update image", false,
+        |route| route.layer(DefaultBodyLimit::disable()))
+        .binary_body().response::<UpdateImage>();
+    FETCH = op!("update fetch", POST "/api/v1/update/fetch", ManageCluster, api::download, NO_PARAMS,
+        "Download an update image to this node")
+        .body::<DownloadRequest>().response::<UpdateImage>();
+    CONTROL = op!("update order", POST "/api/v1/update/{order}", ManageCluster, api::action,
+        || vec![path("order", "Action: start or stop")], "Start or stop an update")
+        .body::<UpdateOptions>().response::<UpdatePlan>();
+}
+
+/// Maximum size of the form with an update image's URL, in bytes.
+const MAX_URL_FORM_BYTES: usize = 4096;

@@ -1,0 +1,54 @@
+//! API handlers for cluster updates.
+
+use super::service::{download_image, request_plan, unknown_action, upload_image};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_api::cluster::DownloadRequest;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, parse_body};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// `POST /api/v1/update/fetch {"url": "https://…/elpis-VERSION.iso"}`. Without a body, uses this machine's
+/// configured update URL.
+pub(crate) async fn download(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let DownloadRequest { url } =
+        if body.is_empty() { DownloadRequest::default() } else { parse_body(&body)? };
+    let url = url.or_else(|| app.config.update_url.clone()).ok_or_else(|| {
+        ApiError::bad_request(
+            "no URL was given and this machine has no default (elpis.updates=); send {\"url\": \
+             \"https://…\"}"
+                .to_owned(),
+        )
+    })?;
+    Ok(Json(download_image(&caller, &app, &url).await?).into_response())
+}
+
+pub(crate) async fn plan(_: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(Json(request_plan(&app).await?).into_response())
+}
+
+pub(crate) async fn upload(caller: Caller, State(app): State<Arc<App>>, body: Body) -> ApiResult {
+    Ok(Json(upload_image(&caller, &app, body).await?).into_response())
+}
+
+/// `POST /api/v1/update/start|stop`.
+pub(crate) async fn action(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(action): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let body: Value = if body.is_empty() { json!({}) } else { parse_body(&body)? };
+    let path = match action.as_str() {
+        "start" => "/v1/update/start",
+        "stop" => "/v1/update/stop",
+        other => return Err(unknown_action(other)),
+    };
+    Ok(Json(caller.cluster_command(&app, path, &body, &format!("update {action}")).await?).into_response())
+}

@@ -1,0 +1,46 @@
+//! An agent's Access tab: who can see the agent.
+
+use super::{access_page, report};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::access::{AgentViewer, Grant};
+use elpis_console_core::app::App;
+use elpis_console_core::lookup::find_agent;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use maud::html;
+use std::sync::Arc;
+
+pub(crate) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let row = find_agent(&view.caller.store(&app)?, &key, app.now()).await?;
+    let access = report::agent_access(&view.caller, &app, &row).await?;
+    let columns = vec![
+        Column::new("name", "Name", |user: &AgentViewer| user.name.clone())
+            .markup(|user| html! { a href=(access_page::url(&user.name)) { (user.name) } })
+            .primary(),
+        Column::new("full_name", "Full name", |user: &AgentViewer| user.full_name.clone()).hide_on_phone(),
+        Column::new("roles", "Roles", |user: &AgentViewer| Grant::describe(&user.grants)),
+    ];
+    let list = List::new("user", columns);
+    let page = list.paginate(&query, access.users);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (agent_tabs::header(&view, &row, "/access"))
+        section.panel {
+            header { h2 { "Who can see this agent" } }
+            (list.render(&view, &query, &page))
+            @if access.other_users > 0 {
+                p.pad { "Other users who can see it: " (access.other_users) ". They have roles outside the groups that you manage." }
+            }
+        }
+    };
+    Ok(view.render(&format!("Access · {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+}

@@ -1,0 +1,53 @@
+//! An agent's Logs tab.
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::lookup;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
+use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use elpis_store::agent_review::{LogFilter, LogLineRow};
+use maud::html;
+use std::sync::Arc;
+
+pub(super) async fn show(
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    query: ListQuery,
+    view: View,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let row = lookup::find_agent(&store, &key, view.now).await?;
+    let filter = LogFilter {
+        source: query.get("source").to_owned(),
+        search: query.search().to_owned(),
+        before: None,
+        limit: query.limit(),
+        offset: query.offset(),
+    };
+    let (rows, total) = store.agent_log_lines(row.agent.id, &filter).await?;
+    let page = ListPage { rows, total };
+    let columns = vec![
+        Column::new("", "Time", |row: &LogLineRow| view.export_time(row.timestamp))
+            .markup(|row| view.exact_time(row.timestamp)),
+        Column::new("", "Source", |row: &LogLineRow| row.source.clone()).class("name").markup(|row| {
+            html! { @if !row.source.is_empty() { a href=(query.url_with("source", &row.source)) { (row.source) } } }
+        }),
+        Column::new("", "Line", |row: &LogLineRow| row.line.clone()).class("text mono").markup(|row| html! { (row.line) }),
+    ];
+    let list = List::new("log line", columns)
+        .filters(html! { input type="text" name="source" value=(filter.source) placeholder="Any source" aria-label="Source" maxlength="100"; })
+        .empty(html! {
+            strong { "No log lines" } "Lines appear here when the agent's reports contain a " code { "log_module" } " section."
+        });
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (agent_tabs::header(&view, &row, "/logs"))
+        section.panel.event-list { (list.render(&view, &query, &page)) }
+    };
+    // A refresh would move the lines while they are being read.
+    Ok(view.render(&format!("Logs of {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+}

@@ -1,0 +1,140 @@
+//! Logic for network checks that the API and the pages share.
+
+use super::agent::{AgentIndex, MissingAgent};
+use super::default_names::{DefaultNames, omits_text, stored_checks};
+use crate::mibs::names::OidResolver;
+use elpis_api::checks::{AddCheckRequest, AddedCheck};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::time_input::ParseDuration;
+use elpis_monitor::check::definition;
+use elpis_monitor::setting::{apply_changes, module_settings};
+use elpis_monitor::time::Unit;
+use elpis_monitor::{Module, SettingValues, normalize_name};
+use elpis_store::{AddChecks, ModuleRow, NewCheck, ScopedStore};
+use std::collections::{BTreeMap, HashSet};
+
+/// Returns the check's target as `host`, or `host:port` if it has a port.
+pub fn target(row: &ModuleRow) -> String {
+    match &row.module.check {
+        Some(check) if check.port == 0 => check.target.clone(),
+        Some(check) if check.target.contains(':') => format!("[{}]:{}", check.target, check.port),
+        Some(check) => format!("{}:{}", check.target, check.port),
+        None => String::new(),
+    }
+}
+
+/// Parses the definition of a request, and applies its script and certificate authorities.
+pub(super) fn parse_request(request: &AddCheckRequest, interval_s: u32) -> Result<Module, String> {
+    let mut module = definition::parse(&request.check, request.name.as_deref(), interval_s)?;
+    let documents = [("script", &request.script), ("ca", &request.ca)];
+    let values: SettingValues =
+        documents.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text.clone()?))).collect();
+    apply_changes(module_settings(), &mut module, &values)?;
+    module.validate_check()?;
+    Ok(module)
+}
+
+/// Parses check requests and resolves their agents. The companions of URLs follow all requested checks, unless the agent already
+/// has a check of their name. Also returns the agents that do not exist, by name.
+pub(super) async fn parse_requests(
+    store: &ScopedStore,
+    requests: Vec<AddCheckRequest>,
+) -> Result<(Vec<NewCheck>, BTreeMap<String, MissingAgent>), ApiError> {
+    let is_bulk = requests.len() > 1;
+    let (agents, mut missing) = (AgentIndex::new(store.agent_names().await?), BTreeMap::new());
+    let (mut checks, mut unnamed) = (Vec::with_capacity(requests.len()), Vec::new());
+    let mut companions = Vec::new();
+    let mut oids = OidResolver::new(store);
+    for (number, mut request) in (1..).zip(requests) {
+        let interval_s =
+            request.interval_s.duration("interval_s", Unit::Seconds, 0..=definition::MAX_INTERVAL_S)?;
+        let resolved = oids.resolve_definition(&mut request.check).await?;
+        let module =
+            resolved.and_then(|()| parse_request(&request, interval_s.unwrap_or(0))).map_err(|why| {
+                ApiError::bad_request(if is_bulk { format!("check {number}: {why}") } else { why })
+            })?;
+        let is_named = request.agent.is_some();
+        let agent = agents.resolve_for(request.agent, &module)?;
+        if !agents.contains(&agent) {
+            // Searching all agents for each check of a bulk request would take too long.
+            let absent = agents.missing(&agent, is_named && (!is_bulk || request.existing_agent));
+            if request.existing_agent {
+                return Err(absent.not_found());
+            }
+            missing.insert(agent.clone(), absent);
+        }
+        if request.name.is_none() && omits_text(&module) {
+            unnamed.push((checks.len(), agent.clone()));
+        }
+        companions.extend(
+            definition::companions(&request.check, &module).into_iter().map(|one| (agent.clone(), one)),
+        );
+        checks.push(NewCheck { agent: Some(agent), module });
+    }
+    if !(unnamed.is_empty() && companions.is_empty()) {
+        let stored = stored_checks(store).await?;
+        let mut names = DefaultNames::new(&stored);
+        for (index, agent) in unnamed {
+            names.assign(&agent, &mut checks[index].module);
+        }
+        let requested =
+            checks.iter().filter_map(|new| Some((new.agent.clone()?, normalize_name(&new.module.name))));
+        let mut used: HashSet<_> = requested.chain(stored.into_keys()).collect();
+        companions.retain(|(agent, module)| used.insert((agent.clone(), normalize_name(&module.name))));
+        checks.extend(companions.into_iter().map(|(agent, module)| NewCheck { agent: Some(agent), module }));
+    }
+    Ok((checks, missing))
+}
+
+/// Returns the name of the agent for a check, and the notice to show after creating that agent; empty if it exists.
+pub(crate) async fn resolve_agent(
+    store: &ScopedStore,
+    key: Option<String>,
+    module: &Module,
+) -> Result<(String, String), ApiError> {
+    let (agents, is_named) = (AgentIndex::new(store.agent_names().await?), key.is_some());
+    let name = agents.resolve_for(key, module)?;
+    let notice = (!agents.contains(&name)).then(|| agents.missing(&name, is_named).created_notice());
+    Ok((name, notice.unwrap_or_default()))
+}
+
+/// Adds a check. If the agent already has a check of that name, it is left unchanged.
+pub(crate) async fn add_one(
+    caller: &Caller,
+    app: &App,
+    request: AddCheckRequest,
+) -> Result<AddedCheck, ApiError> {
+    let store = caller.store(app)?;
+    let (check, missing) = parse_requests(&store, vec![request]).await?;
+    let added = insert_checks(caller, app, &check).await?;
+    let (module, new) =
+        added.first().ok_or_else(|| ApiError::internal("the database did not add the check; try again"))?;
+    let agent = store.resolve_agent(&format!("id:{}", module.agent), app.now()).await?;
+    let agent = agent.map_or_else(|| module.agent.to_string(), |row| row.agent.name);
+    let notice = missing.values().next().map(MissingAgent::created_notice).unwrap_or_default();
+    Ok(AddedCheck {
+        id: module.id.0,
+        agent,
+        name: module.name.clone(),
+        new: *new,
+        also_added: added.iter().skip(1).map(|(module, _)| module.name.clone()).collect(),
+        agent_created: !missing.is_empty(),
+        notice,
+    })
+}
+
+/// Adds checks in batches and returns each stored module with `true` if it is new. After an error, the
+/// batches already committed remain; repeating the whole request is safe.
+pub(crate) async fn insert_checks(
+    caller: &Caller,
+    app: &App,
+    checks: &[NewCheck],
+) -> Result<Vec<(Module, bool)>, ApiError> {
+    let mut stored = Vec::with_capacity(checks.len());
+    for batch in checks.chunks(AddChecks::MAX_CHECKS) {
+        stored.extend(caller.execute(app, &AddChecks(batch)).await?.output);
+    }
+    Ok(stored)
+}

@@ -1,0 +1,160 @@
+//! Runs a check once without saving it.
+//!
+//! The console runs the test itself, with the network server's prober and limits. Both services have the same network
+//! access and no capabilities: ICMP uses unprivileged ping sockets.
+
+use super::service::parse_requests;
+use axum::http::StatusCode;
+use elpis_api::checks::{AddCheckRequest, CheckTest, TestCheckRequest};
+use elpis_console_admin::pinning;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_monitor::check::plugin;
+use elpis_monitor::format::ellipsize;
+use elpis_monitor::{
+    Agent, Context, GlobalSettings, Module, ModuleState, Reading, Status, ValueKind, format_with_precision,
+    parse_number, process,
+};
+use elpis_probe::{Limits, Outcome, ProbeResult, Prober};
+use elpis_store::credentials::referenced_names;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+/// Maximum number of concurrent test runs of checks.
+const MAX_CHECK_TESTS: usize = 4;
+
+struct TestPermits(Arc<Semaphore>);
+
+impl Default for TestPermits {
+    fn default() -> TestPermits {
+        TestPermits(Arc::new(Semaphore::new(MAX_CHECK_TESTS)))
+    }
+}
+
+/// Longer than a check with the default settings takes to fail: two attempts of 20 seconds.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum length of a value or an error, in characters.
+const MAX_TEXT_LEN: usize = 1000;
+
+pub(super) async fn run(
+    caller: &Caller,
+    app: &App,
+    request: TestCheckRequest,
+) -> Result<CheckTest, ApiError> {
+    let TestCheckRequest { check, agent, script, ca } = request;
+    let request = AddCheckRequest { check, agent, script, ca, ..AddCheckRequest::default() };
+    let (checks, missing) = parse_requests(&caller.store(app)?, vec![request]).await?;
+    let parsed = checks.first().and_then(|new| Some((new, new.module.check.as_ref()?)));
+    let (new, check) = parsed.ok_or_else(|| ApiError::bad_request("only network checks can be tested"))?;
+    let _permit = acquire_permit(app)?;
+    // The text to send and the SNMP community may be credentials, so they are not recorded.
+    let port = if check.port == 0 { String::new() } else { format!(" port {}", check.port) };
+    let mut description = format!("tested {} on {}{port}", new.module.module_type.name(), check.target);
+    if !check.parameter("plugin").is_empty() {
+        description += &format!(" with the plugin {}", check.parameter("plugin"));
+    }
+    description.extend(referenced_names(check).iter().map(|name| format!(" with the credential {name}")));
+    let name = new.agent.clone().unwrap_or_default();
+    let stored = caller.store(app)?.resolve_agent(&name, app.now()).await?;
+    let agent = stored.map_or_else(|| Agent { name, ..Agent::default() }, |row| row.agent);
+    let target = if check.target == "auto" { &agent.address } else { &check.target };
+    let mut resolved = caller.store(app)?.credentials_of(check).await?.resolve(check, target);
+    plugin::add_macros(&mut resolved, &agent, &new.module);
+    caller.audit_local_change(app, &description).await?;
+
+    // No lease is needed, because the result is not recorded.
+    let prober =
+        Prober::new(Limits::default(), Arc::new(|| true)).with_plugin_socket(app.plugin_socket.clone());
+    let started = Instant::now();
+    let probe = Box::pin(prober.run(&resolved, new.module.module_type, target));
+    let result = match timeout(TEST_TIMEOUT, probe).await {
+        Ok(ProbeResult { outcome: Outcome::Data(raw), note, details, .. }) => {
+            let status = details.and_then(|details| new.module.plugin_status(details.status, &raw));
+            evaluate(&new.module, raw, status, &note, app.now())
+        }
+        Ok(ProbeResult { outcome: Outcome::Error(why), .. }) => without_value(&why),
+        Ok(ProbeResult { outcome: Outcome::Cancelled, .. }) => {
+            without_value("the test was cancelled; try again")
+        }
+        Err(_) => without_value(&format!(
+            "the test was stopped after {} s without a result; use fewer retries to test this check",
+            TEST_TIMEOUT.as_secs()
+        )),
+    };
+    let duration_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let node = app.node.get().await.ok().and_then(|status| {
+        status.nodes.iter().find(|node| Some(node.id) == status.node).map(|node| node.name.clone())
+    });
+    let (node, agent) = (node.unwrap_or_default(), new.agent.clone().unwrap_or_default());
+    let store = caller.store(app)?;
+    let pin_warning = Box::pin(pinning::service::test_run_warning(&store, &agent, &node, app.now())).await?;
+    Ok(CheckTest {
+        duration_ms,
+        node,
+        agent,
+        pin_warning: pin_warning.unwrap_or_default(),
+        agent_exists: missing.is_empty(),
+        notice: missing.values().next().map(|agent| agent.advance_notice()).unwrap_or_default(),
+        ..result
+    })
+}
+
+/// Takes one of the node's permits for contacting a target on a user's request.
+pub(crate) fn acquire_permit(app: &App) -> Result<OwnedSemaphorePermit, ApiError> {
+    app.state::<TestPermits>().0.clone().try_acquire_owned().map_err(|_| {
+        let text = format!("{MAX_CHECK_TESTS} tests are already running on this node; try again in a minute");
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
+    })
+}
+
+fn without_value(why: &str) -> CheckTest {
+    let error = ellipsize(why, MAX_TEXT_LEN);
+    CheckTest {
+        status: Status::Unknown.as_str().to_owned(),
+        summary: error.clone(),
+        error,
+        ..CheckTest::default()
+    }
+}
+
+/// Evaluates a probe's value as the data server evaluates a check's first result. `note` says why a target is down.
+fn evaluate(module: &Module, raw: String, given_status: Option<Status>, note: &str, now: i64) -> CheckTest {
+    if module.module_type.kind() == ValueKind::Rate && parse_number(&raw).is_some() {
+        let value = ellipsize(raw.trim(), MAX_TEXT_LEN);
+        let summary = format!("the counter is at {value}; a rate needs two runs");
+        return CheckTest {
+            status: Status::Normal.as_str().to_owned(),
+            value: Some(value),
+            summary,
+            ..CheckTest::default()
+        };
+    }
+    let settings = GlobalSettings::default();
+    let context = Context { now, local_offset_s: 0, mute: true, settings: &settings };
+    let reading = Reading { time: now, raw, given_status };
+    let state = process(&Agent::default(), module, &ModuleState::default(), &reading, &context).state;
+    match state.status {
+        Status::NotInit | Status::Unknown if state.last_error.is_empty() => {
+            without_value("the response has no value")
+        }
+        Status::NotInit | Status::Unknown => without_value(&state.last_error),
+        status => {
+            let (error, shown) = (ellipsize(note, MAX_TEXT_LEN), module.format_value(&state.data));
+            let value = match module.is_text() {
+                true => ellipsize(&state.data, MAX_TEXT_LEN),
+                false => format_with_precision(&state.data, 5),
+            };
+            let summary = if error.is_empty() { shown } else { format!("{shown}: {error}") };
+            CheckTest {
+                status: status.as_str().to_owned(),
+                value: Some(value),
+                error,
+                summary,
+                ..CheckTest::default()
+            }
+        }
+    }
+}

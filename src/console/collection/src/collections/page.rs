@@ -1,0 +1,285 @@
+//! The Collections page and its forms.
+
+use super::api::state_name;
+use super::{REJECT, UPLOAD, service};
+use axum::extract::multipart::MultipartError;
+use axum::extract::{Multipart, Path, State};
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
+use elpis_api::collections::CollectionFileQuery;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::{EmptyForm, check_csrf};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::deletion_dialog::DeletionDialog;
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
+use elpis_monitor::SettingValues;
+use elpis_monitor::format::format_size;
+use elpis_store::agent_config::{
+    ApprovalPolicy, ApproveCollectionFile, DeleteCollectionFile, SetCollectionApproval, StoredFile,
+    UploadCollectionFile,
+};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const PAGE: &str = "/collections";
+const SHORT_HASH_CHARS: usize = 16;
+
+fn file_url(collection: &str, name: &str) -> String {
+    format!("{PAGE}/{}/files/{}", url_encode(collection), url_encode(name))
+}
+
+fn may_manage(view: &View) -> bool {
+    view.caller.may_in_all_groups(&UPLOAD)
+}
+
+fn actions(view: &View, file: &StoredFile) -> Markup {
+    let url = file_url(&file.collection, &file.name);
+    let subject = html! { span.vh { " " (state_name(file)) " " (file.collection) "/" (file.name) } };
+    html! {
+        a.button href={(url) @if file.is_pending { "?pending=true" }} download { "Download" (subject) }
+        @if file.is_pending {
+            form method="post" action={(url) "/approve"} {
+                (view.csrf()) input type="hidden" name="sha256" value=(file.sha256);
+                button.button disabled[!view.writable] { "Approve" (subject) }
+            }
+            form method="post" action={(url) "/reject"} { (view.csrf()) button.button disabled[!view.writable] { "Reject" (subject) } }
+        } @else {
+            a.button href={(url) "/delete"} data-dialog { "Delete…" (subject) }
+        }
+    }
+}
+
+fn columns(view: &View) -> Vec<Column<'_, StoredFile>> {
+    let mut columns = vec![
+        Column::new("state", "Status", |file: &StoredFile| state_name(file).to_owned())
+            .markup(|file| labelled_badge(if file.is_pending { "warning" } else { "normal" }, state_name(file))),
+        Column::new("name", "File", |file: &StoredFile| format!("{}/{}", file.collection, file.name)).primary().markup(|file| html! {
+            (file.collection) "/" (file.name)
+            span.under-line { (format_size(f64::from(file.size))) " · used by " (count_of(file.agents, "agent")) }
+        }),
+        Column::new("sha256", "SHA-256", |file: &StoredFile| file.sha256.clone()).markup(|file| html! {
+            span.mono title=(file.sha256) { (file.sha256.chars().take(SHORT_HASH_CHARS).collect::<String>()) "…" }
+        }),
+        Column::new("uploader", "Uploaded by", |file: &StoredFile| file.uploader.clone()).markup(move |file| html! {
+            span.phone-label { "Uploaded by " } (file.uploader)
+            span.under-line { (view.timestamp(file.uploaded_at)) @if !file.approver.is_empty() { " · approved by " (file.approver) } }
+        }),
+    ];
+    if may_manage(view) {
+        columns.push(Column::actions(move |file: &StoredFile| actions(view, file)));
+    }
+    columns
+}
+
+/// An upload that was refused, for showing its form again.
+struct RefusedUpload {
+    collection: String,
+    reason: String,
+}
+
+fn upload_panel(view: &View, refused: Option<&RefusedUpload>) -> Markup {
+    let mut form = FormState::default();
+    form.set("collection", refused.map_or("", |upload| upload.collection.as_str()));
+    html! { section.panel.form-panel {
+        header { h2 { "Upload a file" } }
+        form.pad method="post" action=(PAGE) enctype="multipart/form-data" {
+            (view.csrf())
+            @if let Some(upload) = refused { p.note.bad role="alert" { strong { "Nothing was uploaded: " } (upload.reason) } }
+            (form.field("collection", "Collection").hint("An existing or a new name: letters, digits, _ and -.").required().text())
+            div.field {
+                label for="config-upload" { "File, up to " (MAX_FILE_BYTES >> 20) " MiB" }
+                input #config-upload type="file" name="file" required;
+            }
+            div.tools { button.button.main disabled[!view.writable] { "Upload" } }
+        }
+    } }
+}
+
+fn approval_panel(view: &View, policy: &ApprovalPolicy) -> Markup {
+    let requester = &policy.disable_requested_by;
+    let button = |required: &str, label: &str| {
+        html! {
+            button.button name="required" value=(required) disabled[!view.writable] { (label) }
+        }
+    };
+    html! { section.panel.form-panel {
+        header { h2 { "Approval" } }
+        div.pad {
+            p {
+                @if policy.is_required { "Agents receive an uploaded file only after another user has approved it. Switching this off takes two users." }
+                @else { "Agents receive an uploaded file without approval." }
+            }
+            @if !requester.is_empty() { p.note { (requester) " has asked to switch approval off. Another user must confirm." } }
+            @if may_manage(view) { form.tools method="post" action="/collections/approval" {
+                (view.csrf())
+                @if !policy.is_required { (button("yes", "Require approval")) }
+                @else if requester.is_empty() { (button("no", "Ask to switch approval off")) }
+                @else {
+                    @if requester != view.caller.name() { (button("no", "Switch approval off")) }
+                    (button("yes", "Keep approval"))
+                }
+            } }
+        }
+    } }
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    render(&view, &app, &query, None).await
+}
+
+async fn render(
+    view: &View,
+    app: &App,
+    query: &ListQuery,
+    refused: Option<&RefusedUpload>,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(app)?;
+    let (files, policy) = (store.collection_files().await?, store.collection_policy().await?);
+    let list = List::new("file", columns(view)).empty(html! {
+        strong { "No collections" }
+        "An agent installs a collection's files when its remote configuration has the line " code { "file_collection NAME" } "."
+    });
+    let page = list.paginate(query, files);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head { h1 { "Collections" } span.sub { "plugins and other files for agents" } }
+        @if may_manage(view) { (upload_panel(view, refused)) }
+        (approval_panel(view, &policy))
+        section.panel.stacked-list { (list.render(view, query, &page)) }
+    };
+    Ok(view.render("Collections", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn upload(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+    form: Multipart,
+) -> Result<Response, ErrorPage> {
+    let mut collection = String::new();
+    match store_upload(&view, &app, form, &mut collection).await {
+        Ok(text) => Ok(flash::redirect_with_text(&view, PAGE, text)),
+        Err(error) if matches!(error.status, StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE) => {
+            let refused = RefusedUpload { collection, reason: error.message.clone() };
+            Ok((error.status, render(&view, &app, &query, Some(&refused)).await?).into_response())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Stores the submitted file, and returns the confirmation. Sets `collection` as soon as it has been read.
+async fn store_upload(
+    view: &View,
+    app: &App,
+    mut form: Multipart,
+    collection: &mut String,
+) -> Result<&'static str, ApiError> {
+    let invalid = |error: MultipartError| {
+        let text = format!(
+            "cannot read the upload ({error}); choose a file of at most {} MiB",
+            MAX_FILE_BYTES >> 20
+        );
+        ApiError::new(error.status(), text)
+    };
+    let (mut token, mut name, mut content) = (String::new(), String::new(), Vec::new());
+    while let Some(field) = form.next_field().await.map_err(invalid)? {
+        match field.name() {
+            Some("csrf") => token = field.text().await.map_err(invalid)?,
+            Some("collection") => *collection = field.text().await.map_err(invalid)?.trim().to_owned(),
+            Some("file") => {
+                name = field.file_name().unwrap_or_default().to_owned();
+                content = field.bytes().await.map_err(invalid)?.to_vec();
+            }
+            _ => {}
+        }
+    }
+    check_csrf(&view.person, &token)?;
+    let uploader = view.caller.name().to_owned();
+    let command = UploadCollectionFile { collection: collection.clone(), name, content, uploader };
+    Ok(match view.caller.execute(app, &command).await?.output.is_pending {
+        true => "Uploaded. Another user must approve the file.",
+        false => "Uploaded. Agents that use the collection fetch it within one interval.",
+    })
+}
+
+pub(super) async fn download(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+    Query(query): Query<CollectionFileQuery>,
+) -> Result<Response, ErrorPage> {
+    let content = view.caller.store(&app)?.collection_content(&collection, &name, query.pending).await?;
+    let disposition = format!("attachment; filename=\"{}\"", name.trim_end());
+    let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)];
+    Ok((headers, content).into_response())
+}
+
+pub(super) async fn approve(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let sha256 = input.get("sha256").cloned().unwrap_or_default();
+    let command = ApproveCollectionFile { collection, name, sha256, approver: view.caller.name().to_owned() };
+    view.caller.execute(&app, &command).await?;
+    Ok(flash::redirect_with_text(
+        &view,
+        PAGE,
+        "Approved. Agents that use the collection fetch it within one interval.",
+    ))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+) -> Result<Response, ErrorPage> {
+    let usage = service::usage(&view.caller, &app, &collection, &name).await?;
+    let effect =
+        if usage.agents > 0 { " Agents will remove it, and modules that need it will fail." } else { "" };
+    let dialog = DeletionDialog {
+        title: &format!("Delete {collection}/{name}?"),
+        consequence: &format!("This file is used by {}.{effect}", usage.describe()),
+        button: "Delete file",
+        action: &format!("{}/delete", file_url(&collection, &name)),
+        back: PAGE,
+    };
+    Ok(dialog.render(&view, "Settings"))
+}
+
+/// Deletes the active or the pending file, depending on the operation.
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    let command = DeleteCollectionFile { collection, name, is_pending: view.caller.performs(&REJECT) };
+    view.caller.execute_delete(&app, &command).await?;
+    Ok(flash::redirect_with(PAGE, "deleted"))
+}
+
+pub(super) async fn set_approval(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let is_required = input.get("required").is_none_or(|value| value != "no");
+    let command = SetCollectionApproval { is_required, user: view.caller.name().to_owned() };
+    Ok(flash::redirect_after_save(PAGE, &view.caller.execute(&app, &command).await?))
+}

@@ -1,0 +1,80 @@
+//! The list of discovery tasks.
+
+use super::{NAV_ENTRY, page_url, scan_button, service};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::discovery::DiscoveryTask;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const REFRESH_S: u32 = 5;
+
+pub(super) fn status_badge(task: &DiscoveryTask) -> Markup {
+    match task.status.as_str() {
+        "idle" => labelled_badge("not_init", "not scanned"),
+        "running" => labelled_badge("not_init", &format!("scanning, {} %", task.percent)),
+        "completed" => labelled_badge("normal", "completed"),
+        status @ ("failed" | "stalled") => labelled_badge("critical", status),
+        status @ ("cancelled" | "paused") => labelled_badge("warning", status),
+        status => labelled_badge("not_init", status),
+    }
+}
+
+fn count_column<'a>(
+    key: &'static str,
+    label: &'static str,
+    count: fn(&DiscoveryTask) -> u32,
+) -> Column<'a, DiscoveryTask> {
+    Column::new(key, label, move |row: &DiscoveryTask| count(row).to_string())
+        .rank(move |row| count(row).into())
+        .markup(move |row| html! { span.phone-label { (label) } (count(row)) })
+        .numeric()
+}
+
+fn list(view: &View) -> List<'_, DiscoveryTask> {
+    let last_scan = |row: &DiscoveryTask| row.finished_at.unwrap_or(0);
+    let columns = vec![
+        Column::new("id", "ID", |row: &DiscoveryTask| row.id.to_string())
+            .rank(|row| row.id.into())
+            .class("muted")
+            .hide_on_phone(),
+        Column::new("name", "Name", |row: &DiscoveryTask| row.name.clone())
+            .primary()
+            .class("reason")
+            .markup(|row| html! { a href=(page_url(&row.name)) { (row.name) } }),
+        Column::new("status", "Status", |row: &DiscoveryTask| row.status.clone()).markup(status_badge),
+        Column::new("network", "Network", |row: &DiscoveryTask| row.network.clone()).class("reason"),
+        Column::new("group", "Group", |row: &DiscoveryTask| row.group.clone()).hide_when_narrow(),
+        count_column("new", "New", |row| row.new),
+        count_column("monitored", "Monitored", |row| row.accepted + row.monitored),
+        count_column("gone", "Gone", |row| row.gone),
+        Column::new("last", "Last scan", move |row: &DiscoveryTask| view.export_time(last_scan(row)))
+            .rank(last_scan)
+            .markup(|row| html! { @if let Some(at) = row.finished_at { (view.timestamp(at)) } })
+            .hide_on_phone(),
+    ];
+    let empty = html! { strong { "No discovery tasks" } "A task scans a network, and proposes agents and checks for its hosts." };
+    List::new("task", columns).empty(empty)
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let list = list(&view);
+    let page = list.paginate(&query, service::list(&app, &view.caller).await?);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } }
+        div.head { h1 { "Discovery" } div.tools.end { (scan_button(&view)) } }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Discovery", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+}

@@ -1,0 +1,71 @@
+//! Installation and enrollment of agents: tokens, identities, and the HTTPS API that enrolled agents use.
+
+mod agent_api;
+mod api;
+mod identity_pages;
+mod install_page;
+mod installer;
+pub(crate) mod recent_commands;
+mod service;
+mod token_pages;
+
+pub use identity_pages::identity_line;
+pub(crate) use service::is_overdue;
+
+use elpis_access::Permission::{EnrollAgents, View};
+use elpis_api::common::{Changes, Deleted, PageQuery};
+use elpis_api::enrollment::{
+    AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, IdentityQuery, NewEnrollmentToken,
+};
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/agents/install", &CREATE_TOKEN, get(install_page::show)),
+        page!("/agents/tokens", &LIST_TOKENS, get(token_pages::list)),
+        page!("/agents/tokens/{id}", &LIST_TOKENS, get(token_pages::show)),
+        page!("/agents/identities", &LIST_IDENTITIES, get(identity_pages::list)),
+        page!("/agents/identities/{name}/revoke", &REVOKE_IDENTITY, get(identity_pages::confirm_revocation)),
+        page!("/agents/identities/{name}/delete", &DELETE_IDENTITY, get(identity_pages::confirm_deletion)),
+    ],
+    forms: &[
+        page!("/agents/install", &CREATE_TOKEN, post(install_page::submit)),
+        page!("/agents/tokens/{id}/revoke", &REVOKE_TOKEN, post(token_pages::revoke)),
+        page!("/agents/identities/{name}/revoke", &REVOKE_IDENTITY, post(identity_pages::revoke)),
+        page!("/agents/identities/{name}/delete", &DELETE_IDENTITY, post(identity_pages::delete)),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 40, "/agents/identities", "Agent identities")
+        .with_summary("enrolled agents and enrollment tokens")],
+    manual: "how-to/install-agent",
+    public_routes: agent_api::routes,
+    ..Feature::EMPTY
+};
+
+fn name_in_path() -> Vec<Field> {
+    vec![path("name", "Agent name, exactly as it was enrolled")]
+}
+
+operations! {
+    LIST_TOKENS = op!("agent token list", GET "/api/v1/enrollment/tokens", View, api::list_tokens, NO_PARAMS,
+        "List the enrollment tokens, without their secrets")
+        .query::<PageQuery>().response::<Vec<EnrollmentToken>>();
+    CREATE_TOKEN = op!("agent token create", POST "/api/v1/enrollment/tokens", EnrollAgents, api::create_token, NO_PARAMS,
+        "Create an enrollment token, and return the command that installs an agent with it")
+        .body::<NewEnrollmentToken>().response::<CreatedEnrollmentToken>();
+    REVOKE_TOKEN = op!("agent token revoke", POST "/api/v1/enrollment/tokens/{id}/revoke", EnrollAgents, api::revoke_token,
+        || vec![path("id", "Token ID")], "Revoke an enrollment token; the agents that it has enrolled are not affected")
+        .response::<Changes>();
+    LIST_IDENTITIES = op!("agent identity list", GET "/api/v1/enrollment/identities", View, api::list_identities, NO_PARAMS,
+        "List the identities of enrolled agents")
+        .query::<IdentityQuery>().response::<Vec<AgentIdentity>>();
+    REVOKE_IDENTITY = op!("agent identity revoke", POST "/api/v1/enrollment/identities/{name}/revoke", EnrollAgents,
+        api::revoke_identity, name_in_path, "Revoke an agent's identity; all reports in its name are refused until it enrolls again")
+        .response::<Changes>();
+    DELETE_IDENTITY = op!("agent identity delete", DELETE "/api/v1/enrollment/identities/{name}", EnrollAgents,
+        api::delete_identity, name_in_path, "Delete an agent's identity; unsigned reports in its name are accepted again")
+        .response::<Deleted>();
+}

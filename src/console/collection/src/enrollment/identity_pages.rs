@@ -1,0 +1,187 @@
+//! The list of agent identities, with the actions that revoke and delete one.
+
+use super::service;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::enrollment::AgentIdentity;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
+use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
+use elpis_reports::labels::group_label;
+use elpis_store::enrollment::{DeleteIdentity, IdentityFilter, RevokeIdentity};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const PATH: &str = "/agents/identities";
+
+/// Returns the class and the label of an identity's status.
+fn status(identity: &AgentIdentity) -> (&'static str, &str) {
+    match (identity.state.as_str(), identity.last_report) {
+        ("active", Some(_)) if identity.reporting => ("normal", "reporting"),
+        ("active", Some(_)) => ("unknown", "not reporting"),
+        ("active", None) => ("not_init", "no data yet"),
+        (state, _) => ("critical", state),
+    }
+}
+
+pub(super) fn state_badge(identity: &AgentIdentity) -> Markup {
+    let (class, label) = status(identity);
+    labelled_badge(class, label)
+}
+
+pub(super) fn agent_link(identity: &AgentIdentity) -> Markup {
+    html! { @if let Some(id) = identity.agent_id { a href={"/agents/id:" (id)} { (identity.name) } } @else { (identity.name) } }
+}
+
+/// Renders, as inline content, whether the reports of the agent with this name are verified.
+pub async fn identity_line(view: &View, app: &App, name: &str) -> Result<Markup, ApiError> {
+    let url = format!("{PATH}?q={}", url_encode(name));
+    Ok(match view.caller.store(app)?.identity(name).await? {
+        None => html! { "Not enrolled; the sender of its reports is not verified" },
+        Some(identity) if identity.is_revoked => {
+            html! { a href=(url) { "Revoked" } "; its reports are refused" }
+        }
+        Some(identity) => html! {
+            a href=(url) { "Enrolled" } "; only its signed reports are accepted. Last check-in "
+            (view.relative_time(identity.last_check_in)) " ago"
+        },
+    })
+}
+
+/// The database sorts and pages this list, so its columns have no sort keys.
+fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, AgentIdentity>> {
+    let time = move |at: i64| view.format_time(at, "%Y-%m-%d %H:%M %Z");
+    let mut columns = vec![
+        Column::new("", "Status", |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
+            (state_badge(one))
+            @if let Some(at) = one.last_report { span.under-line { "last report " (view.relative_time(at)) " ago" } }
+        }),
+        Column::new("", "Agent", |one: &AgentIdentity| one.name.clone()).primary().markup(agent_link),
+        Column::new("", "Group", |one: &AgentIdentity| group_label(&one.group).to_owned()).hide_on_phone(),
+        Column::new("", "Program", |one: &AgentIdentity| format!("{} {}", one.version, one.platform)),
+        Column::new("", "Last check-in", move |one: &AgentIdentity| time(one.last_check_in)).markup(move |one| {
+            html! { span.phone-label { "Last check-in " } span.nowrap { (view.relative_time(one.last_check_in)) " ago" } }
+        }),
+        Column::new("", "Certificate expires", move |one: &AgentIdentity| time(one.certificate_expires)).hide_when_narrow(),
+    ];
+    if view.may(&super::CREATE_TOKEN) {
+        columns.push(Column::actions(move |one: &AgentIdentity| {
+            if !service::may_manage(&view.caller, enrollable, &one.group) {
+                return html! {};
+            }
+            let path = format!("{PATH}/{}", url_encode(&one.name));
+            html! {
+                @if one.state == "active" { a.button href={(path) "/revoke"} data-dialog { "Revoke…" span.vh { " " (one.name) } } }
+                a.button href={(path) "/delete"} data-dialog { "Delete…" span.vh { " " (one.name) } }
+            }
+        }));
+    }
+    columns
+}
+
+pub(super) async fn list(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let token = match query.get("token") {
+        "" => 0,
+        id => id.parse().map_err(|_| ApiError::bad_request("The token must be given by its ID."))?,
+    };
+    let filter = IdentityFilter {
+        token,
+        search: query.search().to_owned(),
+        limit: query.limit(),
+        offset: query.offset(),
+    };
+    let (rows, total) = service::identities(&view.caller, &app, &filter).await?;
+    let enrollable = service::enrollable_groups(&view.caller, &app).await?;
+    let list = List::new("enrolled agent", columns(&view, &enrollable)).filters(query.hidden("token")).empty(html! {
+        strong { "No enrolled agents" }
+        "An enrolled agent has its own key and signs its reports, so that nobody else can send data in its name."
+    });
+    let page = ListPage { rows, total };
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head {
+            h1 { "Agent identities" } span.sub { "the keys of enrolled agents" }
+            div.tools.end {
+                a.button href="/agents/tokens" { "Tokens" }
+                @if view.may(&super::CREATE_TOKEN) { a.button.main href="/agents/install" { "Install agent" } }
+            }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Agent identities", "Agents", &LiveUpdate::Refresh(10), &body))
+}
+
+async fn confirm(
+    view: &View,
+    app: &App,
+    name: &str,
+    verb: &str,
+    consequence: &str,
+) -> Result<Response, ErrorPage> {
+    if view.caller.store(app)?.identity(name).await?.is_none() {
+        return Err(ApiError::not_found(format!("No agent named {name:?} is enrolled.")).into());
+    }
+    let title = format!("{verb} the identity of {name}?");
+    let body = html! {
+        form.panel.sheet method="post" action={(PATH) "/" (url_encode(name)) "/" (verb.to_lowercase())} aria-labelledby="sheet-title" {
+            header { h1 #sheet-title { (title) } }
+            div.pad {
+                (view.csrf())
+                p { (consequence) " The agent's stored data remains." }
+                div.tools {
+                    button.button.danger disabled[!view.writable] { (verb) " identity" }
+                    a.button.quiet href=(PATH) data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn confirm_revocation(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let consequence = "All reports in this name will be refused until a machine enrolls with it again.";
+    confirm(&view, &app, &name, "Revoke", consequence).await
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let consequence = "Its key will stop working, and unsigned reports in this name will be accepted again.";
+    confirm(&view, &app, &name, "Delete", consequence).await
+}
+
+pub(super) async fn revoke(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute(&app, &RevokeIdentity(name)).await?;
+    Ok(flash::redirect_with_text(&view, PATH, "Identity revoked."))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute_delete(&app, &DeleteIdentity(name)).await?;
+    Ok(flash::redirect_with(PATH, "deleted"))
+}

@@ -1,0 +1,112 @@
+//! The Install page: the form that creates a token and its command.
+
+use super::recent_commands::RecentCommands;
+use super::{installer, service};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_api::enrollment::NewEnrollmentToken;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::redirect;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::ErrorPage;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_monitor::SettingValues;
+use elpis_reports::labels::group_label;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// Renders the download links, and names the packages that this node lacks.
+pub(super) async fn package_list(app: &App) -> Markup {
+    let (available, missing) = installer::packages(app).await;
+    html! {
+        @if !available.is_empty() {
+            ul { @for name in available { li { a href={(installer::PACKAGES_PREFIX) (name)} download { (name) } } } }
+        }
+        @if !missing.is_empty() {
+            p {
+                strong { "Missing on this node: " } (missing.join(", ")) ". The command cannot install these. Build them with "
+                code { "make agent" } " and install them manually."
+            }
+        }
+    }
+}
+
+async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
+    let groups = super::service::enrollable_groups(&view.caller, app).await?;
+    let groups = groups.iter().map(|group| (group.as_str(), group_label(group)));
+    let packages = package_list(app).await;
+    let body = html! {
+        div.head {
+            h1 { "Install an agent" } span.sub { "one command for a Linux machine" }
+            div.tools.end { a.button href="/agents/tokens" { "Tokens" } a.button href="/agents/identities" { "Identities" } }
+        }
+        section.panel { form.pad method="post" action="/agents/install" {
+            (view.csrf())
+            (form.with_summary(&html! {
+                (form.field("group", "Group").hint("New agents are created in this group. An existing agent must already be in it.").select(groups))
+                (form.field("uses", "Machines").hint("How many agents the command can enroll.").required().number())
+                (form.field("expires", "Valid for").hint("Enrolled agents keep working after the command expires.").duration())
+                (form.field("server", "Cluster address").hint("The host name or IP address at which the machines reach this console, optionally with :PORT.").required().text())
+                (form::advanced("More options", &html! {
+                    (form.field("names", "Agent names").hint("Enroll only names that match this pattern, such as web-*. Leave empty for any name.").text())
+                    (form.field("description", "Description").hint("Shown in the list of tokens.").text())
+                }))
+            }))
+            div.tools {
+                button.button.main disabled[!view.writable] { "Create command" }
+                a.button.quiet href="/agents" { "Cancel" }
+            }
+        } }
+        section.panel.follows { header { h2 { "Packages" } } div.pad { (packages) } }
+    };
+    Ok(view.render("Install an agent", "Agents", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    let mut form = FormState::default();
+    form.set("group", "Unknown");
+    form.set("uses", "1");
+    form.set("server", service::default_server(&app));
+    form.set_duration("expires", service::DEFAULT_LIFETIME_S);
+    render(&view, &app, &form).await
+}
+
+fn parse(form: &FormState) -> Result<NewEnrollmentToken, ApiError> {
+    let uses = form
+        .get("uses")
+        .trim()
+        .parse()
+        .map_err(|_| ApiError::bad_request("uses: enter a number of machines"))?;
+    Ok(NewEnrollmentToken {
+        description: form.get("description").to_owned(),
+        group: form.get("group").to_owned(),
+        names: form.get("names").to_owned(),
+        uses: Some(uses),
+        expires: Some(form.duration_text("expires")).into(),
+        server: form.get("server").to_owned(),
+    })
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let form = FormState::new(input);
+    let created = match parse(&form) {
+        Ok(request) => service::create_token(&view.caller, &app, request).await,
+        Err(error) => Err(error),
+    };
+    match created {
+        Ok(created) => {
+            let page = format!("/agents/tokens/{}", created.id);
+            app.state::<RecentCommands>().add(view.caller.name(), created, app.now());
+            Ok(redirect(&page))
+        }
+        Err(error) => {
+            Ok((error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response())
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The page of an export target, with the actions that test, pause and delete it.
+
+use super::list_page::{REFRESH_S, format_lag, state_badge, target_path};
+use super::service;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::export::ExportTarget;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
+use elpis_monitor::format::format_size;
+use elpis_monitor::time::format_duration;
+use elpis_store::DeleteExportTarget;
+use elpis_store::export::ExportTarget as Settings;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+pub(super) fn breadcrumbs() -> Markup {
+    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href="/export" { "Export" } } }
+}
+
+fn actions(view: &View, settings: &Settings) -> Markup {
+    let path = target_path(&settings.name);
+    let (action, label) = if settings.paused { ("resume", "Resume") } else { ("pause", "Pause") };
+    html! { div.tools.end {
+        form method="post" action={(path) "/test"} { (view.csrf()) button.button { "Test" } }
+        form method="post" action={(path) "/" (action)} { (view.csrf()) button.button disabled[!view.writable] { (label) } }
+        a.button href={(path) "/edit"} { "Edit" }
+        a.button href={(path) "/delete"} data-dialog { "Delete…" }
+    } }
+}
+
+fn status(view: &View, target: &ExportTarget) -> Markup {
+    let ago = |at: i64| html! { @if at == 0 { "never" } @else { (view.relative_time(at)) " ago" } };
+    let message =
+        |text: &str, at: i64| html! { @if at == 0 { "none" } @else { (ago(at)) ": " (with_code(text)) } };
+    let lost = |count: u64, why: &str| html! { (count) @if count > 0 { span.under-line { (why) } } };
+    html! { dl.facts.pad {
+        dt { "Status" } dd { (state_badge(target)) " " (with_code(&target.problem)) }
+        dt { "Lag" } dd { (format_lag(target)) }
+        dt { "Queue" } dd { (count_of(target.queued, "sample")) ", " (format_size(target.queued_bytes as f64)) }
+        dt { "Sent" } dd { (target.sent) @if target.last_sent > 0 { ", most recently " (ago(target.last_sent)) } }
+        dt { "Refused" } dd { (lost(target.refused, "The target will never accept them.")) }
+        dt { "Dropped" } dd { (lost(target.dropped, "The queue was too large or too old.")) }
+        dt { "Skipped" } dd { (lost(target.skipped, "The protocol cannot carry them, or their module was deleted.")) }
+        dt { "Last error" } dd { (message(&target.last_error, target.last_error_at)) }
+        dt { "Last refusal" } dd { (message(&target.last_refusal, target.last_refusal_at)) }
+        @if !target.node.is_empty() { dt { "Sent by node" } dd { (target.node) } }
+    } }
+}
+
+fn selection(settings: &Settings) -> Markup {
+    html! { dl.facts.pad {
+        @for (label, list) in [("Groups", &settings.groups), ("Agents", &settings.agents), ("Modules", &settings.modules)] {
+            dt { (label) } dd { @if list.is_empty() { "all" } @else { (list) } }
+        }
+        dt { "Queue limits" } dd { (settings.max_size_mib) " MiB, " (format_duration(settings.max_age_s)) }
+    } }
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let row = service::find(&view.caller, &app, &name).await?;
+    let target = service::describe(&row, &app);
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { (target.name) } span.sub { (target.protocol) " · " (target.address) }
+            @if view.caller.may(&super::SET) { (actions(&view, &row.target)) }
+        }
+        section.panel { header { h2 { "Delivery" } } (status(&view, &target)) }
+        section.panel { header { h2 { "Exported modules" } } (selection(&row.target)) }
+    };
+    Ok(view.render(
+        &format!("Export target {}", target.name),
+        "Settings",
+        &LiveUpdate::Refresh(REFRESH_S),
+        &body,
+    ))
+}
+
+pub(super) async fn test(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    let test = service::test(&view.caller, &app, &name).await?;
+    let (title, class) =
+        if test.reachable { ("The target works", "normal") } else { ("The test failed", "critical") };
+    let body = html! {
+        section.panel.sheet {
+            header { h1 { (title) } }
+            div.pad {
+                p { (labelled_badge(class, &name)) } p { "Node " (test.node) ": " (with_code(&test.summary)) "." }
+                div.tools {
+                    a.button.main href=(target_path(&name)) { "Back to the target" }
+                    a.button href={(target_path(&name)) "/edit"} { "Edit" }
+                }
+            }
+        }
+    };
+    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn set_paused<const PAUSED: bool>(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute(&app, &service::pause_command(&name, PAUSED)).await?;
+    let text = if PAUSED {
+        "Paused. Samples are queued, but not sent."
+    } else {
+        "Resumed. The queue is being sent."
+    };
+    Ok(flash::redirect_with_text(&view, &target_path(&name), text))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let row = service::find(&view.caller, &app, &name).await?;
+    let (title, path) =
+        (format!("Delete the export target {}?", row.target.name), target_path(&row.target.name));
+    let body = html! {
+        form.panel.sheet method="post" action={(path) "/delete"} aria-labelledby="sheet-title" {
+            header { h1 #sheet-title { (title) } }
+            div.pad {
+                (view.csrf())
+                p {
+                    "Samples will no longer be sent to " (row.target.destination.address) "."
+                    @if row.status.queued > 0 { " Its queue of " (count_of(row.status.queued, "sample")) " will be deleted." }
+                }
+                div.tools {
+                    button.button.danger disabled[!view.writable] { "Delete target" }
+                    a.button.quiet href=(path) data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute_delete(&app, &DeleteExportTarget(name)).await?;
+    Ok(flash::redirect_with("/export", "deleted"))
+}

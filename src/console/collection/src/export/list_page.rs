@@ -1,0 +1,92 @@
+//! The list of export targets.
+
+use super::service;
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::export::ExportTarget;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
+use elpis_monitor::time::format_duration;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+pub(super) const REFRESH_S: u32 = 3;
+
+pub(super) fn target_path(name: &str) -> String {
+    format!("/export/{}", url_encode(name))
+}
+
+pub(super) fn state_badge(target: &ExportTarget) -> Markup {
+    let class = match target.state.as_str() {
+        "active" => "normal",
+        "behind" => "warning",
+        "failing" => "critical",
+        "paused" | "waiting" => "not_init",
+        _ => "unknown",
+    };
+    labelled_badge(class, &target.state)
+}
+
+pub(super) fn format_lag(target: &ExportTarget) -> String {
+    match target.lag_s {
+        0 => "none".to_owned(),
+        seconds => format_duration(u32::try_from(seconds).unwrap_or(u32::MAX)),
+    }
+}
+
+fn count_column<'a>(
+    key: &'static str,
+    label: &'static str,
+    count: fn(&ExportTarget) -> u64,
+) -> Column<'a, ExportTarget> {
+    Column::new(key, label, move |target: &ExportTarget| count(target).to_string())
+        .rank(move |target| count(target).cast_signed())
+        .markup(move |target| html! { span.phone-label { (label) " " } (count(target)) })
+}
+
+fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
+    vec![
+        Column::new("state", "Status", |target: &ExportTarget| target.state.clone()).markup(state_badge),
+        Column::new("name", "Target", |target: &ExportTarget| target.name.clone()).primary().markup(|target| {
+            html! { a href=(target_path(&target.name)) { (target.name) } span.under-line { (target.protocol) " · " (target.address) } }
+        }),
+        Column::new("lag_s", "Lag", |target: &ExportTarget| target.lag_s.to_string())
+            .rank(|target| target.lag_s.cast_signed())
+            .markup(|target| html! { span.phone-label { "Lag " } span.nowrap { (format_lag(target)) } }),
+        count_column("queued", "Queued", |target| target.queued),
+        count_column("sent", "Sent", |target| target.sent).hide_when_narrow(),
+        count_column("refused", "Refused", |target| target.refused).hide_when_narrow(),
+        count_column("dropped", "Dropped", |target| target.dropped).hide_when_narrow(),
+        Column::new("problem", "Problem", |target: &ExportTarget| target.problem.clone())
+            .class("reason")
+            .markup(|target| with_code(&target.problem)),
+    ]
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let targets = service::list(&view.caller, &app).await?;
+    let list = List::new("target", columns()).empty(html! {
+        strong { "No export targets" }
+        "An export target gets every sample of the modules that you select: Prometheus, InfluxDB, or another Elpis or Pandora FMS server."
+    });
+    let page = list.paginate(&query, targets);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { "Export" } span.sub { "samples sent to other servers" }
+            @if view.caller.may(&super::ADD) { div.tools.end { a.button.main href="/export/new" { "Add target" } } }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Export", "Settings", &LiveUpdate::Refresh(REFRESH_S), &body))
+}

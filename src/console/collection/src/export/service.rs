@@ -1,0 +1,110 @@
+//! Logic for export targets that the API, the pages and configuration files share.
+
+use elpis_api::export::{self as api, ExportTest};
+use elpis_console_admin::update::service::outbound_settings;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_export::Sender;
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::{FieldType, format_bool};
+use elpis_store::export::{ExportHealth, ExportTargetRow};
+use elpis_store::{CommandResult, EXPORT_SETTINGS, SaveExportTarget, StoreError, find_export_target};
+use elpis_tls::outbound::OutboundSettings;
+use std::time::Duration;
+
+/// Maximum duration of a test. It is below the command line's timeout.
+const TEST_TIMEOUT: Duration = Duration::from_secs(25);
+
+pub(super) const PROTOCOL_REQUIRED: &str = "protocol: specify prometheus, influxdb1, influxdb2 or tentacle";
+
+pub(super) fn describe(row: &ExportTargetRow, app: &App) -> api::ExportTarget {
+    let (ExportTargetRow { target, status }, now) = (row, app.now());
+    let health = row.health(&app.link.welcome().cluster, now);
+    let (state, problem) = match health {
+        ExportHealth::Unknown if status.updated_at == 0 => {
+            ("unknown", "the export job has not picked up this target yet")
+        }
+        ExportHealth::Unknown => ("unknown", row.problem(health)),
+        ExportHealth::Paused => ("paused", ""),
+        ExportHealth::Restored => ("restored", row.problem(health)),
+        ExportHealth::Failing | ExportHealth::Refusing => ("failing", row.problem(health)),
+        ExportHealth::Behind => ("behind", row.problem(health)),
+        ExportHealth::Waiting => (
+            "waiting",
+            "no samples have been sent yet; if this lasts, check the target's groups, agents and modules",
+        ),
+        ExportHealth::Active => ("active", ""),
+    };
+    let readable =
+        EXPORT_SETTINGS.iter().filter(|one| one.field_type != FieldType::Secret && (one.applies_to)(target));
+    api::ExportTarget {
+        name: target.name.clone(),
+        protocol: target.destination.protocol.name().to_owned(),
+        address: target.destination.address.clone(),
+        state: state.to_owned(),
+        problem: problem.to_owned(),
+        lag_s: row.lag_s(now),
+        queued: status.queued,
+        queued_bytes: status.queued_bytes,
+        sent: status.sent,
+        refused: status.refused,
+        dropped: status.dropped,
+        skipped: status.skipped,
+        last_sent: status.last_sent,
+        last_error: status.last_error.clone(),
+        last_error_at: status.last_error_at,
+        last_refusal: status.last_refusal.clone(),
+        last_refusal_at: status.last_refusal_at,
+        node: status.node.clone(),
+        settings: readable.map(|setting| (setting.name.to_owned(), (setting.get)(target))).collect(),
+    }
+}
+
+pub(super) async fn list(caller: &Caller, app: &App) -> Result<Vec<api::ExportTarget>, ApiError> {
+    Ok(caller.store(app)?.export_targets().await?.iter().map(|row| describe(row, app)).collect())
+}
+
+pub(super) async fn find(caller: &Caller, app: &App, name: &str) -> Result<ExportTargetRow, ApiError> {
+    Ok(find_export_target(&caller.store(app)?.export_targets().await?, name)?.clone())
+}
+
+/// Fails unless the command is valid and a sender can use its URL and certificates, which the store cannot check.
+pub(super) async fn validate(command: &SaveExportTarget, rows: &[ExportTargetRow]) -> Result<(), ApiError> {
+    let destination = command.preview(rows)?.0.destination;
+    Sender::new(destination, OutboundSettings::default()).await.map(drop).map_err(ApiError::bad_request)
+}
+
+pub(super) async fn save(
+    caller: &Caller,
+    app: &App,
+    command: &SaveExportTarget,
+) -> Result<CommandResult<()>, ApiError> {
+    let rows = caller.store(app)?.export_targets().await?;
+    validate(command, &rows).await?;
+    Box::pin(caller.execute(app, command)).await
+}
+
+pub(super) fn pause_command(name: &str, paused: bool) -> SaveExportTarget {
+    SaveExportTarget::new(name, SettingValues::from([("paused".to_owned(), format_bool(paused))]), false)
+}
+
+/// Connects to a target from this node.
+pub(super) async fn test(caller: &Caller, app: &App, name: &str) -> Result<ExportTest, ApiError> {
+    let target = find(caller, app, name).await?.target;
+    let destination = target.readable_destination().map_err(StoreError::Conflict)?;
+    let outbound = outbound_settings(Box::pin(caller.delivery(app)).await?);
+    let sender = Sender::new(destination, outbound).await.map_err(StoreError::Conflict)?;
+    caller
+        .audit_local_change(app, &format!("tested the export target {} with its credentials", target.name))
+        .await?;
+    let (reachable, summary) = match tokio::time::timeout(TEST_TIMEOUT, sender.test()).await {
+        Ok(Ok(summary)) => (true, summary),
+        Ok(Err(error)) => (false, error.message),
+        Err(_) => (
+            false,
+            format!("no response within {} s; check the address and the firewall", TEST_TIMEOUT.as_secs()),
+        ),
+    };
+    Ok(ExportTest { reachable, summary, node: app.link.welcome().name.clone() })
+}

@@ -1,0 +1,37 @@
+//! Console features for how data gets in and out: enrollment, checks, discovery, policies, sync and export.
+#![forbid(unsafe_code)]
+#![allow(missing_debug_implementations)] // only the console uses these types
+
+pub mod admission;
+mod agent_config;
+mod agent_inventory;
+pub mod checks;
+mod collections;
+pub mod discovery;
+pub mod enrollment;
+mod export;
+pub mod mibs;
+pub mod policies;
+mod run_history;
+mod snmp;
+mod sync;
+mod templates;
+
+use elpis_console_core::feature::Feature;
+
+pub static FEATURES: &[&Feature] = &[
+    &admission::FEATURE,
+    &agent_config::FEATURE,
+    &agent_inventory::FEATURE,
+    &checks::FEATURE,
+    &collections::FEATURE,
+    &discovery::FEATURE,
+    &enrollment::FEATURE,
+    &export::FEATURE,
+    &mibs::FEATURE,
+    &policies::FEATURE,
+    &run_history::FEATURE,
+    &snmp::FEATURE,
+    &sync::FEATURE,
+    &templates::FEATURE,
+];

@@ -1,0 +1,68 @@
+//! API handlers for MIB files.
+
+use super::{index, service};
+use axum::extract::{Path, State};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::mibs::{MibContent, OidQuery};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body};
+use elpis_console_core::http::paging::page_response;
+use elpis_console_core::http::query::Query;
+use elpis_store::mibs::{DeleteMibFile, SaveMibFiles};
+use std::sync::Arc;
+
+pub(super) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(page): Query<PageQuery>,
+) -> ApiResult {
+    Ok(page_response(&service::list(&caller, &app).await?, page))
+}
+
+pub(super) async fn add(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let MibContent { content } = parse_body(&body)?;
+    let content = STANDARD.decode(content).map_err(|_| {
+        ApiError::bad_request("content: expected Base64 with padding and without line breaks")
+    })?;
+    let (files, errors) = service::validate(vec![(name, content)]).await?;
+    if !errors.is_empty() {
+        return Err(ApiError::bad_request(errors.concat()));
+    }
+    Ok(json_response(&command_changes(&caller.execute(&app, &SaveMibFiles(files)).await?)))
+}
+
+pub(super) async fn download(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> ApiResult {
+    Ok(json_response(&MibContent { content: STANDARD.encode(caller.store(&app)?.mib_content(&name).await?) }))
+}
+
+pub(super) async fn delete(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> ApiResult {
+    caller.execute_delete(&app, &DeleteMibFile(name.clone())).await?;
+    Ok(json_response(&Deleted { deleted: name }))
+}
+
+pub(super) async fn lookup(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<OidQuery>,
+) -> ApiResult {
+    let index = index(&caller, &app).await?;
+    Ok(json_response(&service::look_up(&index, &query.oid).map_err(ApiError::bad_request)?))
+}

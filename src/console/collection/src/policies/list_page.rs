@@ -1,0 +1,92 @@
+//! The list of policies.
+
+use super::{ADD, ADD_PAGE, NAV_ENTRY, link, link_list, service};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::policies::{PolicyItemCounts, PolicySummary};
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, badge, ellipsize, labelled_badge};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const REFRESH_S: u32 = 15;
+
+/// Renders the state of a policy or of one of its items.
+pub(super) fn item_badge(state: &str) -> Markup {
+    let status = match state {
+        "applied" => "normal",
+        "failed" => "critical",
+        "incomplete" | "conflict" => "warning",
+        "paused" | "overridden" => "held",
+        _ => "not_init",
+    };
+    labelled_badge(status, state)
+}
+
+/// Renders the worst status of a policy's agents.
+pub(super) fn status_badge(policy: &PolicySummary) -> Markup {
+    if policy.agent_count == 0 { labelled_badge("not_init", "no agents") } else { badge(&policy.status) }
+}
+
+/// Formats the counts of the items that differ from their templates, such as `2 failed, 1 overridden`.
+pub(super) fn format_exceptions(items: &PolicyItemCounts) -> String {
+    let counts = [
+        (items.failed, "failed"),
+        (items.conflicts, "in conflict"),
+        (items.overridden, "overridden"),
+        (items.retired, "retired"),
+        (items.deleted, "deleted"),
+    ];
+    let parts =
+        counts.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+fn list() -> List<'static, PolicySummary> {
+    let columns = vec![
+        Column::new("name", "Name", |row: &PolicySummary| row.name.clone()).primary().class("reason").markup(|row| link(&row.name)),
+        Column::new("status", "Worst status", |row: &PolicySummary| row.status.clone()).markup(status_badge),
+        Column::new("agents", "Agents", |row: &PolicySummary| row.agent_count.to_string())
+            .rank(|row| row.agent_count.into())
+            .numeric()
+            .markup(|row| html! { span.phone-label { "Agents" } (row.agent_count) }),
+        Column::new("templates", "Templates", |row: &PolicySummary| row.template_names.join(", "))
+            .class("reason")
+            .markup(|row| link_list(&row.template_names, super::template_links::link)),
+        Column::new("state", "State", |row: &PolicySummary| row.state.clone()).class("reason").markup(|row| html! {
+            (item_badge(&row.state))
+            small { @if row.error.is_empty() { (format_exceptions(&row.items)) } @else { (ellipsize(&row.error, 200)) } }
+        }),
+    ];
+    List::new("policy", columns).empty(html! {
+        strong { "No policies" }
+        "A policy applies " a href=(super::template_links::PAGE) { "templates" } " to agents, including those that are added later."
+    })
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let rows = view.caller.store(&app)?.policies().await?;
+    let list = list();
+    let page = list.paginate(&query, rows.iter().map(service::summarize).collect());
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { "Policies" }
+            div.tools.end {
+                a.button href=(super::template_links::PAGE) { "Templates" }
+                @if view.may(&ADD) { a.button href=(ADD_PAGE) { "Add a policy" } }
+            }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Policies", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+}

@@ -1,0 +1,49 @@
+//! API handlers that browse a device and add its checks.
+
+use super::service;
+use axum::extract::State;
+use bytes::Bytes;
+use elpis_api::snmp::AddOfferedChecksRequest;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, json_response, parse_body};
+use elpis_console_core::http::time_input::ParseDuration;
+use elpis_monitor::alert::matches_wildcard;
+use elpis_monitor::check::definition::MAX_INTERVAL_S;
+use elpis_monitor::time::Unit;
+use elpis_store::AddChecks;
+use std::sync::Arc;
+
+pub(super) async fn browse(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let template = service::parse_device(&parse_body(&body)?).map_err(ApiError::bad_request)?;
+    Ok(json_response(&service::browse(&caller, &app, template).await?.describe()))
+}
+
+pub(super) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let AddOfferedChecksRequest { device, names, recommended, agent, interval_s } = parse_body(&body)?;
+    let interval_s = interval_s.duration("interval_s", Unit::Seconds, 0..=MAX_INTERVAL_S)?.unwrap_or(0);
+    if names.len() > AddChecks::MAX_CHECKS || (names.is_empty() && !recommended) {
+        let text = format!("specify 1 to {} names, or ask for the recommended checks", AddChecks::MAX_CHECKS);
+        return Err(ApiError::bad_request(text));
+    }
+    let template = service::parse_device(&device).map_err(ApiError::bad_request)?;
+    let device = service::browse(&caller, &app, template).await?;
+    let mut is_selected: Vec<bool> =
+        device.offers.iter().map(|offer| recommended && offer.is_recommended).collect();
+    for pattern in &names {
+        let mut is_found = false;
+        for (offer, is_selected) in device.offers.iter().zip(&mut is_selected) {
+            if matches_wildcard(pattern, &offer.name) {
+                (*is_selected, is_found) = (true, true);
+            }
+        }
+        if !is_found {
+            let text = format!(
+                "the device offers no check named {pattern:?}, so none was added; browse it for names"
+            );
+            return Err(ApiError::bad_request(text));
+        }
+    }
+    Ok(json_response(&service::add(&caller, &app, &device, &is_selected, agent, interval_s).await?))
+}

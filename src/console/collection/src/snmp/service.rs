@@ -1,0 +1,138 @@
+//! Logic for browsing devices that the API and the page share. As with a test run, the console contacts the device itself.
+
+use super::offers::{self, Offer};
+use crate::checks::service::{insert_checks, resolve_agent};
+use crate::checks::test_run::acquire_permit;
+use elpis_api::snmp::{AddedOfferedChecks, BrowsedDevice, SnmpDevice};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_monitor::check::definition::{self, parse_host_port};
+use elpis_monitor::setting::{apply_changes, module_settings};
+use elpis_monitor::{Check, Module, SettingValues};
+use elpis_probe::{Limits, ProbeRequest, Prober};
+use elpis_store::credentials::referenced_names;
+use elpis_store::{AddChecks, NewCheck};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Timeout for all walks of a device.
+const BROWSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum number of offered checks. A form with all of them selected must fit the limit for forms.
+const MAX_OFFERS: usize = 5_000;
+/// Maximum number of failed walks that are reported. After a timeout, all remaining ones fail.
+const MAX_WARNINGS: usize = 3;
+
+/// A device that has been browsed.
+pub(super) struct Device {
+    /// A check with the device's address and credentials.
+    pub(super) template: Module,
+    pub(super) name: String,
+    pub(super) description: String,
+    pub(super) offers: Vec<Offer>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Device {
+    pub(super) fn describe(&self) -> BrowsedDevice {
+        BrowsedDevice {
+            name: self.name.clone(),
+            description: self.description.clone(),
+            checks: self.offers.iter().map(Offer::describe).collect(),
+            warnings: self.warnings.clone(),
+        }
+    }
+
+    pub(super) fn host(&self) -> &str {
+        self.template.check.as_ref().map_or("", |check| &check.target)
+    }
+}
+
+/// Returns a check with a device's address and credentials. Each line of an error starts with the name of its field.
+pub(super) fn parse_device(device: &SnmpDevice) -> Result<Module, String> {
+    let (host, port) = parse_host_port(device.target.trim()).map_err(|why| format!("target: {why}"))?;
+    let mut module = definition::parse("snmp host 1.3.6", None, 0)?;
+    module.check = module.check.map(|check| Check { target: host, port: port.unwrap_or(0), ..check });
+    let has_only_user = device.snmp_version.is_empty() && !device.snmp_user.is_empty();
+    let values = [
+        ("snmp_version", if has_only_user { "3" } else { device.snmp_version.as_str() }),
+        ("community", device.community.0.as_str()),
+        ("snmp_user", device.snmp_user.as_str()),
+        ("auth_protocol", device.auth_protocol.as_str()),
+        ("auth_password", device.auth_password.0.as_str()),
+        ("priv_protocol", device.priv_protocol.as_str()),
+        ("priv_password", device.priv_password.0.as_str()),
+        ("context", device.context.as_str()),
+        ("timeout", device.timeout.as_str()),
+    ];
+    let given = values.into_iter().filter(|(_, value)| !value.is_empty());
+    let values: SettingValues = given.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    apply_changes(module_settings(), &mut module, &values)?;
+    module.validate_check()?;
+    Ok(module)
+}
+
+pub(super) async fn browse(caller: &Caller, app: &App, template: Module) -> Result<Device, ApiError> {
+    let check = template.check.as_ref().ok_or_else(|| ApiError::internal("the device has no address"))?;
+    let _permit = acquire_permit(app)?;
+    let port = if check.port == 0 { String::new() } else { format!(" port {}", check.port) };
+    let mut description = format!("browsed the SNMP device {}{port}", check.target);
+    description.extend(referenced_names(check).iter().map(|name| format!(" with the credential {name}")));
+    let resolved = caller.store(app)?.credentials_of(check).await?.resolve(check, &check.target);
+    caller.audit_local_change(app, &description).await?;
+
+    // No lease is needed, because no sample is recorded.
+    let (prober, roots) = (Prober::new(Limits::default(), Arc::new(|| true)), offers::roots());
+    let request = ProbeRequest { check: &resolved, kind: template.module_type, target: &check.target };
+    let walk =
+        Box::pin(prober.walk_snmp(request, &roots, BROWSE_TIMEOUT)).await.map_err(ApiError::bad_request)?;
+    let (mut offers, (name, description)) = (offers::offer_checks(&walk), offers::identify(&walk));
+    let mut warnings = walk.errors;
+    if warnings.len() > MAX_WARNINGS {
+        let others = warnings.split_off(MAX_WARNINGS).len();
+        warnings.push(format!("further columns that could not be read: {others}"));
+    }
+    if offers.len() > MAX_OFFERS {
+        warnings.push(format!("only the first {MAX_OFFERS} of {} checks are listed", offers.len()));
+        offers.truncate(MAX_OFFERS);
+    }
+    Ok(Device { template, name, description, offers, warnings })
+}
+
+/// Adds the offered checks for which `is_selected` is true, in one transaction.
+pub(super) async fn add(
+    caller: &Caller,
+    app: &App,
+    device: &Device,
+    is_selected: &[bool],
+    agent: Option<String>,
+    interval_s: u32,
+) -> Result<AddedOfferedChecks, ApiError> {
+    let selected: Vec<&Offer> = device
+        .offers
+        .iter()
+        .zip(is_selected)
+        .filter_map(|(offer, is_selected)| is_selected.then_some(offer))
+        .collect();
+    if !(1..=AddChecks::MAX_CHECKS).contains(&selected.len()) {
+        let text = format!(
+            "{} checks are selected; select 1 to {} at a time",
+            selected.len(),
+            AddChecks::MAX_CHECKS
+        );
+        return Err(ApiError::bad_request(text));
+    }
+    let (agent, notice) = resolve_agent(&caller.store(app)?, agent, &device.template).await?;
+    let mut checks = Vec::with_capacity(selected.len());
+    for offer in selected {
+        let module = offer
+            .to_module(&device.template)
+            .map_err(|why| ApiError::bad_request(format!("{}: {why}", offer.name)))?;
+        checks.push(NewCheck { agent: Some(agent.clone()), module: Module { interval_s, ..module } });
+    }
+    let stored = insert_checks(caller, app, &checks).await?;
+    let created: Vec<String> =
+        stored.into_iter().filter_map(|(module, is_new)| is_new.then_some(module.name)).collect();
+    let unchanged = checks.len() - created.len();
+    Ok(AddedOfferedChecks { agent, created, unchanged, notice, warnings: device.warnings.clone() })
+}

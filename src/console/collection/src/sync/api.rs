@@ -1,0 +1,60 @@
+//! API handlers for sync remotes.
+
+use super::service;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_api::common::{Deleted, PageQuery};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body, parse_settings};
+use elpis_console_core::http::paging::page_response;
+use elpis_console_core::http::query::Query;
+use elpis_monitor::SettingValues;
+use elpis_store::{DeleteSyncRemote, SaveSyncRemote};
+use std::sync::Arc;
+
+fn parse_values(body: &Bytes) -> Result<SettingValues, ApiError> {
+    Ok(parse_settings(&parse_body(body)?)?.into_iter().map(service::without_prefix).collect())
+}
+
+pub(super) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(page): Query<PageQuery>,
+) -> ApiResult {
+    let rows = caller.store(&app)?.sync_remotes().await?;
+    Ok(page_response(&rows.iter().map(|row| service::describe(row, app.now())).collect::<Vec<_>>(), page))
+}
+
+pub(super) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let mut values = parse_values(&body)?;
+    let name = values.remove("name").unwrap_or_default();
+    let added = service::save(&caller, &app, &SaveSyncRemote::new(&name, values, true)).await?;
+    Ok((StatusCode::CREATED, json_response(&command_changes(&added))).into_response())
+}
+
+pub(super) async fn set(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let command = SaveSyncRemote::new(&name, parse_values(&body)?, false);
+    Ok(json_response(&command_changes(&service::save(&caller, &app, &command).await?)))
+}
+
+pub(super) async fn test(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> ApiResult {
+    Ok(json_response(&service::test(&caller, &app, &name).await?))
+}
+
+pub(super) async fn delete(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> ApiResult {
+    caller.execute_delete(&app, &DeleteSyncRemote(name.clone())).await?;
+    Ok(json_response(&Deleted { deleted: name }))
+}

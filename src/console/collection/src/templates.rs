@@ -1,0 +1,73 @@
+//! Templates: named sets of checks, thresholds and alert rules, which [policies](super::policies) apply to agents.
+
+mod api;
+mod config;
+mod detail_page;
+mod editor_page;
+mod list_page;
+mod service;
+
+use crate::policies::template_links::PAGE;
+use elpis_access::Permission::{EditChecks, View};
+use elpis_api::common::{Changes, Deleted, PageQuery};
+use elpis_api::policies::ChangesWithPreview;
+use elpis_api::templates::{CopyTemplateRequest, SaveTemplateRequest, TemplateDetail, TemplateSummary};
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use maud::{Markup, html};
+
+/// Not below [`PAGE`], where it would hide a template of the same name.
+const ADD_PAGE: &str = "/add-template";
+const NAV_ENTRY: &str = "Settings";
+
+pub(super) static FEATURE: Feature = Feature {
+    config: config::SECTIONS,
+    operations: OPERATIONS,
+    pages: &[
+        page!("/templates", &LIST, get(list_page::show)),
+        page!("/add-template", &ADD, get(editor_page::new)),
+        page!("/templates/{name}", &SHOW, get(detail_page::show)),
+        page!("/templates/{name}/edit", &SET, get(editor_page::edit)),
+        page!("/templates/{name}/delete", &DELETE, get(detail_page::confirm_deletion)),
+    ],
+    forms: &[
+        page!("/add-template", &ADD, post(editor_page::add)),
+        page!("/templates/{name}/edit", &SET, post(editor_page::set)),
+        page!("/templates/{name}/delete", &DELETE, post(detail_page::delete)),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 12, PAGE, "Templates")
+        .with_summary("reusable sets of checks, thresholds and alert rules")],
+    manual: "how-to/templates",
+    ..Feature::EMPTY
+};
+
+fn breadcrumbs() -> Markup {
+    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(PAGE) { "Templates" } } }
+}
+
+fn name_in_path() -> Vec<Field> {
+    vec![path("name", "Name of the template")]
+}
+
+operations! {
+    LIST = op!("template list", GET "/api/v1/templates", View, api::list, NO_PARAMS,
+        "List the shipped and custom templates")
+        .query::<PageQuery>().response::<Vec<TemplateSummary>>();
+    SHOW = op!("template show", GET "/api/v1/templates/{name}", View, api::show, name_in_path,
+        "Show a template with its definition and variables")
+        .response::<TemplateDetail>();
+    ADD = op!("template add", POST "/api/v1/templates", EditChecks, api::add, NO_PARAMS,
+        "Add a template")
+        .body::<SaveTemplateRequest>().response::<ChangesWithPreview>();
+    SET = op!("template set", PATCH "/api/v1/templates/{name}", EditChecks, api::set, name_in_path,
+        "Change a template, and with it the agents of its policies")
+        .body::<SaveTemplateRequest>().response::<ChangesWithPreview>();
+    COPY = op!("template copy", POST "/api/v1/templates/{name}/copy", EditChecks, api::copy, name_in_path,
+        "Copy a template under a new name")
+        .body::<CopyTemplateRequest>().response::<Changes>();
+    DELETE = op!("template delete", DELETE "/api/v1/templates/{name}", EditChecks, api::delete, name_in_path,
+        "Delete a template that no policy uses")
+        .response::<Deleted>();
+}

@@ -1,0 +1,177 @@
+//! The page of one template, and its deletion.
+
+use super::list_page::origin_label;
+use super::{ADD, ADD_PAGE, NAV_ENTRY, SET, breadcrumbs, service};
+use crate::policies;
+use crate::policies::template_links::{PAGE, page_url};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::deletion_dialog::DeletionDialog;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_monitor::setting::compat::current_name;
+use elpis_store::templates::DeleteTemplate;
+use elpis_templates::{CheckItem, Table, Template, Values};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const THRESHOLDS: [(&str, &str); 2] = [("warning", "Warning"), ("critical", "Critical")];
+
+/// Formats settings or conditions as `name: value; name: value`.
+fn format_pairs<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
+    let pairs = pairs.into_iter().map(|(name, value)| format!("{}: {value}", current_name(name)));
+    pairs.collect::<Vec<_>>().join("; ")
+}
+
+fn item_row(name: &str, definition: &Markup, settings: &Values, reason: &str) -> Markup {
+    let others =
+        format_pairs(settings.iter().filter(|(name, _)| THRESHOLDS.iter().all(|(key, _)| key != name)));
+    html! { tr {
+        td.name { (name) (definition) @if !others.is_empty() { small { (others) } } }
+        @for (key, label) in THRESHOLDS {
+            td { @if let Some(range) = settings.get(key) { span.phone-label { (label) } span.mono { (range) } } }
+        }
+        td { (reason) }
+    } }
+}
+
+fn check_row(check: &CheckItem) -> Markup {
+    let definition = html! {
+        small.mono { (check.check) }
+        @if !check.filter.is_empty() { small { "Only where " (format_pairs(&check.filter)) } }
+    };
+    item_row(&check.name, &definition, &check.settings, &check.reason)
+}
+
+/// Renders a panel with a table, or nothing if there are no rows.
+fn panel(title: &str, note: &str, headings: &[&str], rows: &[Markup]) -> Markup {
+    html! { @if !rows.is_empty() { section.panel.stacked-list.template-items {
+        header { h2 { (title) } }
+        @if !note.is_empty() { p.pad.muted { (note) } }
+        table {
+            thead { tr { @for heading in headings { th { (heading) } } } }
+            tbody { @for row in rows { (row) } }
+        }
+    } } }
+}
+
+fn item_panel(title: &str, note: &str, rows: impl Iterator<Item = Markup>) -> Markup {
+    panel(title, note, &["Module", "Warning", "Critical", "Reason"], &rows.collect::<Vec<_>>())
+}
+
+fn table_panel(table: &Table) -> Markup {
+    let mut note = vec!["These checks repeat for each row of an SNMP table.".to_owned()];
+    for (label, conditions) in
+        [("Rows must match", &table.filter), ("New rows must also match", &table.add_when)]
+    {
+        note.extend((!conditions.is_empty()).then(|| format!("{label} {}.", format_pairs(conditions))));
+    }
+    item_panel(&table.name, &note.join(" "), table.checks.iter().map(check_row))
+}
+
+fn contents(template: &Template) -> Markup {
+    let modules =
+        template.modules.iter().map(|one| item_row(&one.name, &html! {}, &one.settings, &one.reason));
+    let rules = template.rules.iter().map(|rule| {
+        html! { tr {
+            td.name { (rule.name) }
+            td { @if rule.modules.is_empty() { "All modules of the template" } @else { (rule.modules) } }
+            td { (format_pairs(&rule.settings)) }
+        } }
+    });
+    let variables = template.all_variables().into_iter().map(|variable| {
+        html! { tr {
+            td.name.mono { (variable.name) }
+            td { (variable.kind.name()) }
+            td { span.phone-label { "Default" } @match variable.default.as_deref() {
+                None => strong { "required" },
+                Some("") => span.muted { "empty" },
+                Some(value) => span.mono { (value) },
+            } }
+            td { (variable.description) }
+        } }
+    });
+    html! {
+        (item_panel("Checks", "", template.checks.iter().map(check_row)))
+        @for table in &template.tables { (table_panel(table)) }
+        (item_panel("Agent modules", "These settings apply to modules that the software agent reports.", modules))
+        (panel("Alert rules", "", &["Rule", "Applies to", "Settings"], &rules.collect::<Vec<_>>()))
+        (panel("Variables", "", &["Variable", "Type", "Default", "Description"], &variables.collect::<Vec<_>>()))
+    }
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let row = store.template(&name).await?;
+    let (summary, url, encoded) = (service::summarize(&row), page_url(&row.name), url_encode(&row.name));
+    let may_edit = !row.shipped && policies::owner::may_change(&view, &store, &SET, &row.group).await?;
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { (row.name) }
+            span.sub { (origin_label(&summary)) }
+            div.tools.end {
+                @if view.may(&ADD) && row.template.is_ok() {
+                    a.button.main href={(policies::ADD_PAGE) "?template=" (encoded)} { "Apply to agents" }
+                    a.button href={(ADD_PAGE) "?copy=" (encoded)} { "Copy" }
+                }
+                @if may_edit {
+                    a.button href={(url) "/edit"} { "Edit" }
+                    @if row.policies.is_empty() { a.button href={(url) "/delete"} data-dialog { "Delete…" } }
+                }
+            }
+        }
+        p.lead {
+            (summary.description) " "
+            @if row.policies.is_empty() { "No policy uses this template." }
+            @else { "Used by " (policies::link_list(&row.policies, policies::link)) "." }
+        }
+        div.stack {
+            @match &row.template {
+                Ok(template) => (contents(template)),
+                Err(why) => p.note.bad { strong { "This version of Elpis cannot read the template. " } (why) },
+            }
+            section.panel { details.pad.advanced { summary { "Definition in YAML" } pre.template-source { (row.source) } } }
+        }
+    };
+    Ok(view.render(&row.name, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let row = service::find_custom(&app, &view.caller, &name).await?;
+    if !row.policies.is_empty() {
+        let text = format!("The template is in use. First remove it from: {}.", row.policies.join(", "));
+        return Err(ApiError::bad_request(text).into());
+    }
+    let url = page_url(&row.name);
+    let dialog = DeletionDialog {
+        title: &format!("Delete the template {}?", row.name),
+        consequence: "No policy uses it, so no modules are affected.",
+        button: "Delete template",
+        action: &format!("{url}/delete"),
+        back: &url,
+    };
+    Ok(dialog.render(&view, NAV_ENTRY))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute_delete(&app, &DeleteTemplate(name)).await?;
+    Ok(flash::redirect_with(PAGE, "deleted"))
+}

@@ -1,0 +1,75 @@
+//! The list of templates.
+
+use super::{ADD, ADD_PAGE, NAV_ENTRY, service};
+use crate::policies;
+use crate::policies::template_links::link;
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::templates::TemplateSummary;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use maud::html;
+use std::sync::Arc;
+
+/// Describes who provides a template.
+pub(super) fn origin_label(row: &TemplateSummary) -> String {
+    match (row.shipped, row.group.as_str()) {
+        (true, _) => "Shipped".to_owned(),
+        (false, "") => "Custom".to_owned(),
+        (false, group) => format!("Custom, for {group}"),
+    }
+}
+
+fn list() -> List<'static, TemplateSummary> {
+    let columns = vec![
+        Column::new("name", "Name", |row: &TemplateSummary| row.name.clone())
+            .primary()
+            .class("reason")
+            .markup(|row| link(&row.name)),
+        Column::new("", "Description", |row: &TemplateSummary| format!("{}{}", row.description, row.error))
+            .class("reason")
+            .markup(|row| {
+                html! {
+                    (row.description)
+                    @if !row.error.is_empty() { (labelled_badge("critical", "unreadable")) " " (row.error) }
+                }
+            }),
+        Column::new("origin", "Origin", origin_label),
+        Column::new("policies", "Used by", |row: &TemplateSummary| row.policies.join(", "))
+            .class("reason")
+            .markup(|row| {
+                html! { @if !row.policies.is_empty() {
+                    span.phone-label { "Used by" } (policies::link_list(&row.policies, policies::link))
+                } }
+            }),
+    ];
+    List::new("template", columns)
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let rows = view.caller.store(&app)?.templates().await?;
+    let list = list();
+    let page = list.paginate(&query, rows.iter().map(service::summarize).collect());
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { "Templates" }
+            div.tools.end {
+                a.button href=(policies::PAGE) { "Policies" }
+                @if view.may(&ADD) { a.button href=(ADD_PAGE) { "Add a template" } }
+            }
+        }
+        p.lead { "A template is a set of checks, thresholds and alert rules. A policy applies it to agents." }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Templates", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+}

@@ -1,0 +1,26 @@
+//! HTTP infrastructure that all features share: listeners, routers, extractors and errors.
+
+pub(crate) mod access_log;
+pub(crate) mod api_rate_limit;
+mod body_deadline;
+pub mod connection_limit;
+pub mod csv;
+pub mod error;
+pub mod host;
+pub mod item_input;
+pub mod json;
+pub mod json_limits;
+pub mod openapi;
+pub mod operation;
+pub mod paging;
+pub mod query;
+pub(crate) mod redirect;
+pub(crate) mod request_body;
+pub(crate) mod request_limits;
+pub(crate) mod retry;
+pub(crate) mod router;
+pub mod routing;
+pub mod security_headers;
+pub mod serve;
+pub mod throttle;
+pub mod time_input;

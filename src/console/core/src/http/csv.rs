@@ -1,0 +1,54 @@
+//! CSV files for spreadsheets.
+
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+
+/// Without the byte order mark, Excel reads UTF-8 in the local code page.
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Returns a CSV download with the given file name.
+pub fn response(file_name: &str, content: &str) -> Response {
+    let headers = [
+        (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\"")),
+    ];
+    (headers, format!("{BYTE_ORDER_MARK}{content}")).into_response()
+}
+
+/// Quotes a text and puts an apostrophe before anything that a spreadsheet would run as a formula.
+///
+/// A spreadsheet that expects semicolons or tabs as separators ignores the quotes, so a cell can also begin after one of
+/// those or after a line break.
+pub fn cell(text: &str) -> String {
+    let mut cell = String::from('"');
+    let mut may_begin_cell = true;
+    for c in text.chars() {
+        if may_begin_cell && matches!(c, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
+            cell.push('\'');
+        }
+        if c == '"' {
+            cell.push('"');
+        }
+        cell.push(c);
+        may_begin_cell =
+            matches!(c, ';' | '\t' | '\r' | '\n') || (may_begin_cell && (c.is_whitespace() || c == '"'));
+    }
+    cell + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_never_becomes_a_formula() {
+        for (text, expected) in [
+            (r#"disk "/" is full, a=-1"#, r#""disk ""/"" is full, a=-1""#),
+            ("=HYPERLINK(1)", "\"'=HYPERLINK(1)\""),
+            (" \t@SUM(A1)", "\" \t'@SUM(A1)\""),
+            ("x;=1+1\n+2", "\"x;'=1+1\n'+2\""),
+        ] {
+            assert_eq!(cell(text), expected);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The security headers of every response on the TLS port.
+
+use super::host::Host;
+use crate::app::App;
+use crate::auth::share_links;
+use axum::extract::{Request, State};
+use axum::http::HeaderValue;
+use axum::http::header::{CACHE_CONTROL, STRICT_TRANSPORT_SECURITY};
+use axum::middleware::Next;
+use axum::response::Response;
+use elpis_tls::custom_cert::CertInfo;
+use std::sync::Arc;
+
+/// No external resources, no inline scripts or styles, no framing.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+/// The same, but with `data:` images.
+const POLICY_WITH_DATA_IMAGES: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+/// Five minutes, which an operator can wait out: certificates are per node, and a failover may move the host name to a
+/// node with a self-signed or expired one. Subdomains are excluded, because they may belong to other systems.
+const HSTS_POLICY: &str = "max-age=300";
+
+/// A response extension for a page whose scripts create `data:` images.
+#[derive(Clone)]
+pub struct AllowDataImages;
+
+/// Middleware that adds the headers.
+pub(crate) async fn add(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+    let is_cacheable = request.uri().path().starts_with("/static/");
+    let is_secret_url = request.uri().path().starts_with(share_links::PATH_PREFIX);
+    let host = Host::of(request.headers());
+    let mut response = next.run(request).await;
+    let policy = match response.extensions().get::<AllowDataImages>() {
+        Some(_) => POLICY_WITH_DATA_IMAGES,
+        None => CONTENT_SECURITY_POLICY,
+    };
+    let headers = response.headers_mut();
+    for (name, value) in [
+        ("content-security-policy", policy),
+        ("x-content-type-options", "nosniff"),
+        ("referrer-policy", if is_secret_url { "no-referrer" } else { "same-origin" }),
+        ("cross-origin-opener-policy", "same-origin"),
+        ("cross-origin-resource-policy", "same-origin"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    if is_secret_url {
+        headers.insert("x-robots-tag", HeaderValue::from_static("noindex, nofollow, noarchive"));
+    }
+    if !is_cacheable {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    if host.is_some_and(|host| allows_hsts(&app.cert_resolver.info().0, &host, app.now())) {
+        headers.insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS_POLICY));
+    }
+    response
+}
+
+/// Returns whether the certificate is issued by an authority, and valid for the requested host name. With HSTS, a
+/// browser offers no exception for any other certificate, which would lock its user out.
+fn allows_hsts(certificate: &CertInfo, host: &Host, now: i64) -> bool {
+    let Host::Name(name) = host else { return false };
+    let covers = |pattern: &String| match pattern.strip_prefix("*.") {
+        Some(domain) => name.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
+        None => pattern.eq_ignore_ascii_case(name),
+    };
+    // HSTS applies to all ports of a host, and `localhost` is shared with unrelated programs.
+    name != "localhost"
+        && !certificate.self_signed
+        && (certificate.not_before..=certificate.not_after).contains(&now)
+        && certificate.names.iter().any(covers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hsts_needs_an_issued_certificate_that_is_valid_for_the_host_name() {
+        let names =
+            ["elpis.example.org", "*.site.example", "localhost", "10.0.0.1"].map(str::to_owned).into();
+        let issued =
+            CertInfo { sha256: String::new(), names, not_before: 10, not_after: 20, self_signed: false };
+        let name = |name: &str| Host::Name(name.to_owned());
+        for (host, expected) in [
+            (name("elpis.example.org"), true),
+            (name("n1.site.example"), true),
+            (name("a.n1.site.example"), false),
+            (name("other.example.org"), false),
+            (name("localhost"), false),
+            (Host::Address("10.0.0.1".into()), false),
+        ] {
+            assert_eq!(allows_hsts(&issued, &host, 15), expected, "{host:?}");
+        }
+        assert!(!allows_hsts(&issued, &name("elpis.example.org"), 21));
+        assert!(!allows_hsts(&CertInfo { self_signed: true, ..issued }, &name("elpis.example.org"), 15));
+    }
+}

@@ -1,0 +1,42 @@
+//! The background tasks that serve the node or the cluster rather than one feature. They run on every node, whether or
+//! not it has the console role.
+
+mod agent_credentials;
+mod agent_files;
+mod audit_secrets;
+mod audit_sync;
+mod certificates;
+mod drill_runs;
+mod encryption;
+mod plugin_files;
+
+pub(crate) use certificates::report_certificate_expiry;
+pub(crate) use encryption::LevelTracker;
+pub use encryption::ROLLBACK_WINDOW_S;
+
+use crate::app::App;
+use crate::auth::SystemDb;
+use crate::options::ConsoleConfig;
+use std::io;
+
+/// Runs until it is dropped.
+pub(crate) async fn run(app: &App, db: &SystemDb, config: &ConsoleConfig) {
+    // The Tentacle server's group can read this directory.
+    let shared_dir = &config.custom_cert_dir;
+    tokio::join!(
+        async { match app.tasks.follow_revision(|| db.store.config_revision()).await {} },
+        agent_credentials::run(app, &db.store, shared_dir),
+        agent_files::mirror_files(app, &db.store, shared_dir),
+        agent_files::store_uploads(app, db),
+        audit_secrets::run(app, db),
+        audit_sync::run(app, db),
+        certificates::back_up(app, db, shared_dir),
+        drill_runs::run(app, &db.store),
+        Box::pin(encryption::run(app, db)),
+        plugin_files::run(app, &db.store, &config.plugin_dir),
+    );
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

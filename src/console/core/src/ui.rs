@@ -1,0 +1,28 @@
+//! Components that all server-rendered pages share: layout, menus, forms, lists and formatting.
+
+pub mod agent_tabs;
+pub mod assets;
+pub mod bulk_edit;
+pub mod delay;
+pub mod deletion_dialog;
+pub(crate) mod dismiss;
+pub mod edit;
+pub mod error_page;
+pub mod flash;
+pub mod form;
+pub mod format;
+pub mod layout;
+pub mod list;
+pub mod menu;
+pub mod outage;
+pub mod report_table;
+pub mod sign_in;
+pub mod sparkline;
+pub mod time;
+pub mod upload;
+pub mod wall;
+
+pub use elpis_api::url_encode;
+pub use format::{badge, count_of, ellipsize, format_utc, labelled_badge};
+pub(crate) use layout::set_theme;
+pub use layout::{ErrorPage, View};

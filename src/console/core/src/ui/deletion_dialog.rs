@@ -1,0 +1,38 @@
+//! The dialog that asks the user to confirm a deletion.
+
+use super::layout::{LiveUpdate, View};
+use axum::response::Response;
+use maud::html;
+
+/// The texts and addresses of the dialog.
+pub struct DeletionDialog<'a> {
+    pub title: &'a str,
+    /// What the deletion causes.
+    pub consequence: &'a str,
+    /// The label of the button that deletes.
+    pub button: &'a str,
+    /// The address that the form is submitted to.
+    pub action: &'a str,
+    /// The address that Cancel returns to.
+    pub back: &'a str,
+}
+
+impl DeletionDialog<'_> {
+    /// Renders the dialog as a page below the menu entry `nav_entry`.
+    pub fn render(&self, view: &View, nav_entry: &str) -> Response {
+        let body = html! {
+            form.panel.sheet method="post" action=(self.action) aria-labelledby="sheet-title" {
+                header { h1 #sheet-title { (self.title) } }
+                div.pad {
+                    (view.csrf())
+                    p { (self.consequence) }
+                    div.tools {
+                        button.button.danger disabled[!view.writable] { (self.button) }
+                        a.button.quiet href=(self.back) data-close { "Cancel" }
+                    }
+                }
+            }
+        };
+        view.render(self.title, nav_entry, &LiveUpdate::Refresh(0), &body)
+    }
+}

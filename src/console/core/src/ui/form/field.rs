@@ -1,0 +1,235 @@
+//! A form field and its input types.
+
+use super::FormState;
+use maud::{Markup, html};
+
+/// Maximum length of a text input, in characters.
+const MAX_TEXT_LEN: u32 = 16_000;
+
+/// The objects that a picker suggests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Picker {
+    /// The value is an agent's alias.
+    Agent,
+    /// The value is the ID of one module of one agent.
+    Module,
+    /// The value is a module name, which many agents may have.
+    ModuleName,
+    Group,
+    Channel,
+    User,
+}
+
+/// What a multiline input contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TextKind {
+    Prose,
+    Code,
+    Secret,
+}
+
+/// A field that is being described. The methods that return [`Markup`] render it.
+#[must_use]
+pub struct Field<'a> {
+    pub form: &'a FormState,
+    pub name: &'a str,
+    pub label: &'a str,
+    hint: &'a str,
+    placeholder: Option<&'a str>,
+    default: &'a str,
+    is_required: bool,
+    is_inline: bool,
+}
+
+impl<'a> Field<'a> {
+    pub fn new(form: &'a FormState, name: &'a str, label: &'a str) -> Field<'a> {
+        Field {
+            form,
+            name,
+            label,
+            hint: "",
+            placeholder: None,
+            default: "",
+            is_required: false,
+            is_inline: false,
+        }
+    }
+
+    /// Sets the text below the input.
+    pub fn hint(self, hint: &'a str) -> Field<'a> {
+        Field { hint, ..self }
+    }
+
+    pub fn placeholder(self, text: &'a str) -> Field<'a> {
+        Field { placeholder: Some(text), ..self }
+    }
+
+    /// Sets the value to show if the field was not submitted.
+    pub fn default(self, default: &'a str) -> Field<'a> {
+        Field { default, ..self }
+    }
+
+    /// Makes the browser require a value. The handler must still check it.
+    pub fn required(self) -> Field<'a> {
+        Field { is_required: true, ..self }
+    }
+
+    /// Renders the field as part of a `.sentence`, with its label only for screen readers.
+    pub fn inline(self) -> Field<'a> {
+        Field { is_inline: true, ..self }
+    }
+
+    pub fn text(self) -> Markup {
+        self.wrap(&self.input("text", None))
+    }
+
+    /// Renders a short input for a whole number.
+    pub fn number(self) -> Markup {
+        self.wrap(&self.number_input())
+    }
+
+    /// Renders an input of another HTML type, such as `email`, `url`, `date` or `time`.
+    pub fn typed(self, input_type: &str) -> Markup {
+        self.wrap(&self.input(input_type, None))
+    }
+
+    /// Renders a masked input. Live previews never submit it.
+    pub fn secret(self) -> Markup {
+        self.wrap(&self.input("password", None))
+    }
+
+    pub fn multiline(self) -> Markup {
+        self.wrap(&self.textarea(TextKind::Prose))
+    }
+
+    /// Renders a tall input in a monospaced font, without spell checking.
+    pub fn code(self) -> Markup {
+        self.wrap(&self.textarea(TextKind::Code))
+    }
+
+    /// Renders a masked input for several lines, such as a private key.
+    pub fn multiline_secret(self) -> Markup {
+        self.wrap(&self.textarea(TextKind::Secret))
+    }
+
+    /// Renders a text input that suggests existing objects. It also accepts any other text, such as a pattern.
+    pub fn picker(self, picker: Picker) -> Markup {
+        self.wrap(&html! { span.picker { (self.input("text", Some(picker))) } })
+    }
+
+    /// Renders a picker for a comma-separated list.
+    pub fn list_picker(self, picker: Picker) -> Markup {
+        self.wrap(&html! { span.picker data-multiple { (self.input("text", Some(picker))) } })
+    }
+
+    /// Renders a drop-down list of values with their labels.
+    pub fn select<V: AsRef<str>, L: AsRef<str>>(self, options: impl IntoIterator<Item = (V, L)>) -> Markup {
+        self.wrap(&html! {
+            select id=(self.id()) name=(self.name) required[self.is_required] aria-describedby=[self.described_by()] aria-invalid=[self.invalid()] {
+                @for (value, label) in options {
+                    option value=(value.as_ref()) selected[self.value() == value.as_ref()] { (label.as_ref()) }
+                }
+            }
+        })
+    }
+
+    /// Renders radio buttons for values with their labels.
+    pub fn radios<V: AsRef<str>, L: AsRef<str>>(self, options: impl IntoIterator<Item = (V, L)>) -> Markup {
+        self.wrap_group(&html! { @for (value, label) in options { label.choice {
+            input type="radio" name=(self.name) value=(value.as_ref()) checked[self.value() == value.as_ref()];
+            span { (label.as_ref()) }
+        } } })
+    }
+
+    /// Renders a checkbox that submits `yes` or `no`. Read the form into a map, in which the last value wins.
+    pub fn checkbox(self) -> Markup {
+        html! {
+            div.field.inline[self.is_inline] {
+                input type="hidden" name=(self.name) value="no";
+                label.choice {
+                    input id=(self.id()) type="checkbox" name=(self.name) value="yes" checked[matches!(self.value(), "yes" | "on")] required[self.is_required]
+                        aria-describedby=[self.described_by()] aria-invalid=[self.invalid()];
+                    span { (self.label) }
+                }
+                (self.messages())
+            }
+        }
+    }
+
+    pub fn value(&self) -> &str {
+        self.form.values.get(self.name).map_or(self.default, String::as_str)
+    }
+
+    fn id(&self) -> String {
+        format!("f-{}", self.name)
+    }
+
+    fn invalid(&self) -> Option<&'static str> {
+        self.form.error_at(self.name).map(|_| "true")
+    }
+
+    fn described_by(&self) -> Option<String> {
+        let ids = [("e", self.invalid().is_some()), ("h", !self.hint.is_empty())];
+        let ids =
+            ids.iter().filter(|(_, exists)| *exists).map(|(prefix, _)| format!("{prefix}-{}", self.name));
+        Some(ids.collect::<Vec<_>>().join(" ")).filter(|ids| !ids.is_empty())
+    }
+
+    pub fn input(&self, input_type: &str, picker: Option<Picker>) -> Markup {
+        let picker = picker.map(|picker| serde_json::json!(picker));
+        let autocomplete = if input_type == "password" { "new-password" } else { "off" };
+        html! {
+            input id=(self.id()) type=(input_type) name=(self.name) value=(self.value()) placeholder=[self.placeholder]
+                maxlength=(MAX_TEXT_LEN) autocomplete=(autocomplete) spellcheck="false" required[self.is_required]
+                data-picker=[picker.as_ref().and_then(serde_json::Value::as_str)]
+                aria-describedby=[self.described_by()] aria-invalid=[self.invalid()];
+        }
+    }
+
+    pub(super) fn number_input(&self) -> Markup {
+        html! {
+            input.short id=(self.id()) name=(self.name) value=(self.value()) placeholder=[self.placeholder] inputmode="numeric"
+                maxlength="20" autocomplete="off" required[self.is_required] aria-describedby=[self.described_by()] aria-invalid=[self.invalid()];
+        }
+    }
+
+    fn textarea(&self, kind: TextKind) -> Markup {
+        let (is_code, is_secret) = (kind == TextKind::Code, kind == TextKind::Secret);
+        let rows = if is_code { "10" } else { "3" };
+        html! {
+            textarea.masked[is_secret].mono[is_code] id=(self.id()) name=(self.name) rows=(rows) maxlength=(MAX_TEXT_LEN) placeholder=[self.placeholder]
+                autocomplete="off" spellcheck=[(is_code || is_secret).then_some("false")] required[self.is_required]
+                aria-describedby=[self.described_by()] aria-invalid=[self.invalid()] { (self.value()) }
+        }
+    }
+
+    /// Adds the label, the error and the hint to an input.
+    pub fn wrap(&self, input: &Markup) -> Markup {
+        html! {
+            div.field.inline[self.is_inline] {
+                label.vh[self.is_inline] for=(self.id()) { (self.label) }
+                (input)
+                (self.messages())
+            }
+        }
+    }
+
+    /// Like [`Field::wrap`] for several inputs that have their own labels.
+    fn wrap_group(&self, inputs: &Markup) -> Markup {
+        html! {
+            fieldset.field.inline[self.is_inline] id=(self.id()) aria-describedby=[self.described_by()] {
+                legend.vh[self.is_inline] { (self.label) }
+                (inputs)
+                (self.messages())
+            }
+        }
+    }
+
+    fn messages(&self) -> Markup {
+        html! {
+            @if let Some(error) = self.form.error_at(self.name) { span.error id={"e-" (self.name)} { (error) } }
+            @if !self.hint.is_empty() { small id={"h-" (self.name)} { (self.hint) } }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! API handlers that list, add, change and delete agents.
+
+use super::service::load_settings;
+use crate::modules::service::changes;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use elpis_api::agents::{
+    AddAgentRequest, AddedAgent, Agent, AgentDetail, BulkSetRequest, CopiedChecks, CopyChecksRequest,
+    ReportIssue,
+};
+use elpis_api::common::{BulkChanges, Deleted, PageQuery};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{
+    ApiResult, command_changes, json_response, list_changes, parse_body, parse_settings,
+};
+use elpis_console_core::http::paging::with_total;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::lookup::{find_agent, find_agent_for_change};
+use elpis_monitor::AgentId;
+use elpis_monitor::setting::AGENT_SETTINGS;
+use elpis_store::{AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, SetAgents, SettingsUpdate};
+use std::sync::Arc;
+
+pub(crate) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(page): Query<PageQuery>,
+) -> ApiResult {
+    let (store, all) = (caller.store(&app)?, AgentFilter::default());
+    let filter =
+        AgentFilter { limit: page.limit.unwrap_or(all.limit), offset: page.offset.unwrap_or(0), ..all };
+    let (rows, total) = tokio::try_join!(store.agents(&filter, app.now()), store.count_agents())?;
+    Ok(with_total(json_response(&rows.iter().map(to_agent).collect::<Vec<_>>()), total))
+}
+
+fn to_agent(row: &AgentRow) -> Agent {
+    let agent = &row.agent;
+    Agent {
+        id: agent.id.0,
+        name: agent.name.clone(),
+        alias: agent.alias.clone(),
+        group: row.group.clone(),
+        status: row.status.as_str().to_owned(),
+        severity: row.severity.as_str().to_owned(),
+        last_contact: agent.last_contact,
+        modules: row.counts.total(),
+    }
+}
+
+/// Returns one agent, with the information from its reports and the parts of them that could not be
+/// interpreted.
+pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(key): Path<String>) -> ApiResult {
+    let store = caller.store(&app)?;
+    let row = find_agent(&store, &key, app.now()).await?;
+    let info = store.agent_info(row.agent.id).await?;
+    let settings = load_settings(&store, &row, app.now()).await?;
+    let own_fields = settings.overrides.fields.iter().cloned();
+    let issue = |one: elpis_monitor::Remark| ReportIssue { module: one.module, text: one.text };
+    Ok(json_response(&AgentDetail {
+        agent: to_agent(&row),
+        address: row.agent.address.clone(),
+        other_addresses: info.addresses.iter().chain(&settings.overrides.addresses).cloned().collect(),
+        custom_fields: info.fields.into_iter().chain(own_fields).collect(),
+        clock_behind_s: info.clock_behind_s,
+        report_issues: info.remarks.into_iter().map(issue).collect(),
+        settings: AGENT_SETTINGS.iter().map(|one| (one.name.to_owned(), (one.get)(&settings))).collect(),
+    }))
+}
+
+pub(crate) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let AddAgentRequest { name, settings } = parse_body(&body)?;
+    let settings = settings.as_ref().map(parse_settings).transpose()?.unwrap_or_default();
+    let command = AddAgent { name, values: settings };
+    let (id, new) = caller.execute(&app, &command).await?.output;
+    let status = if new { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, json_response(&AddedAgent { id: id.0, name: command.name, new })).into_response())
+}
+
+/// Changes the settings of one agent.
+pub(crate) async fn set(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let row = find_agent_for_change(&caller.store(&app)?, &key, app.now(), "changed").await?;
+    let change = SettingsUpdate::new(row.agent.id, parse_settings(&parse_body(&body)?)?);
+    Ok(json_response(&command_changes(&caller.execute(&app, &SetAgents(vec![change])).await?)))
+}
+
+pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let request: BulkSetRequest = parse_body(&body)?;
+    let settings = parse_settings(&request.settings)?;
+    let store = caller.store(&app)?;
+    // A name without a wildcard refers to a single agent.
+    let found: Vec<AgentId> = match request.name.contains('*') {
+        true => store
+            .limited_to_write_scope()
+            .find_agents(&request.name)
+            .await?
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect(),
+        false => vec![find_agent_for_change(&store, &request.name, app.now(), "changed").await?.agent.id],
+    };
+    if found.is_empty() {
+        return Err(ApiError::not_found(format!(
+            "no agent matches {}; `elpis agent list` shows all agents",
+            request.name
+        )));
+    }
+    let command = SetAgents(changes(found.iter().copied(), &settings));
+    let result = match request.dry_run {
+        true => list_changes(&caller.dry_run(&app, &command).await?.affected),
+        false => command_changes(&caller.execute(&app, &command).await?),
+    };
+    Ok(json_response(&BulkChanges { changes: result, matched: found.len() }))
+}
+
+/// `POST /api/v1/agents/web-2/copy-checks {"from": "web-1"}`.
+pub(crate) async fn copy_checks(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(to): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let CopyChecksRequest { from } = parse_body(&body)?;
+    let result = caller.execute(&app, &CopyChecks { from, to }).await?;
+    Ok(json_response(&CopiedChecks { new: result.output }))
+}
+
+pub(crate) async fn delete(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+) -> ApiResult {
+    let row = find_agent_for_change(&caller.store(&app)?, &key, app.now(), "deleted").await?;
+    if row.agent.name != key && !key.starts_with("id:") {
+        return Err(ApiError::not_found(format!(
+            "there is no agent named {key}, so nothing was deleted. It is the alias of agent {}; to \
+             delete that agent, use id:{}",
+            row.agent.name, row.agent.id
+        )));
+    }
+    caller.execute_delete(&app, &DeleteAgent(row.agent.id)).await?;
+    Ok(json_response(&Deleted { deleted: row.agent.name }))
+}

@@ -1,0 +1,135 @@
+//! An agent's settings page, and bulk editing of agents.
+
+use super::list_page::AgentList;
+use super::{SET, service};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::lookup;
+use elpis_console_core::ui::bulk_edit::{BulkEdit, FormPairs, Selector, value};
+use elpis_console_core::ui::edit::{check_confirmation, delete_form, settings_form};
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, agent_tabs, count_of, flash, form};
+use elpis_monitor::setting::AGENT_SETTINGS;
+use elpis_monitor::{AgentId, AgentSettings, SettingValues};
+use elpis_store::{DeleteAgent, ScopedStore, SetAgents, SettingsUpdate};
+use maud::html;
+use std::sync::Arc;
+
+/// The settings that are not folded away.
+const BASIC_SETTINGS: &[&str] =
+    &["alias", "group", "parent", "description", "address", "os", "interval", "disabled"];
+
+static BULK_EDIT: BulkEdit<AgentSettings> = BulkEdit {
+    noun: "agent",
+    list: ("/agents", "Agents"),
+    settings: AGENT_SETTINGS,
+    basic: &["group", "parent", "interval", "disabled", "quiet"],
+};
+
+async fn render_page(
+    view: &View,
+    app: &App,
+    key: &str,
+    input: &SettingValues,
+    error: &str,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(app)?;
+    let row = lookup::find_agent(&store, key, view.now).await?;
+    view.require_in(&SET, row.agent.group)?;
+    let settings = service::load_settings(&store, &row, view.now).await?;
+    let modules = count_of(row.counts.total(), "module");
+    let consequences = format!(
+        "This deletes {} and its {modules}. If the agent is still reporting, its next report \
+         will create it again.",
+        row.agent.alias
+    );
+    let delete =
+        delete_form(view, &format!("/agents/id:{}/delete", row.agent.id), &row.agent.name, &consequences);
+    let form = FormState::new(input.clone()).with_errors(error);
+    let body = html! { (agent_tabs::header(view, &row, "/settings")) (settings_form(view, (AGENT_SETTINGS, BASIC_SETTINGS), &settings, &form, &delete)) };
+    // No auto-refresh: it would discard form input.
+    Ok(view.render(&format!("{} settings", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(crate) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+) -> Result<Response, ErrorPage> {
+    render_page(&view, &app, &key, &SettingValues::new(), "").await
+}
+
+pub(crate) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let row = lookup::find_agent(&view.caller.store(&app)?, &key, view.now).await?;
+    let (values, expected) = form::changed_values(&input);
+    let change =
+        SettingsUpdate { id: row.agent.id, values: values.clone(), expected, clear_overrides: Vec::new() };
+    Ok(match view.caller.execute(&app, &SetAgents(vec![change])).await {
+        Ok(result) => {
+            flash::redirect_with_undo(&view, &format!("/agents/id:{}/settings", row.agent.id), &result)
+        }
+        Err(error) => {
+            // Fields that the user did not edit show their current values.
+            (error.status, render_page(&view, &app, &key, &values, &error.message).await?).into_response()
+        }
+    })
+}
+
+pub(crate) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let row = lookup::find_agent(&view.caller.store(&app)?, &key, view.now).await?;
+    check_confirmation(&input, &row.agent.name)?;
+    view.caller.execute_delete(&app, &DeleteAgent(row.agent.id)).await?;
+    Ok(flash::redirect_with("/agents", "deleted"))
+}
+
+/// Returns the IDs of the agents that a request selects. Filters and patterns match only those that may be changed.
+async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Result<Vec<u32>, ApiError> {
+    let store = &store.limited_to_write_scope();
+    Ok(match (Selector::parse(pairs, "/agents")?, value(pairs, "name")) {
+        (Selector::Ids(ids), _) => ids,
+        (Selector::Filters(query), _) => {
+            let all = AgentList::load(store, &query, now).await?;
+            all.sorted(all.matching()?, usize::MAX).iter().map(|row| row.agent.id.0).collect()
+        }
+        (Selector::Patterns, "") => {
+            return Err(ApiError::bad_request("Select some agents first, or specify a name."));
+        }
+        (Selector::Patterns, name) => store.find_agents(name).await?.iter().map(|(id, _)| id.0).collect(),
+    })
+}
+
+pub(crate) async fn show_bulk(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(pairs): Query<FormPairs>,
+) -> Result<Response, ErrorPage> {
+    let ids = selected_ids(&view.caller.store(&app)?, &pairs, view.now).await?;
+    Ok(BULK_EDIT.show(&view, &ids, &pairs)?)
+}
+
+pub(crate) async fn submit_bulk(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(pairs): CsrfForm<FormPairs>,
+) -> Result<Response, ErrorPage> {
+    let ids = selected_ids(&view.caller.store(&app)?, &pairs, view.now).await?;
+    let command = |values: &SettingValues| {
+        Ok(SetAgents(crate::modules::service::changes(ids.iter().copied().map(AgentId), values)))
+    };
+    Ok(BULK_EDIT.submit((&view, &app), &ids, pairs, command).await?)
+}

@@ -1,0 +1,273 @@
+//! The form of a notification channel: first the choice of its type, then only that type's inputs.
+
+mod fields;
+pub(super) mod kind;
+mod target;
+mod test_result;
+
+use super::service::{self, is_same_name};
+use super::{DELETE_CHANNEL, SET_CHANNEL, SET_DELIVERY, TEST, editor};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::redirect;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, advanced};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_monitor::alert::Window;
+use elpis_monitor::setting::{apply_changes, format_bool};
+use elpis_monitor::time::zone_name;
+use elpis_store::{
+    CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, NotificationChannel, PutChannel, TestChannels,
+};
+use kind::{KINDS, Kind, ROTATION};
+use maud::{Markup, html};
+use serde::Deserialize;
+use std::sync::Arc;
+
+const PATH: &str = "/settings/channel";
+const ROTATION_PATH: &str = "/on-call/rotation";
+const LIST: (&str, &str) = ("/settings/channels", "Channels");
+const SAVE_AND_TEST: &str = "save-and-test";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ChannelQuery {
+    name: String,
+    /// The type to edit the channel as. Any other value, such as `choose`, shows the choice of types.
+    #[serde(rename = "type")]
+    kind: String,
+}
+
+/// Returns the URL of the page on which a channel is edited.
+pub(super) fn edit_url(channel: &NotificationChannel) -> String {
+    let is_rotation = Kind::of(channel).is_some_and(|kind| kind.id == ROTATION);
+    editor::url(if is_rotation { ROTATION_PATH } else { PATH }, &channel.name)
+}
+
+fn initial_form(
+    kind: &Kind,
+    stored: Option<&NotificationChannel>,
+    channels: &[NotificationChannel],
+) -> FormState {
+    let settings = stored.map(|channel| channel.settings(channels)).unwrap_or_default();
+    let channel = &settings.channel;
+    let mut form = editor::named_form(stored.map(|channel| channel.name.as_str()));
+    form.set("type", kind.id);
+    form.set("otherwise", &settings.fallback);
+    form.set("group", &channel.owner.name);
+    form.set("expect", &channel.expect);
+    form.set("per_minute", channel.per_minute.to_string());
+    form.set_duration("min_interval", channel.min_interval_s);
+    form.set("enabled", format_bool(!channel.disabled));
+    let mut window = Window::default();
+    if window.set_hours(&channel.hours).is_ok() {
+        editor::set_hours(&mut form, &window);
+    }
+    target::set(&mut form, kind, stored.filter(|channel| Kind::of(channel) == Some(kind)));
+    let mut initial = read_options(&mut FormState::new(form.values().clone()), kind);
+    // An expected response that the new type cannot have must count as removed.
+    initial.insert("expect".to_owned(), channel.expect.clone());
+    editor::set_initial(&mut form, initial);
+    form
+}
+
+/// Composes the settings that are not part of the target.
+fn read_options(form: &mut FormState, kind: &Kind) -> SettingValues {
+    let uses_http = kind.http.is_some() || (kind.id == "sms" && form.get("gateway") != "command");
+    let options = [
+        ("hours", editor::read_hours(form)),
+        ("expect", if uses_http { form.get("expect") } else { "" }.to_owned()),
+        ("otherwise", form.get("otherwise").to_owned()),
+        ("per_minute", form.get("per_minute").to_owned()),
+        ("min_interval", form.duration_text("min_interval")),
+        ("disabled", format_bool(!form.is_checked("enabled"))),
+    ];
+    let group = form.values().contains_key("group").then(|| ("group", form.get("group").to_owned()));
+    options.into_iter().chain(group).map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<ChannelQuery>,
+) -> Result<Response, ErrorPage> {
+    let channels = view.caller.channels(&app).await?;
+    let stored = channels.iter().find(|channel| is_same_name(&channel.name, &query.name));
+    if stored.is_none() && !query.name.is_empty() {
+        return Err(editor::not_found("channel", &query.name).into());
+    }
+    stored.map(service::require_editable).transpose()?;
+    let kind = if query.kind.is_empty() { stored.and_then(Kind::of) } else { Kind::by_id(&query.kind) };
+    match kind {
+        None => Ok(choose_type(&view, stored)),
+        Some(kind) if kind.id == ROTATION && stored.and_then(Kind::of) != Some(kind) => {
+            Ok(redirect(ROTATION_PATH))
+        }
+        Some(kind) => render(&view, &app, &initial_form(kind, stored, &channels), kind, &channels).await,
+    }
+}
+
+fn choose_type(view: &View, stored: Option<&NotificationChannel>) -> Response {
+    let title = stored.map_or("New channel", |channel| &channel.name);
+    let link = |kind: &Kind| match stored {
+        None if kind.id == ROTATION => ROTATION_PATH.to_owned(),
+        None => format!("{PATH}?type={}", kind.id),
+        Some(channel) => format!("{}&type={}", editor::url(PATH, &channel.name), kind.id),
+    };
+    let is_allowed = |kind: &&Kind| kind.id != "command" || view.caller.may_in_all_groups(&SET_CHANNEL);
+    let body = html! {
+        (editor::heading(LIST, title, &html! { span.sub { "Choose a type" } }))
+        @if let Some(channel) = stored.filter(|channel| Kind::of(channel).is_none()) {
+            p.note.bad { "This channel's target is invalid, so it sends nothing. Choose a type to set it up again, or "
+                a href=(editor::url("/settings/channel/delete", &channel.name)) data-dialog { "delete it" } "." }
+        }
+        ul.channel-types { @for kind in KINDS.iter().filter(is_allowed).filter(|kind| stored.is_none() || kind.id != ROTATION) {
+            li { a.panel href=(link(kind)) { strong { (kind.label) } span.muted { (kind.description) } } }
+        } }
+    };
+    view.render(title, "Settings", &LiveUpdate::Refresh(0), &body)
+}
+
+async fn send_test(view: &View, app: &App, name: &str) -> Result<Response, ErrorPage> {
+    let command = TestChannels { channel: name.to_owned(), now_ms: app.now_ms() };
+    view.caller.for_operation(&TEST)?.execute(app, &command).await?;
+    let channels = view.caller.channels(app).await?;
+    let has_form = |channel: &&NotificationChannel| !channel.is_read_only && Kind::of(channel).is_some();
+    Ok(match channels.iter().filter(has_form).find(|channel| is_same_name(&channel.name, name)) {
+        Some(channel) => redirect(&editor::url(PATH, &channel.name)),
+        None => flash::redirect_with("/notifications", "tested"),
+    })
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let mut form = FormState::new(input);
+    let name = form.get("name").to_owned();
+    if view.caller.performs(&DELETE_CHANNEL) {
+        view.caller.execute_delete(&app, &DeleteChannel(name)).await?;
+        return Ok(flash::redirect_with(LIST.0, "deleted"));
+    }
+    if view.caller.performs(&TEST) {
+        return send_test(&view, &app, &name).await;
+    }
+    let Some(kind) = Kind::by_id(form.get("type")) else {
+        // Without a type, the fields are the settings themselves, as in the API.
+        let values = editor::settings_to_save(&form, editor::submitted_settings(&form, CHANNEL_SETTINGS));
+        let result = editor::save(&view, &app, &form, PutChannel { name, values }).await?;
+        return Ok(flash::redirect_saved(&view, LIST.0, result.summary()));
+    };
+    let channels = view.caller.channels(&app).await?;
+    let stored = find_stored(&form, &channels);
+    if stored.is_none() && !editor::is_new(&form) {
+        return Err(editor::not_found("channel", &name).into());
+    }
+    stored.map(service::require_editable).transpose()?;
+    let mut status = editor::check_new_name(&mut form, channels.iter().map(|channel| channel.name.as_str()));
+    let target = target::read(&mut form, kind, stored.filter(|channel| Kind::of(channel) == Some(kind)));
+    let options = read_options(&mut form, kind);
+    let mut values = editor::settings_to_save(&form, options);
+    if let Err(errors) = apply_changes(CHANNEL_SETTINGS, &mut ChannelSettings::default(), &values) {
+        form.add_errors(&errors);
+    }
+    values.extend(target);
+    if form.is_valid() {
+        match editor::save(&view, &app, &form, PutChannel { name: name.clone(), values }).await {
+            Ok(_) if form.get(ACTION_FIELD) == SAVE_AND_TEST => return send_test(&view, &app, &name).await,
+            Ok(result) if result.affected.is_empty() => return Ok(flash::redirect_with(LIST.0, "same")),
+            Ok(result) => return Ok(flash::redirect_saved(&view, LIST.0, result.summary())),
+            Err(error) => {
+                form.add_errors(&error.message);
+                status = error.status;
+            }
+        }
+    }
+    form.discard_secrets(target::SECRET_INPUTS);
+    Ok((status, render(&view, &app, &form, kind, &channels).await?).into_response())
+}
+
+fn find_stored<'a>(form: &FormState, channels: &'a [NotificationChannel]) -> Option<&'a NotificationChannel> {
+    channels.iter().find(|channel| !editor::is_new(form) && is_same_name(&channel.name, form.get("name")))
+}
+
+async fn render(
+    view: &View,
+    app: &App,
+    form: &FormState,
+    kind: &Kind,
+    channels: &[NotificationChannel],
+) -> Result<Response, ErrorPage> {
+    let (store, stored) = (view.caller.store(app)?, find_stored(form, channels));
+    let (zone, has_smtp_server) = tokio::try_join!(store.time_zone(), store.has_smtp_server())?;
+    let may_run_commands = view.caller.may_in_all_groups(&SET_CHANNEL);
+    let test = match stored {
+        Some(channel) => {
+            let test = store.latest_test(channel.id, may_run_commands).await?;
+            Some(test_result::panel(view, &channel.name, test.as_ref()))
+        }
+        None => None,
+    };
+    let commands = match may_run_commands {
+        true => service::list(app, &[]).await.map_err(|error| error.message),
+        false => Err("commands require a role for all groups".to_owned()),
+    };
+    let target = fields::TargetFields {
+        form,
+        stored: stored.filter(|channel| Kind::of(channel) == Some(kind)),
+        commands: commands.map(|commands| commands.into_iter().map(|command| command.name).collect()),
+        has_smtp_server,
+        may_set_delivery: view.may(&SET_DELIVERY),
+    };
+    let title = stored.map_or("New channel", |channel| &channel.name);
+    let change_type = stored.map_or_else(
+        || PATH.to_owned(),
+        |channel| format!("{}&type=choose", editor::url(PATH, &channel.name)),
+    );
+    let inputs = html! { form.panel method="post" action=(PATH) {
+        (editor::hidden_fields(view, form))
+        input type="hidden" name="type" value=(kind.id);
+        div.pad {
+            @if stored.is_none() { (form.field("name", "Channel name").hint("Rules refer to the channel by this name.").required().text()) }
+            (target.render(kind))
+            (form.field("enabled", "Channel is enabled").checkbox())
+        }
+        div.pad { (advanced("Advanced settings", &option_fields(form, kind, channels, zone_name(&zone)))) }
+        div.pad.tools {
+            button.button.main name=(ACTION_FIELD) value="save" disabled[!view.writable] { "Save channel" }
+            button.button name=(ACTION_FIELD) value=(SAVE_AND_TEST) disabled[!view.writable] { "Save and send test" }
+            (editor::delete_link(form, PATH))
+        }
+    } };
+    let body = html! {
+        (editor::heading(LIST, title, &html! { span.sub { (kind.label) } a href=(change_type) { "Change type" } }))
+        div.cols.alert-form { div { (form.with_summary(&inputs)) } @if let Some(test) = test { (test) } }
+    };
+    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+fn option_fields(form: &FormState, kind: &Kind, channels: &[NotificationChannel], zone: &str) -> Markup {
+    let others = channels
+        .iter()
+        .map(|channel| channel.name.as_str())
+        .filter(|name| !is_same_name(name, form.get("name")));
+    html! {
+        (form.field("group", "Owner group").hint("The group whose users may see, use and change the channel. Without one, every group may use it.").picker(Picker::Group))
+        (form.field("otherwise", "Fallback channel").hint("Receives the notifications that this channel could not deliver within five minutes.")
+            .select(std::iter::once(("", "None")).chain(others.map(|name| (name, name)))))
+        fieldset.field {
+            legend { "Active hours" }
+            (editor::hours_fields(form, zone))
+            small { "Notifications outside these hours are delayed and sent as one. Leave the times empty to send at any time." }
+        }
+        (form.field("per_minute", "Notifications per minute")
+            .hint("Notifications above this limit are grouped into one. 0 = no limit. Does not apply to commands, PagerDuty, Jira and Opsgenie.").number())
+        (form.field("min_interval", "Minimum interval").hint("The shortest time between two triggers of the same rule and module. 0 = none.").duration())
+        @if kind.http.is_some() || kind.id == "sms" { (editor::text_fields(form, CHANNEL_SETTINGS, &["expect"])) }
+    }
+}

@@ -1,0 +1,53 @@
+//! The panel with the result of a channel's latest test notification.
+
+use crate::alerts::editor::url;
+use elpis_console_core::ui::count_of;
+use elpis_console_core::ui::form::ACTION_FIELD;
+use elpis_console_core::ui::format::emphasized_badge;
+use elpis_console_core::ui::layout::View;
+use elpis_store::NotificationRow;
+use maud::{Markup, html};
+
+/// Seconds after which a test that has not been attempted indicates a fault.
+const EXPECTED_WAIT_S: i64 = 30;
+
+pub(super) fn panel(view: &View, channel: &str, test: Option<&NotificationRow>) -> Markup {
+    let is_pending = test.is_some_and(|test| ["queued", "claimed", "handing"].contains(&test.state.as_str()));
+    let page = url(super::PATH, channel);
+    html! { section.panel {
+        header { h2 { "Test" } }
+        form.pad method="post" action=(super::PATH) {
+            (view.csrf())
+            input type="hidden" name="name" value=(channel);
+            div #test-result role="status" data-poll=[is_pending.then_some(&page)] { @match test {
+                None => p.muted { "No recent test. A test uses the saved settings." },
+                Some(test) => (result(view, test)),
+            } }
+            div.tools {
+                button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Send test" }
+                @if is_pending { a.button.no-script href=(page) { "Refresh" } }
+                a href={"/notifications?channel=" (elpis_console_core::ui::url_encode(channel))} { "Notification log" }
+            }
+        }
+    } }
+}
+
+fn result(view: &View, test: &NotificationRow) -> Markup {
+    let queued = test.queued_ms.div_euclid(1000);
+    let (state, label) = match test.state.as_str() {
+        "sent" => ("normal", "Delivered".to_owned()),
+        "failed" => ("critical", "Failed".to_owned()),
+        "held" => ("warning", "May have been delivered".to_owned()),
+        "dropped" => ("not_init", "Cancelled".to_owned()),
+        _ if test.attempts > 0 && !test.result.is_empty() => {
+            ("critical", format!("{} failed; retrying", count_of(test.attempts, "attempt")))
+        }
+        _ if view.now - queued > EXPECTED_WAIT_S => ("warning", "Not sent yet".to_owned()),
+        _ => ("not_init", "Sending…".to_owned()),
+    };
+    html! {
+        p { (emphasized_badge(state, &label)) }
+        @if !test.result.is_empty() { p.response { (test.result) } }
+        p.muted.small { "Requested " (view.timestamp(queued)) }
+    }
+}

@@ -1,0 +1,113 @@
+//! The dialogs that ask before a rule, a channel or a compound alert is deleted, and say what that affects.
+
+use super::editor::{NameQuery, not_found, url};
+use super::service::{coverage_counts, is_same_name, rule_coverage};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::ErrorPage;
+use elpis_console_core::ui::form::ACTION_FIELD;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_monitor::SettingValues;
+use elpis_monitor::channel::Target;
+use elpis_store::NotificationChannel;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// Renders the dialog for the object that is edited at `path`. `effects` is an error if it cannot be deleted.
+fn render(view: &View, (noun, path): (&str, &str), name: &str, effects: &Result<Markup, Markup>) -> Response {
+    let title = format!("Delete {noun} “{name}”?");
+    let body = html! { form.panel.sheet.alert-head method="post" action=(path) aria-labelledby="delete-title" {
+        header { h1 #delete-title { (title) } }
+        div.pad {
+            (view.csrf())
+            input type="hidden" name="name" value=(name);
+            @match effects { Ok(effects) => { (effects) p { "This cannot be undone." } } Err(obstacle) => (obstacle), }
+            div.tools {
+                @if effects.is_ok() { button.button.danger name=(ACTION_FIELD) value="delete" disabled[!view.writable] { "Delete " (noun) } }
+                a.button href=(url(path, name)) data-close { "Cancel" }
+            }
+        }
+    } };
+    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+}
+
+pub(super) async fn rule(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<NameQuery>,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let rule =
+        store.rules().await?.into_iter().find(|one| is_same_name(&one.rule.template.name, &query.name));
+    let rule = rule.ok_or_else(|| not_found("alert rule", &query.name))?;
+    let coverage = rule_coverage(&store, &query.name, &SettingValues::new()).await?;
+    let channels: Vec<&str> = rule.recipients.iter().map(|(name, _)| name.as_str()).collect();
+    let effects = html! {
+        p { "The rule applies to " strong { (coverage_counts(&coverage)) } ". It will no longer notify " (channels.join(", ")) " of their problems." }
+        p { "Its open alerts will end" @if rule.rule.notifies_recovery { ", and the channels that were notified of them will get a resolve" } "." }
+    };
+    Ok(render(&view, ("rule", "/settings/rule"), &rule.rule.template.name, &Ok(effects)))
+}
+
+pub(super) async fn channel(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<NameQuery>,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let (channels, rules) = (view.caller.channels(&app).await?, store.rules().await?);
+    let channel = channels.iter().find(|channel| is_same_name(&channel.name, &query.name));
+    let channel = channel.ok_or_else(|| not_found("channel", &query.name))?;
+    super::service::require_editable(channel)?;
+    let rules = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
+    let mut users: Vec<_> = rules
+        .map(|one| &one.rule.template.name)
+        .map(|name| ("Rule", name, url("/settings/rule", name)))
+        .collect();
+    let role = |other: &NotificationChannel| match Target::parse(&other.target, &other.service) {
+        _ if other.fallback == channel.id => Some("Fallback of"),
+        Ok(Target::Rotation(rotation))
+            if rotation.members.iter().any(|member| is_same_name(member, &channel.name)) =>
+        {
+            Some("On-call rotation")
+        }
+        _ => None,
+    };
+    users.extend(
+        channels
+            .iter()
+            .filter_map(|other| Some((role(other)?, &other.name, super::channel::edit_url(other)))),
+    );
+    let effects = match users.is_empty() {
+        true => Ok(
+            html! { p { "No rule, rotation or other channel uses this channel. Its settings and secrets will be deleted, and its pending notifications will not be sent." } },
+        ),
+        false => Err(html! {
+            p { "The channel cannot be deleted while it is in use. First remove it from:" }
+            ul { @for (role, name, link) in &users { li { (role) " " a href=(link) { (name) } } } }
+        }),
+    };
+    Ok(render(&view, ("channel", "/settings/channel"), &channel.name, &effects))
+}
+
+pub(super) async fn compound(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<NameQuery>,
+) -> Result<Response, ErrorPage> {
+    let compounds = view.caller.store(&app)?.compounds().await?;
+    let compound = compounds.iter().find(|compound| is_same_name(&compound.name, &query.name));
+    let compound = compound.ok_or_else(|| not_found("compound alert", &query.name))?;
+    let users: Vec<&str> = compounds
+        .iter()
+        .filter(|other| other.elements.contains(&compound.module))
+        .map(|other| other.name.as_str())
+        .collect();
+    let effects = html! {
+        p { "Its module on " strong { (compound.agent) } " will be deleted with its history. The modules in its condition will remain." }
+        @if !users.is_empty() { p.note { "Other compound alerts depend on it and will stop working: " (users.join(", ")) "." } }
+    };
+    Ok(render(&view, ("compound alert", "/settings/compound"), &compound.name, &Ok(effects)))
+}

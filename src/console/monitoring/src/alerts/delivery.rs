@@ -1,0 +1,135 @@
+//! The delivery settings: SMTP servers, links, the heartbeat, certificate authorities and the proxy.
+
+pub(super) mod setup;
+mod smtp;
+
+use super::{editor, list_pages};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::{FormState, advanced};
+use elpis_console_core::ui::layout::View;
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_monitor::setting::{FieldType, Setting, apply_changes};
+use elpis_store::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+fn is_secret(setting: &Setting<DeliverySettings>) -> bool {
+    setting.field_type == FieldType::Secret
+}
+
+/// Composes the settings that are not secrets.
+fn read_settings(form: &mut FormState) -> SettingValues {
+    let mut settings = editor::submitted_settings(form, DELIVERY_SETTINGS);
+    settings.retain(|name, _| {
+        !DELIVERY_SETTINGS.iter().any(|setting| setting.name == name && is_secret(setting))
+    });
+    settings.extend(smtp::read(form).map(|servers| ("relay".to_owned(), servers)));
+    settings
+}
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    let delivery = view.caller.delivery(&app).await?;
+    let mut form = FormState::default();
+    for setting in DELIVERY_SETTINGS.iter().filter(|setting| !is_secret(setting)) {
+        form.set(setting.name, (setting.get)(&delivery));
+    }
+    smtp::set(&mut form, &delivery.smtp_servers);
+    let initial = read_settings(&mut FormState::new(form.values().clone()));
+    editor::set_initial(&mut form, initial);
+    Ok(render(&view, &form, &delivery))
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (mut form, delivery) = (FormState::new(input), view.caller.delivery(&app).await?);
+    let settings = read_settings(&mut form);
+    let mut values = editor::settings_to_save(&form, settings);
+    let secrets: Vec<&str> =
+        DELIVERY_SETTINGS.iter().filter(|setting| is_secret(setting)).map(|setting| setting.name).collect();
+    // A page of an earlier release submits a placeholder for each secret, and the same text as its initial value.
+    let edited = elpis_console_core::ui::form::changed_values(form.values()).0;
+    for name in &secrets {
+        let is_placeholder_form = form.values().contains_key(&format!("was.{name}"));
+        let secret = if is_placeholder_form {
+            edited.get(*name).cloned()
+        } else {
+            editor::entered_secret(&form, name)
+        };
+        values.extend(secret.map(|secret| ((*name).to_owned(), secret)));
+    }
+    if let Err(errors) = apply_changes(DELIVERY_SETTINGS, &mut delivery.clone(), &values) {
+        form.add_errors(&errors);
+    }
+    let mut status = StatusCode::BAD_REQUEST;
+    if form.is_valid() {
+        match view.caller.execute(&app, &SetDelivery(values)).await {
+            Ok(result) => return Ok(flash::redirect_after_save(list_pages::DELIVERY.0, &result)),
+            Err(error) => {
+                form.add_errors(&error.message);
+                status = error.status;
+            }
+        }
+    }
+    form.discard_secrets(&secrets);
+    Ok((status, render(&view, &form, &delivery)).into_response())
+}
+
+/// The heading under which a setting is shown.
+#[derive(Clone, Copy, PartialEq)]
+enum Section {
+    Email,
+    OAuth,
+    Outbound,
+    General,
+}
+
+fn section(name: &str) -> Section {
+    match name {
+        "relay_user" | "relay_password" | "sender" | "ehlo_name" => Section::Email,
+        _ if name.starts_with("oauth_") => Section::OAuth,
+        _ if name.contains("proxy") || name == "ca_certificates" => Section::Outbound,
+        _ => Section::General,
+    }
+}
+
+fn field(form: &FormState, setting: &Setting<DeliverySettings>, delivery: &DeliverySettings) -> Markup {
+    let hint = format!("{}.", setting.help);
+    match setting.field_type {
+        FieldType::Secret => editor::secret_field(
+            form,
+            (setting.name, setting.label, &hint),
+            !(setting.get)(delivery).is_empty(),
+            true,
+        ),
+        FieldType::Multiline => form.field(setting.name, setting.label).hint(&hint).multiline(),
+        _ => form.field(setting.name, setting.label).hint(&hint).text(),
+    }
+}
+
+fn render(view: &View, form: &FormState, delivery: &DeliverySettings) -> Response {
+    let settings = |wanted| {
+        DELIVERY_SETTINGS
+            .iter()
+            .filter(move |setting| setting.name != "relay" && section(setting.name) == wanted)
+    };
+    let fields = |wanted| html! { @for setting in settings(wanted) { (field(form, setting, delivery)) } };
+    let folded = |title: &str, wanted| {
+        let is_set = settings(wanted).any(|setting| !(setting.get)(delivery).is_empty());
+        advanced(&format!("{title}{}", if is_set { " (in use)" } else { "" }), &fields(wanted))
+    };
+    let inputs = html! { form.panel method="post" action=(list_pages::DELIVERY.0) {
+        (editor::hidden_fields(view, form))
+        section.pad { h2 { "Email" } (smtp::fields(form)) (fields(Section::Email)) (folded("OAuth 2.0 for SMTP", Section::OAuth)) }
+        section.pad { h2 { "All channels" } (fields(Section::General)) (folded("Private certificate authority and HTTP proxy", Section::Outbound)) }
+        div.pad.tools { button.button.main disabled[!view.writable] { "Save settings" } }
+    } };
+    list_pages::render(view, list_pages::DELIVERY, &html! { div.alert-form { (form.with_summary(&inputs)) } })
+}

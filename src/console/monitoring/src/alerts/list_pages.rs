@@ -1,0 +1,219 @@
+//! The tabs of the alert settings, with the lists of rules, channels and compound alerts.
+
+use super::channel::edit_url;
+use super::channel::kind::{KINDS, Kind};
+use super::editor::url;
+use super::{LIST_COMMANDS, SET_DELIVERY, SET_RULE, SETUP, TEST, delivery, service};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::alerts::AlertCommand;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
+use elpis_monitor::GroupId;
+use elpis_monitor::alert::{Condition, PRIORITIES, format_rule_channels};
+use elpis_monitor::format::natural_cmp;
+use elpis_reports::labels::group_label;
+use elpis_store::secrets::redact_stored_target;
+use elpis_store::{CompoundAlert, NotificationChannel, RuleSettings, limiting_group};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// A tab's path and label, and the path and label of its main action, if any.
+type Tab = (&'static str, &'static str, Option<(&'static str, &'static str)>);
+pub(super) const RULES: Tab = ("/settings/alerts", "Rules", Some(("/settings/rule", "Add a rule")));
+const CHANNELS: Tab = ("/settings/channels", "Channels", Some(("/settings/channel", "Add a channel")));
+const COMPOUNDS: Tab =
+    ("/settings/compounds", "Compound alerts", Some(("/settings/compound", "Add a compound alert")));
+pub(super) const DELIVERY: Tab = ("/settings/delivery", "Delivery", None);
+
+pub(super) fn render(view: &View, (current, title, action): Tab, content: &Markup) -> Response {
+    let tabs = [RULES, CHANNELS, COMPOUNDS].into_iter().chain(view.may(&SET_DELIVERY).then_some(DELIVERY));
+    let body = html! {
+        (breadcrumbs())
+        div.head { h1 { "Alerts" } div.tools.end {
+            a.button href="/notifications" { "Notification log" }
+            @if let Some((path, label)) = action.filter(|_| view.may(&SET_RULE)) { a.button.main href=(path) { (label) } }
+        } }
+        nav.tabs aria-label="Alert settings" { @for (path, label, _) in tabs { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } } }
+        div.stack.alert-lists { (content) }
+    };
+    view.render(&format!("{title} · Alerts"), "Settings", &LiveUpdate::Refresh(0), &body)
+}
+
+/// Renders an object's name, as a link if the user may edit it.
+fn name_link(may_edit: bool, name: &str, url: &str) -> Markup {
+    html! { @if may_edit { a href=(url) { (name) } } @else { (name) } }
+}
+
+fn describe_scope(settings: &RuleSettings) -> String {
+    let scope = &settings.rule.scope;
+    let or = |text: &str, all: &str| if text.is_empty() { all } else { text }.to_owned();
+    let group = if settings.group.is_empty() {
+        String::new()
+    } else {
+        format!(" in {}", group_label(&settings.group))
+    };
+    format!("{} on {}{group}", or(&scope.modules, "all modules"), or(&scope.agents, "all agents"))
+}
+
+fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
+    let priority_rank = |one: &RuleSettings| {
+        PRIORITIES.iter().take_while(|(name, _)| *name != one.rule.priority_name()).count() as i64
+    };
+    vec![
+        Column::new("name", "Rule", |one: &RuleSettings| one.rule.template.name.clone()).primary().markup(move |one| html! {
+            (name_link(view.may_in(&SET_RULE, GroupId(limiting_group(&one.rule.scope))), &one.rule.template.name, &url("/settings/rule", &one.rule.template.name)))
+            @if one.rule.disabled { small { (labelled_badge("not_init", "disabled")) } }
+            @if !one.rule.description.is_empty() { small { (ellipsize(&one.rule.description, 120)) } }
+        }),
+        Column::new("scope", "Applies to", describe_scope).hide_on_phone(),
+        Column::new("condition", "Condition", |one: &RuleSettings| one.rule.template.condition.format()).markup(|one| html! {
+            (ellipsize(&one.rule.template.condition.format(), 120))
+            @if let Condition::Invalid { reason, .. } = &one.rule.template.condition { small { strong { "Never fires: " } (ellipsize(reason, 200)) } }
+        }),
+        Column::new("priority", "Priority", |one: &RuleSettings| one.rule.priority_name().to_owned()).rank(priority_rank).hide_on_phone().markup(|one| {
+            let name = one.rule.priority_name();
+            labelled_badge(if ["critical", "warning", "normal"].contains(&name) { name } else { "not_init" }, name)
+        }),
+        Column::new("channels", "Notifies", |one: &RuleSettings| format_rule_channels(&one.recipients)),
+    ]
+}
+
+pub(super) async fn rules(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let (mut rules, channels, has_smtp_server) =
+        tokio::try_join!(store.rules(), store.channels(), store.has_smtp_server())?;
+    let may_set_up = view.caller.may_in_all_groups(&SETUP) && view.may(&SET_DELIVERY);
+    if channels.is_empty() && rules.is_empty() && may_set_up && !query.wants_csv() {
+        let setup = delivery::setup::panel(&view, &FormState::default(), has_smtp_server);
+        return Ok(render(&view, (RULES.0, RULES.1, None), &setup));
+    }
+    rules.sort_by(|a, b| natural_cmp(&a.rule.template.name, &b.rule.template.name));
+    let list = List::new("rule", rule_columns(&view))
+        .empty(html! { strong { "No rules yet" } "No notifications will be sent until a rule selects problems and their channels." });
+    let page = list.paginate(&query, rules);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    Ok(render(&view, RULES, &html! { section.panel { (list.render(&view, &query, &page)) } }))
+}
+
+pub(super) async fn compounds(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let mut compounds = view.caller.store(&app)?.compounds().await?;
+    let edit_scope = view.caller.access().scope(SET_RULE.permission);
+    compounds.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    let columns = vec![
+        Column::new("name", "Name", |one: &CompoundAlert| one.name.clone()).primary().markup(|one| {
+            name_link(one.is_within(&edit_scope), &one.name, &url("/settings/compound", &one.name))
+        }),
+        Column::new("agent", "Agent", |one: &CompoundAlert| one.agent.clone()),
+        Column::new("condition", "Critical while", |one: &CompoundAlert| one.when.clone()),
+    ];
+    let list = List::new("compound alert", columns).empty(html! {
+        strong { "No compound alerts yet" }
+        "A compound alert combines the states of several modules, for example to alert when both uplinks of an office are down."
+    });
+    let page = list.paginate(&query, compounds);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    Ok(render(&view, COMPOUNDS, &html! { section.panel { (list.render(&view, &query, &page)) } }))
+}
+
+pub(super) async fn channels(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let channels = view.caller.channels(&app).await?;
+    let (rules, zone) = tokio::try_join!(store.rules(), store.time_zone())?;
+    let stored = store.channels().await?;
+    let commands = service::list(&app, &stored).await;
+    let used_by = |channel: &NotificationChannel| {
+        let users = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
+        users.map(|one| one.rule.template.name.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    let columns = vec![
+        Column::new("name", "Channel", |channel: &NotificationChannel| channel.name.clone()).primary().markup(|channel| html! {
+            (name_link(!channel.is_read_only, &channel.name, &edit_url(channel)))
+            @if channel.disabled { small { (labelled_badge("not_init", "disabled")) } }
+            @else if let Some((member, until)) = service::on_call(&channels, channel, view.now, &zone) {
+                small { "on call: " (member.name) " until " (view.timestamp(until)) }
+            }
+        }),
+        Column::new("type", "Type", |channel: &NotificationChannel| type_label(&stored, channel).to_owned()),
+        Column::new("group", "Owner group", |channel: &NotificationChannel| channel.owner.name.clone()).hide_when_narrow(),
+        // A webhook URL is a credential: anyone who knows it can post to the service.
+        Column::new("target", "Sends to", |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
+        Column::new("rules", "Rules", used_by).hide_on_phone(),
+        Column::actions(|channel: &NotificationChannel| html! { @if view.may_in(&TEST, GroupId(channel.owner.id)) { form method="post" action="/settings/channel" {
+            (view.csrf()) input type="hidden" name="name" value=(channel.name);
+            button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Send test" span.vh { " to " (channel.name) } }
+        } } }),
+    ];
+    let list = List::new("channel", columns)
+        .filters(query.select("type", "Type", "Any type", KINDS.iter().map(|kind| (kind.id, kind.label))))
+        .empty(html! { strong { "No channels yet" } "A channel sends notifications to an email address, or to a service such as Slack or PagerDuty." });
+    let has_type = |channel: &&NotificationChannel| {
+        query.get("type").is_empty()
+            || kind(&stored, channel).is_some_and(|kind| kind.id == query.get("type"))
+    };
+    let mut rows: Vec<_> = channels.iter().filter(has_type).cloned().collect();
+    rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    let page = list.paginate(&query, rows);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let content = html! {
+        section.panel { (list.render(&view, &query, &page)) }
+        @if view.caller.may_in_all_groups(&LIST_COMMANDS) { section.panel {
+            header { h2 { "Commands" } span.sub { "on node " (app.link.welcome().name) } }
+            @match &commands {
+                Err(error) => { div.empty { strong { "Cannot list the commands" } (error.message) } }
+                Ok(list) if list.is_empty() => { div.empty {
+                    strong { "No commands are installed" } "Channels can run programs that root installs in " (app.config.commands.display()) " on every node."
+                } }
+                Ok(list) => { div.scroll tabindex="0" role="region" aria-label="Commands" { table {
+                    thead { tr { th { "Command" } th { "Status" } th { "Used by" } } }
+                    tbody { @for command in list { (command_row(command)) } }
+                } } }
+            }
+        } }
+    };
+    Ok(render(&view, CHANNELS, &content))
+}
+
+/// Returns a channel's type. A redacted target may not reveal it, so a read-only channel is looked up in `stored`.
+fn kind(stored: &[NotificationChannel], channel: &NotificationChannel) -> Option<&'static Kind> {
+    Kind::of(stored.iter().find(|one| channel.is_read_only && one.id == channel.id).unwrap_or(channel))
+}
+
+fn type_label(stored: &[NotificationChannel], channel: &NotificationChannel) -> &'static str {
+    kind(stored, channel)
+        .map_or(if channel.is_target_hidden() { "Hidden" } else { "Invalid" }, |kind| kind.label)
+}
+
+fn command_row(command: &AlertCommand) -> Markup {
+    let state = match (command.error.is_empty(), command.channels.is_empty()) {
+        (true, _) => "normal",
+        (false, true) => "warning",
+        (false, false) => "critical",
+    };
+    html! { tr {
+        td.name { (command.name) @if !command.error.is_empty() { small { (command.error) } } }
+        td { (labelled_badge(state, &command.status)) }
+        td { @if command.channels.is_empty() { span.muted { "no channel" } } (command.channels.join(", ")) }
+    } }
+}

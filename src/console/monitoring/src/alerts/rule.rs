@@ -1,0 +1,281 @@
+//! The form of an alert rule, which reads as a sentence.
+
+mod condition;
+mod preview;
+mod steps;
+
+use super::DELETE_RULE;
+use super::editor::{self, NameQuery};
+use super::service::{check_condition_support, coverage_notice, find_group, is_same_name, rule_coverage};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::form::{
+    ACTION_FIELD, FormState, Picker, advanced, preview_button, preview_region, shown_when,
+};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::alert::{PRIORITIES, RuleChannel, Window};
+use elpis_monitor::setting::{apply_changes, format_bool};
+use elpis_monitor::time::zone_name;
+use elpis_monitor::{GroupId, SettingValues};
+use elpis_store::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, limiting_group};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const PATH: &str = "/settings/rule";
+const LIST: (&str, &str) = ("/settings/alerts", "Alert rules");
+/// The settings under "Advanced settings" that are plain text.
+const TEXT_SETTINGS: &[&str] = &[
+    "text",
+    "recovery_text",
+    "field1",
+    "field2",
+    "field3",
+    "recovery_field1",
+    "recovery_field2",
+    "recovery_field3",
+];
+
+/// Returns the form of a rule, which is new if its ID is 0.
+fn initial_form(settings: &RuleSettings) -> FormState {
+    let (rule, window) = (&settings.rule, &settings.rule.template.window);
+    let mut form = editor::named_form((rule.id > 0).then_some(rule.template.name.as_str()));
+    for setting in RULE_SETTINGS {
+        form.set(setting.name, (setting.get)(settings));
+    }
+    condition::set(&mut form, &rule.template.condition);
+    steps::set(&mut form, &settings.recipients);
+    form.set_duration("gather", rule.group_wait_s);
+    form.set_duration("period", u32::try_from(rule.template.limits.period_s).unwrap_or(0));
+    form.set("enabled", format_bool(!rule.disabled));
+    form.set("has_hours", format_bool(window.days != Window::default().days || window.from != window.to));
+    form.set_weekdays("days", window.days);
+    editor::set_hours(&mut form, window);
+    let initial = read_settings(&mut FormState::new(form.values().clone()));
+    editor::set_initial(&mut form, initial);
+    form
+}
+
+/// Composes the rule's settings from the inputs, and records their errors. A setting that is submitted as text under its
+/// own name is used as it is.
+fn read_settings(form: &mut FormState) -> SettingValues {
+    let mut settings = editor::submitted_settings(form, RULE_SETTINGS);
+    let mut set = |name: &str, value: String| drop(settings.insert(name.to_owned(), value));
+    for name in ["when", "gather", "period"] {
+        if form.values().contains_key(name) {
+            set(name, if name == "when" { condition::read(form) } else { form.duration_text(name) });
+        }
+    }
+    if let Some(channels) = steps::read(form) {
+        set("tell", channels);
+    }
+    if form.values().contains_key("enabled") {
+        set("disabled", format_bool(!form.is_checked("enabled")));
+    }
+    if form.is_checked("has_hours") {
+        let days = form.weekdays_text("days");
+        if days.is_empty() {
+            form.add_error("days", "select at least one day");
+        }
+        set("days", days);
+        set("hours", editor::read_hours(form));
+    } else if form.values().contains_key("has_hours") {
+        set("days", String::new());
+        set("hours", String::new());
+    }
+    settings
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<NameQuery>,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let rule = if query.name.is_empty() {
+        let mut rule = RuleSettings::default();
+        if let [only] = &store.channels().await?[..] {
+            rule.recipients.push((only.name.clone(), RuleChannel::default()));
+        }
+        rule
+    } else {
+        let found =
+            store.rules().await?.into_iter().find(|one| is_same_name(&one.rule.template.name, &query.name));
+        let rule = found.ok_or_else(|| editor::not_found("alert rule", &query.name))?;
+        view.require_in(&super::SET_RULE, GroupId(limiting_group(&rule.rule.scope)))?;
+        rule
+    };
+    render(&view, &app, &initial_form(&rule), &rule).await
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let mut form = FormState::new(input);
+    let name = form.get("name").to_owned();
+    if view.caller.performs(&DELETE_RULE) {
+        view.caller.execute_delete(&app, &DeleteRule(name)).await?;
+        return Ok(flash::redirect_with(LIST.0, "deleted"));
+    }
+    let store = view.caller.store(&app)?;
+    let (rules, groups) = tokio::try_join!(store.rules(), store.groups())?;
+    let stored =
+        rules.iter().find(|one| !editor::is_new(&form) && is_same_name(&one.rule.template.name, &name));
+    // Saving only the edited settings of a deleted rule would create a different rule.
+    if stored.is_none() && !editor::is_new(&form) && form.values().contains_key("enabled") {
+        return Err(editor::not_found("alert rule", &name).into());
+    }
+    let is_editing_steps = steps::add_or_remove(&mut form);
+    let inputs = form.values().clone();
+    let settings = read_settings(&mut form);
+    let values = editor::settings_to_save(&form, settings);
+    let mut draft = stored.cloned().unwrap_or_default();
+    if let Err(errors) = apply_changes(RULE_SETTINGS, &mut draft, &values) {
+        form.add_errors(&errors);
+    }
+    if is_editing_steps || form.is_preview() {
+        return render(&view, &app, &FormState::new(inputs), &draft).await;
+    }
+    let mut status =
+        editor::check_new_name(&mut form, rules.iter().map(|one| one.rule.template.name.as_str()));
+    if values.contains_key("group") && !draft.group.is_empty() && find_group(&groups, &draft.group).is_none()
+    {
+        form.add_error(
+            "group",
+            &format!("there is no group {:?}; choose one of the suggestions", draft.group),
+        );
+    }
+    if values.contains_key("tell") {
+        steps::check_duplicates(&mut form, &draft.recipients);
+    }
+    if form.is_valid() {
+        let saved = async {
+            check_condition_support(&app, &values)?;
+            let coverage = rule_coverage(&store, &name, &values).await?;
+            let result = editor::save(&view, &app, &form, PutRule { name, values }).await?;
+            Ok::<_, ApiError>((result, coverage_notice(&coverage)))
+        };
+        match Box::pin(saved).await {
+            Ok((result, _)) if result.affected.is_empty() => return Ok(flash::redirect_with(LIST.0, "same")),
+            Ok((result, notice)) => {
+                let summary = if result.summary().is_empty() {
+                    notice
+                } else {
+                    format!("{notice}; {}", result.summary())
+                };
+                return Ok(flash::redirect_saved(&view, LIST.0, &summary));
+            }
+            Err(error) => {
+                form.add_errors(&error.message);
+                status = error.status;
+            }
+        }
+    }
+    Ok((status, render(&view, &app, &form, &draft).await?).into_response())
+}
+
+/// Renders the form, with a preview of `draft`, which is the rule with the valid inputs applied.
+async fn render(
+    view: &View,
+    app: &App,
+    form: &FormState,
+    draft: &RuleSettings,
+) -> Result<Response, ErrorPage> {
+    let preview = Box::pin(preview::Preview::load(&view.caller.store(app)?, draft)).await?;
+    let title = if editor::is_new(form) { "New rule" } else { form.get("name") };
+    let fields = fields(view, form, &preview);
+    let body = html! {
+        (editor::heading(LIST, title, &html! {}))
+        form.cols.alert-form method="post" action=(PATH) data-live-preview {
+            div { (form.with_summary(&html! { div.panel { (editor::hidden_fields(view, form)) (fields) } })) }
+            div.stack { (preview.render(view, form, draft)) }
+        }
+    };
+    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
+    let (channels, zone) = (&preview.channels, zone_name(&preview.zone));
+    let any_group = if view.caller.may_in_all_groups(&super::SET_RULE) { "any group" } else { "my group" };
+    html! {
+        @if editor::is_new(form) { div.pad { (form.field("name", "Rule name").required().text()) } }
+        section.pad {
+            h2 { "When" }
+            div.sentence {
+                span.phrase { "a module named" (form.field("modules", "Modules").placeholder("any name").inline().list_picker(Picker::ModuleName)) }
+                span.phrase { "on" (form.field("agents", "Agents").placeholder("any agent").inline().list_picker(Picker::Agent)) }
+                span.phrase { "in" (form.field("group", "Group").placeholder(any_group).inline().picker(Picker::Group)) }
+            }
+            div.sentence {
+                (condition::fields(form))
+                span.phrase { "for" (form.field("values_in_a_row", "Consecutive samples").inline().number()) "or more samples in a row" }
+            }
+            p.muted.small { "Choose several modules or agents, or use * as a wildcard. A group includes its subgroups." }
+            div.coverage-inline { (preview_region("coverage-inline", &preview.coverage())) }
+        }
+        section.pad #steps { h2 { "Then notify" } (steps::fields(form, channels)) }
+        div.pad {
+            (form.field("recovery", "Notify the same channels when the problem is resolved").checkbox())
+            (form.field("has_hours", "Only on certain days or at certain hours").checkbox())
+            (shown_when("has_hours", &["yes"], &html! {
+                (form.field("days", "Active days").weekdays())
+                (editor::hours_fields(form, zone))
+                p.muted.small { "Leave the times empty for the whole day. An overnight range belongs to the day on which it starts." }
+            }))
+            (form.field("enabled", "Rule is enabled").checkbox())
+        }
+        div.pad { (advanced("Advanced settings", &advanced_fields(form))) }
+        div.pad.tools {
+            button.button.main name=(ACTION_FIELD) value="save" disabled[!view.writable] { "Save rule" }
+            (preview_button())
+            (editor::delete_link(form, PATH))
+        }
+    }
+}
+
+fn advanced_fields(form: &FormState) -> Markup {
+    html! {
+        (form.field("description", "Description").hint("What the rule is for, or what to do when it fires. Notifications include it.").multiline())
+        (form.field("priority", "Priority").hint("Severity of the rule's events. Only critical rules suppress the alerts of dependent agents.")
+            .select(PRIORITIES.map(|(name, _)| (name, name))))
+        (form.field("gather", "Group wait").hint("How long to collect alerts into one notification. Enter 0 to send each one immediately.").duration())
+        (form.field("period", "Repeat interval").hint("The rule fires again after this time if the problem persists.").duration())
+        (form.field("at_most", "Maximum notifications").hint("How many times the rule fires within the repeat interval, once for each sample.").number())
+        (steps::firing_fields(form))
+        (editor::text_fields(form, RULE_SETTINGS, TEXT_SETTINGS))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inputs_reproduce_every_setting() {
+        let values = [
+            ("tell", "Kim, Robin after 90 s from 2 to 5"),
+            ("days", "sat sun"),
+            ("hours", "22:00-06:00"),
+            ("period", "4 h"),
+            ("disabled", "yes"),
+        ];
+        let mut rule = RuleSettings::default();
+        apply_changes(
+            RULE_SETTINGS,
+            &mut rule,
+            &values.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        )
+        .unwrap();
+        let settings = read_settings(&mut initial_form(&rule));
+        assert_eq!(settings.len(), RULE_SETTINGS.len());
+        let mut copy = RuleSettings::default();
+        apply_changes(RULE_SETTINGS, &mut copy, &settings).unwrap();
+        assert_eq!(copy, rule);
+    }
+}

@@ -1,0 +1,33 @@
+//! Availability and SLA reports.
+
+mod api;
+mod chart;
+pub mod form;
+mod page;
+pub(crate) mod panel;
+pub mod request;
+pub mod section;
+pub mod service;
+pub mod statistics;
+pub mod summary;
+
+use elpis_access::Permission::View;
+use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
+use elpis_console_core::http::routing::get;
+use elpis_console_core::ui::menu::{Menu, MenuEntry};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[page!("/availability", &REPORT, get(page::show))],
+    menu: &[MenuEntry::new(Menu::Reports, 20, "/availability", "Availability")],
+    manual: "how-to/availability",
+    ..Feature::EMPTY
+};
+
+operations! {
+    REPORT = op!("report sla", GET "/api/v1/availability", View, api::report, NO_PARAMS,
+        "Calculate the availability of modules, with their outages and the error budget")
+        .query::<AvailabilityQuery>().response::<AvailabilityReport>();
+}

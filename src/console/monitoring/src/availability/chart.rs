@@ -1,0 +1,36 @@
+//! The bar that shows when a report's modules were down. Each state has its own height as well as its own colour.
+
+use elpis_api::availability::format_percent;
+use elpis_availability::{Availability, Percent};
+use elpis_monitor::time::{format_time, format_time_range};
+use elpis_reports::availability::summary::{DOWN, EXCLUDED, SLICES, UNKNOWN, UP, style};
+use jiff::tz::TimeZone;
+use maud::{Markup, html};
+use std::ops::Range;
+
+pub(super) fn render(availability: &Availability, period: &Range<i64>, now: i64, zone: &TimeZone) -> Markup {
+    let length_s = period.end - period.start;
+    let count = SLICES.min(length_s);
+    let boundary = |index: i64| period.start + length_s * index / count;
+    html! {
+        figure.availability-chart {
+            svg viewBox={"0 0 " (count * 10) " 100"} preserveAspectRatio="none" role="img" aria-label="Availability over time. The tables below have the details." {
+                @for index in 0..count {
+                    @let range = boundary(index)..boundary(index + 1);
+                    @let totals = availability.totals(&range);
+                    @let (label, class, height) = style(&totals);
+                    rect class=(class) x=(index * 10 + 1) y=(100 - height) width="8" height=(height) {
+                        title {
+                            (format_time_range(range.start, range.end, now, zone)) ": " (label) ", availability "
+                            (format_percent(totals.availability().map(Percent::to_f64)))
+                        }
+                    }
+                }
+            }
+            div.ends { span { (format_time(period.start, now, zone)) } span { (format_time(period.end, now, zone)) } }
+            figcaption { @for (label, class, height) in [UP, DOWN, UNKNOWN, EXCLUDED] {
+                span { svg viewBox="0 0 50 100" aria-hidden="true" { rect class=(class) y=(100 - height) width="50" height=(height) {} } (label) }
+            } }
+        }
+    }
+}

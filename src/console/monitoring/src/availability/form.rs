@@ -1,0 +1,87 @@
+//! The form fields that the Availability page and custom reports share.
+
+use elpis_availability::NAMED_PERIODS;
+use elpis_console_core::ui::form::{FormState, shown_when};
+use elpis_console_core::ui::{ellipsize, url_encode};
+use maud::{Markup, html};
+use serde::Serialize;
+use serde_json::json;
+
+/// The value of `period` that enables the fields `from` and `to`.
+pub const CUSTOM_PERIOD: &str = "custom";
+const DURATIONS: [(&str, &str); 3] =
+    [("24h", "Last 24 hours"), ("7d", "Last 7 days"), ("30d", "Last 30 days")];
+
+/// Returns the options of a drop-down list. A current value that it does not offer is added.
+fn with_current(options: &[(&str, &str)], current: &str) -> Vec<(String, String)> {
+    let mut options =
+        Vec::from_iter(options.iter().map(|(value, label)| ((*value).to_owned(), (*label).to_owned())));
+    if options.iter().all(|(value, _)| value != current) {
+        options.push((current.to_owned(), ellipsize(current, 40)));
+    }
+    options
+}
+
+/// Returns the label of a period, such as `Last month`.
+pub fn period_label(period: &str) -> String {
+    match DURATIONS.iter().find(|(name, _)| *name == period) {
+        Some((_, label)) => (*label).to_owned(),
+        None if NAMED_PERIODS.contains(&period) => {
+            period[..1].to_uppercase() + &period[1..].replace('-', " ")
+        }
+        None => ellipsize(period, 40),
+    }
+}
+
+/// Returns the common periods, and `current`.
+pub fn period_options(current: &str) -> Vec<(String, String)> {
+    let mut names = Vec::from_iter(DURATIONS.map(|(name, _)| name).into_iter().chain(NAMED_PERIODS));
+    names.extend((current != CUSTOM_PERIOD && !names.contains(&current)).then_some(current));
+    names.into_iter().map(|name| (name.to_owned(), period_label(name))).collect()
+}
+
+/// Renders the choice of a period. [`time_fields`] must follow it.
+pub fn period_field(form: &FormState) -> Markup {
+    let mut options = period_options(form.get("period"));
+    options.push((CUSTOM_PERIOD.to_owned(), "Custom".to_owned()));
+    form.field("period", "Period").select(options)
+}
+
+pub fn time_fields(form: &FormState) -> Markup {
+    html! {
+            (shown_when("period", &[CUSTOM_PERIOD], &html! {
+                (form.field("from", "From").hint("Such as 2026-11-01 08:00, in the cluster's time zone.").text())
+                (form.field("to", "To").placeholder("now").text())
+            }))
+    }
+}
+
+/// Renders the fields that decide what counts as up and down.
+pub fn rule_fields(form: &FormState) -> Markup {
+    let options = |name: &str, options: &[(&str, &str)]| with_current(options, form.get(name));
+    let combinations =
+        [("", "Automatic"), ("all", "All must be up"), ("any", "One must be up"), ("average", "Average")];
+    let statuses = [
+        ("", "Critical"),
+        ("warning", "Critical, warning"),
+        ("unknown", "Critical, unknown"),
+        ("warning,unknown", "Critical, warning, unknown"),
+    ];
+    html! {
+        (form.field("combination", "Combine modules").hint("Automatic: all for one agent, otherwise average.").select(options("combination", &combinations)))
+        (form.field("down", "Counts as down").select(options("down", &statuses)))
+        (form.field("days", "Business days").placeholder("mon-fri").text())
+        (form.field("hours", "Business hours").placeholder("08:00-18:00").text())
+        (form.field("min", "Lowest good value").hint("Values decide instead of the status.").text())
+        (form.field("max", "Highest good value").text())
+    }
+}
+
+/// Encodes the non-empty fields of a query for a URL.
+pub fn encode(query: &impl Serialize) -> String {
+    let fields = json!(query).as_object().cloned().unwrap_or_default();
+    let texts = fields.iter().filter(|(_, value)| !value.is_null() && *value != "").map(|(name, value)| {
+        format!("{name}={}", url_encode(&value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+    });
+    texts.collect::<Vec<_>>().join("&")
+}

@@ -1,0 +1,178 @@
+//! Validates the parameters of an availability report. Performs no I/O.
+
+use elpis_api::availability::AvailabilityQuery;
+use elpis_api::time::TimeInput;
+use elpis_availability::{BusinessHours, Combination, Definition, Percent, parse_period};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::time_input::ClusterClock;
+use elpis_monitor::parse_number;
+use elpis_monitor::time::{parse_hours, parse_weekdays};
+use elpis_store::Group;
+use elpis_store::availability::ModuleSelection;
+use std::ops::Range;
+
+pub(super) const DEFAULT_PERIOD: &str = "30d";
+const MAX_PERIOD_YEARS: i64 = 5;
+/// Maximum length of a list of names, in characters.
+const MAX_NAMES_LEN: usize = 1000;
+
+/// A validated request.
+#[derive(Clone, Debug)]
+pub struct ReportRequest {
+    pub selection: ModuleSelection,
+    /// The rules. Its combination is a placeholder until the modules are known.
+    pub definition: Definition,
+    /// The combination that the user chose.
+    pub combination: Option<Combination>,
+    /// The requested end of the period, which may be in the future.
+    pub end: i64,
+    pub target: Option<Percent>,
+}
+
+/// Collects the errors of all parameters, each starting with the parameter's name.
+#[derive(Default)]
+struct Errors(Vec<String>);
+
+impl Errors {
+    /// Returns `None` if the parameter is blank or invalid.
+    fn parse<T>(
+        &mut self,
+        name: &str,
+        input: Option<&str>,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Option<T> {
+        let text = input.map(str::trim).filter(|text| !text.is_empty())?;
+        parse(text).map_err(|why| self.0.push(format!("{name}: {why}"))).ok()
+    }
+}
+
+fn parse_names(text: &str) -> Result<String, String> {
+    match text.chars().count() {
+        ..=MAX_NAMES_LEN => Ok(text.to_owned()),
+        _ => Err(format!("longer than {MAX_NAMES_LEN} characters; use * as a wildcard")),
+    }
+}
+
+/// Returns whether warning and unknown count as down.
+fn parse_down_statuses(text: &str) -> Result<(bool, bool), String> {
+    let text = text.to_lowercase();
+    let names: Vec<&str> = text.split([',', ' ']).filter(|name| !name.is_empty()).collect();
+    match names.iter().all(|name| ["critical", "warning", "unknown"].contains(name)) {
+        true => Ok((names.contains(&"warning"), names.contains(&"unknown"))),
+        false => Err("must be warning, unknown or both; critical always counts as down".to_owned()),
+    }
+}
+
+/// Parses either a period or a start and an end. The range has begun, but may end in the future.
+pub fn parse_range(
+    period: Option<&str>,
+    (from, to): (&TimeInput, &TimeInput),
+    default_period: &str,
+    clock: &ClusterClock,
+) -> Result<Range<i64>, String> {
+    let period = period.map(str::trim).filter(|text| !text.is_empty());
+    let (field, range) = match (period, clock.parse_range(from, to).map_err(|error| error.message)?) {
+        (_, (None, None)) => {
+            let range = parse_period(period.unwrap_or(default_period), clock.now, &clock.zone);
+            ("period", range.map_err(|why| format!("period: {why}"))?)
+        }
+        (Some(_), _) => {
+            return Err("period: specify either a period or a start and end, not both".to_owned());
+        }
+        (None, (None, Some(_))) => return Err("from: an end time needs a start time".to_owned()),
+        (None, (Some(from), to)) => ("from", from..to.unwrap_or(clock.now)),
+    };
+    if range.start >= clock.now {
+        Err(format!("{field}: the period has not begun yet"))
+    } else if range.is_empty() {
+        Err("to: the end must be after the start".to_owned())
+    } else if range.end - range.start > MAX_PERIOD_YEARS * 366 * 86_400 {
+        Err(format!("{field}: the period is longer than {MAX_PERIOD_YEARS} years"))
+    } else {
+        Ok(range)
+    }
+}
+
+impl ReportRequest {
+    /// `groups` are those that the caller can see. The error has one line for each invalid parameter.
+    pub fn parse(
+        query: &AvailabilityQuery,
+        clock: &ClusterClock,
+        groups: &[Group],
+    ) -> Result<ReportRequest, ApiError> {
+        let mut errors = Errors::default();
+        let find_group = |name: &str| {
+            let exact = groups.iter().find(|group| group.name == name);
+            let label = |group: &Group| elpis_reports::labels::group_label(&group.name).to_lowercase();
+            let found = exact.or_else(|| groups.iter().find(|group| label(group) == name.to_lowercase()));
+            found.map(|group| group.id).ok_or("no such group; `elpis group list` shows all groups".to_owned())
+        };
+        let selection = ModuleSelection {
+            agents: errors.parse("agent", query.agent.as_deref(), parse_names).unwrap_or_default(),
+            modules: errors.parse("module", query.module.as_deref(), parse_names).unwrap_or_default(),
+            group: errors.parse("group", query.group.as_deref(), find_group),
+        };
+        let range = parse_range(query.period.as_deref(), (&query.from, &query.to), DEFAULT_PERIOD, clock);
+        let range = range.map_err(|why| errors.0.push(why)).unwrap_or_default();
+        Ok(ReportRequest { selection, ..ReportRequest::parse_rules(query, &range, clock.now, errors)? })
+    }
+
+    /// Like [`ReportRequest::parse`], but ignores the query's period and its selection of modules.
+    pub fn for_period(
+        query: &AvailabilityQuery,
+        range: &Range<i64>,
+        now: i64,
+    ) -> Result<ReportRequest, ApiError> {
+        ReportRequest::parse_rules(query, range, now, Errors::default())
+    }
+
+    fn parse_rules(
+        query: &AvailabilityQuery,
+        range: &Range<i64>,
+        now: i64,
+        mut errors: Errors,
+    ) -> Result<ReportRequest, ApiError> {
+        let target = errors.parse("target", query.target.as_deref(), Percent::parse_target);
+        let combination = errors.parse("combination", query.combination.as_deref(), Combination::parse);
+        let (warning_is_down, unknown_is_down) =
+            errors.parse("down", query.down.as_deref(), parse_down_statuses).unwrap_or_default();
+        let hours = BusinessHours {
+            days: errors.parse("days", query.days.as_deref(), parse_weekdays).unwrap_or([true; 7]),
+            hours: errors.parse("hours", query.hours.as_deref(), parse_hours).unwrap_or_default(),
+        };
+        let number = |text: &str| parse_number(text).ok_or("must be a number, without a unit".to_owned());
+        let value_range = match (
+            errors.parse("min", query.min.as_deref(), number),
+            errors.parse("max", query.max.as_deref(), number),
+        ) {
+            (None, None) => None,
+            (min, max) => Some(min.unwrap_or(f64::NEG_INFINITY)..=max.unwrap_or(f64::INFINITY)),
+        };
+        if value_range.as_ref().is_some_and(|range| range.is_empty()) {
+            errors.0.push("max: must not be below the minimum".to_owned());
+        }
+        if value_range.is_some() && warning_is_down {
+            errors.0.push(
+                "down: the status warning does not apply to a value range; remove one of them".to_owned(),
+            );
+        }
+        if !errors.0.is_empty() {
+            return Err(ApiError::bad_request(errors.0.join("\n")));
+        }
+        let definition = Definition {
+            period: range.start..range.end.min(now),
+            hours,
+            value_range,
+            warning_is_down,
+            unknown_is_down,
+            combination: Combination::All,
+        };
+        Ok(ReportRequest {
+            selection: ModuleSelection::default(),
+            definition,
+            combination,
+            end: range.end,
+            target,
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! Loads the data of an availability report and calculates it, for the API and the pages.
+
+use super::request::ReportRequest;
+use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
+use elpis_availability::{Availability, Combination};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::time_input::ClusterClock;
+use elpis_monitor::Value;
+use elpis_reports::availability::input::{Input, LoadedSamples};
+use elpis_reports::availability::report;
+use elpis_store::availability::SelectedModules;
+use elpis_store::{ModuleRow, ScopedStore};
+use std::ops::Range;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+pub(super) const MAX_STATUS_CHANGES: u32 = 1_000_000;
+/// Limits of a report by value, which reads every sample.
+const MAX_VALUE_MODULES: usize = 10;
+const MAX_SAMPLES_PER_MODULE: u32 = 100_000;
+/// A console calculates one report at a time, so that reports leave it a core and database connections.
+static REPORT_SLOT: Semaphore = Semaphore::const_new(1);
+const SLOT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Runs a calculation outside the threads that serve requests.
+pub async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| ApiError::internal(format!("the calculation failed: {error}")))?
+}
+
+async fn load_samples(
+    store: &ScopedStore,
+    modules: &[ModuleRow],
+    period: &Range<i64>,
+) -> Result<LoadedSamples, ApiError> {
+    if modules.len() > MAX_VALUE_MODULES {
+        return Err(ApiError::bad_request(format!(
+            "module: {} modules match, but a value range can apply to at most {MAX_VALUE_MODULES}; select fewer, or set \
+             thresholds and report by status",
+            modules.len()
+        )));
+    }
+    let mut loaded = LoadedSamples::default();
+    for ModuleRow { module, .. } in modules {
+        let refuse = |why: &str| Err(ApiError::bad_request(format!("module: {} {why}", module.name)));
+        if module.is_text() || !module.history_data {
+            return refuse(
+                "stores no numeric history, so a value range cannot apply to it; report by status",
+            );
+        }
+        let stored = store.samples(module, period.start, period.end, MAX_SAMPLES_PER_MODULE).await?;
+        if stored.truncated {
+            return refuse(&format!(
+                "has more than {MAX_SAMPLES_PER_MODULE} samples in this period; select a shorter one"
+            ));
+        }
+        let numbers = stored.before.into_iter().chain(stored.rows).filter_map(|(at, value)| match value {
+            Value::Number(number) => Some((at, number)),
+            Value::Text(_) => None,
+        });
+        loaded.by_module.insert(module.id, numbers.collect());
+        loaded.history_unavailable |= stored.history_unavailable;
+    }
+    Ok(loaded)
+}
+
+/// Returns a report, and the timelines behind it.
+pub(super) async fn build_report(
+    store: &ScopedStore,
+    query: &AvailabilityQuery,
+    now: i64,
+) -> Result<(AvailabilityReport, Availability), ApiError> {
+    let request =
+        ReportRequest::parse(query, &ClusterClock::read(store, now).await?, &store.groups().await?)?;
+    Box::pin(calculate_report(store, request, None, now)).await
+}
+
+/// Calculates a report for the given modules, or otherwise for those that the request selects.
+pub(super) async fn calculate_report(
+    store: &ScopedStore,
+    mut request: ReportRequest,
+    modules: Option<SelectedModules>,
+    now: i64,
+) -> Result<(AvailabilityReport, Availability), ApiError> {
+    let Ok(Ok(slot)) = tokio::time::timeout(SLOT_TIMEOUT, REPORT_SLOT.acquire()).await else {
+        return Err(ApiError::too_many_requests("this console is busy with other reports", SLOT_TIMEOUT));
+    };
+    let selected = match modules {
+        Some(modules) => modules,
+        None => store.select_modules(&request.selection, now).await?,
+    };
+    let Some(agent) = selected.modules.first().map(|row| row.module.agent) else {
+        return Err(ApiError::not_found(
+            "no module matches; check the names of the agent, the module and the group",
+        ));
+    };
+    let is_one_agent = selected.modules.iter().all(|row| row.module.agent == agent);
+    request.definition.combination =
+        request.combination.unwrap_or(if is_one_agent { Combination::All } else { Combination::Average });
+    let period = &request.definition.period;
+    let samples = match request.definition.value_range {
+        Some(_) => Box::pin(load_samples(store, &selected.modules, period)).await?,
+        None => LoadedSamples::default(),
+    };
+    let data = store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES).await?;
+    let input = Input { selected, data, samples, now };
+    run_blocking(move || {
+        // The calculation continues if the client disconnects, so it must hold the slot itself.
+        let _slot = slot;
+        let availability = input.calculate(&request.definition)?;
+        Ok((
+            report::build(&request.definition, request.end, request.target, &input, &availability),
+            availability,
+        ))
+    })
+    .await
+}

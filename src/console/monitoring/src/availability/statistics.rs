@@ -1,0 +1,64 @@
+//! The minimum, maximum, average and sum of modules over a period.
+
+use super::service::MAX_STATUS_CHANGES;
+use elpis_api::reports::ReportValue;
+use elpis_availability::{Statistics, StatisticsBuilder};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::report_table::number;
+use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_reports::availability::input::{Input, LoadedSamples};
+use elpis_reports::availability::report::format_coverage;
+use elpis_store::availability::SelectedModules;
+use elpis_store::{ModuleRow, ScopedStore};
+use std::ops::Range;
+
+/// Returns the share of the period that the statistics describe.
+pub fn coverage(statistics: &Statistics, period: &Range<i64>) -> ReportValue {
+    let percent = (statistics.covered_s * 1_000_000 / (period.end - period.start).max(1)) as f64 / 10_000.0;
+    number(Some(percent), |percent| format_coverage(Some(percent)))
+}
+
+/// Returns the statistics of numeric modules in the same order, and remarks about missing data. A module with too many
+/// samples has no values.
+///
+/// The status histories are read in batches. The samples are streamed from one module at a time, which bounds the memory
+/// and the duration of each query, and occupies only one connection.
+pub async fn calculate(
+    store: &ScopedStore,
+    selected: SelectedModules,
+    period: &Range<i64>,
+    now: i64,
+) -> Result<(Vec<(ModuleRow, Statistics)>, Vec<String>), ApiError> {
+    let data = store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES).await?;
+    let input = Input { selected, data, samples: LoadedSamples::default(), now };
+    let (mut results, mut oversized, mut history_unavailable) = (Vec::new(), Vec::new(), false);
+    let (unknown_interval, outages) = (input.data.settings.unknown_interval, &input.data.monitoring_outages);
+    for row in &input.selected.modules {
+        let mut builder = StatisticsBuilder::new(&input.history(row)?, period, unknown_interval, outages);
+        let mut push = |at, value| builder.push(at, value);
+        let (is_truncated, is_incomplete) =
+            store.for_each_number(&row.module, (period.start, period.end), &mut push).await?;
+        history_unavailable |= is_incomplete;
+        oversized.extend(is_truncated.then_some(row));
+        results.push(if is_truncated { Statistics::default() } else { builder.finish() });
+    }
+    let mut notes = Vec::new();
+    if !oversized.is_empty() {
+        let names = oversized.iter().map(|row| format!("{} on {}", row.module.name, row.agent_alias));
+        notes.push(format!(
+            "Not calculated: {} with too many samples ({}). Select a shorter period.",
+            count_of(oversized.len(), "module"),
+            ellipsize(&Vec::from_iter(names).join(", "), 300)
+        ));
+    }
+    if history_unavailable {
+        notes.push("Older values are missing: the history database is unreachable.".to_owned());
+    }
+    let days = input.data.retention.samples;
+    if period.start < input.cutoff(days)
+        && results.iter().any(|one| one.covered_s < period.end - period.start)
+    {
+        notes.push(format!("Samples older than {} may have been deleted.", count_of(days, "day")));
+    }
+    Ok((input.selected.modules.into_iter().zip(results).collect(), notes))
+}

@@ -1,0 +1,170 @@
+//! The Downtimes page, with the buttons that extend a downtime.
+
+use super::schedule::{self, Status};
+use super::service::{DURATION_RANGE_S, describe_scope};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
+use elpis_monitor::GroupId;
+use elpis_monitor::alert::Downtime;
+use elpis_monitor::time::{format_duration, format_time};
+use elpis_store::{ExtendDowntime, limiting_group};
+use maud::{Markup, html};
+use serde::Deserialize;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The extensions that take one click, in seconds.
+const EXTENSIONS_S: [u32; 3] = [1800, 7200, 86_400];
+
+struct Row {
+    downtime: Downtime,
+    status: Status,
+    /// The active or next occurrence.
+    period: Range<i64>,
+    scope: String,
+    recurrence: String,
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let (alerting, groups, zone) = tokio::try_join!(store.alerting(None), store.groups(), store.time_zone())?;
+    let row = |downtime: Downtime| {
+        let (status, period) = schedule::status(&downtime, view.now, &zone);
+        let (scope, recurrence) =
+            (describe_scope(&downtime, &groups), schedule::describe_recurrence(&downtime, &zone));
+        Row { downtime, status, period, scope, recurrence }
+    };
+    let mut rows: Vec<Row> = alerting.unwrap_or_default().downtimes.into_iter().map(row).collect();
+    let count = |status: Status| rows.iter().filter(|row| row.status == status).count();
+    let counts = format!("{} active, {} scheduled", count(Status::Active), count(Status::Scheduled));
+    let is_selected = |filter: &str, value: &str| ["", value].contains(&query.get(filter));
+    rows.retain(|row| {
+        is_selected("status", row.status.name()) && is_selected("id", &row.downtime.id.to_string())
+    });
+    rows.sort_by_key(|row| {
+        (row.status, if row.status == Status::Ended { -row.period.end } else { row.period.start })
+    });
+
+    let statuses = Status::ALL.map(|status| (status.name(), status.name()));
+    let list = List::new("downtime", columns(&view)).filters(query.select("status", "Status", "Any status", statuses)).empty(html! {
+        strong { "No downtimes scheduled" } "A downtime suppresses notifications during maintenance. Samples are still recorded."
+    });
+    let page = list.paginate(&query, rows);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head {
+            h1 { "Downtimes" }
+            span.sub { (counts) @if !query.get("id").is_empty() { " · " a href="/downtimes" { "Show all" } } }
+            @if view.may(&super::ADD) { div.tools.end { a.button.main href="/downtimes/new" data-dialog { "Schedule downtime" } } }
+        }
+        section.panel.stacked-list.downtimes { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Downtimes", "Problems", &LiveUpdate::Refresh(10), &body))
+}
+
+fn columns(view: &View) -> Vec<Column<'_, Row>> {
+    let time = |key: &'static str, label: &'static str, at: fn(&Row) -> i64| {
+        Column::new(key, label, move |row: &Row| view.format_time(at(row), "%Y-%m-%d %H:%M %Z"))
+            .rank(at)
+            .markup(move |row| html! { span.phone-label { (label) " " } (view.timestamp(at(row))) })
+    };
+    let mut columns = vec![
+        Column::new("status", "Status", |row: &Row| row.status.name().to_owned())
+            .rank(|row| row.status as i64)
+            .markup(|row| {
+                labelled_badge(
+                    match row.status {
+                        Status::Active => "held",
+                        Status::Scheduled => "not_init",
+                        Status::Ended => "normal",
+                    },
+                    row.status.name(),
+                )
+            }),
+        Column::new("scope", "Applies to", |row: &Row| row.scope.clone()).primary(),
+        time("start", "Start", |row| row.period.start),
+        time("end", "End", |row| row.period.end),
+        Column::new("repeats", "Repeats", |row: &Row| row.recurrence.clone()),
+        Column::new("reason", "Reason", |row: &Row| row.downtime.name.clone()).class("reason"),
+        Column::new("user", "Scheduled by", |row: &Row| row.downtime.user.clone()).hide_when_narrow(),
+    ];
+    if view.may(&super::SET) {
+        columns.push(Column::actions(move |row| actions(view, row)));
+    }
+    columns
+}
+
+fn actions(view: &View, row: &Row) -> Markup {
+    if !view.may_in(&super::SET, GroupId(limiting_group(&row.downtime.scope))) {
+        return html! {};
+    }
+    let (path, scope) = (format!("/downtimes/{}", row.downtime.id), ellipsize(&row.scope, 80));
+    let end = match row.status {
+        Status::Active => "End…",
+        Status::Scheduled | Status::Ended => "Delete…",
+    };
+    html! {
+        @if row.status == Status::Active {
+            form.extend method="post" action={(path) "/extend"} {
+                (view.csrf())
+                input type="hidden" name="end" value=(row.period.end);
+                @for seconds in EXTENSIONS_S {
+                    button.button name="by" value=(seconds) disabled[!view.writable] title={"Extend until " (format_time(row.period.end + i64::from(seconds), view.now, &view.zone))} {
+                        span.vh { "Extend " (scope) ": " } "+" (format_duration(seconds))
+                    }
+                }
+            }
+        }
+        a.button href={(path) "/edit"} data-dialog { "Edit" span.vh { " " (scope) } }
+        a.button href={(path) "/end"} data-dialog { (end) span.vh { " " (scope) } }
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct ExtendForm {
+    /// The end that the page showed.
+    end: String,
+    by: String,
+}
+
+pub(super) async fn extend(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<u32>,
+    CsrfForm(form): CsrfForm<ExtendForm>,
+) -> Result<Response, ErrorPage> {
+    let (Ok(end), Some(by_s)) =
+        (form.end.parse::<i64>(), form.by.parse().ok().filter(|by| DURATION_RANGE_S.contains(by)))
+    else {
+        return Err(ApiError::bad_request("The extension is invalid. Reload the page and try again.").into());
+    };
+    let text = match view.caller.execute(&app, &ExtendDowntime { id, end, by_s }).await {
+        Ok(extended) => {
+            let until = format_time(end + i64::from(by_s), view.now, &view.zone);
+            match extended.output == id {
+                true => format!("Downtime extended until {until}."),
+                false => format!(
+                    "This occurrence was extended until {until} and is now listed separately. Later occurrences are unchanged."
+                ),
+            }
+        }
+        // The list shows the current end, which explains the conflict better than an error page.
+        Err(error) if error.status == axum::http::StatusCode::CONFLICT => {
+            format!("Not extended: {}.", error.message)
+        }
+        Err(error) => return Err(error.into()),
+    };
+    Ok(flash::redirect_with_text(&view, "/downtimes", &text))
+}

@@ -1,0 +1,47 @@
+//! The notice on the page of an agent or a module that is in downtime.
+
+use elpis_console_core::app::App;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::{View, ellipsize};
+use elpis_monitor::alert::Downtime;
+use elpis_monitor::{Agent, Module};
+use maud::{Markup, html};
+use std::cmp::Reverse;
+
+const MAX_NOTICES: usize = 3;
+
+/// Renders a notice for each active downtime of a module.
+pub(crate) async fn for_module(view: &View, app: &App, module: &Module) -> Result<Markup, ApiError> {
+    let (store, key) = (view.caller.store(app)?, format!("id:{}", module.agent.0));
+    let Some(row) = store.agent(&key, view.now).await? else { return Ok(html! {}) };
+    render(view, app, &row.agent, Some(&module.name)).await
+}
+
+/// Renders a notice for each active downtime of a module, or of any module of the agent if `module` is `None`.
+pub(crate) async fn render(
+    view: &View,
+    app: &App,
+    agent: &Agent,
+    module: Option<&str>,
+) -> Result<Markup, ApiError> {
+    let store = view.caller.store(app)?;
+    let (downtimes, zone) = tokio::try_join!(store.downtimes_of(agent, module), store.time_zone())?;
+    let is_partial = |downtime: &Downtime| module.is_none() && !downtime.scope.modules.is_empty();
+    let active = downtimes.iter().filter_map(|one| Some((one, one.active_until(view.now, &zone)?)));
+    let mut active: Vec<(&Downtime, i64)> = active.collect();
+    active.sort_by_key(|(downtime, until)| (is_partial(downtime), Reverse(*until)));
+    Ok(html! { @for (downtime, until) in active.into_iter().take(MAX_NOTICES) {
+        p.note.info.in-downtime {
+            strong {
+                @if is_partial(downtime) { "Any module matching “" (ellipsize(&downtime.scope.modules, 100)) "” is in" } @else { "In" }
+                " downtime until " (view.timestamp(until)) "."
+            }
+            " Notifications are suppressed. "
+            @if downtime.id == 0 { "The downtime is not limited to your groups." } @else {
+                "Scheduled by " (downtime.user)
+                @if !downtime.name.is_empty() { ": “" (ellipsize(&downtime.name, 200)) "”" } ". "
+                a href={"/downtimes?id=" (downtime.id)} { "View downtime" }
+            }
+        }
+    } })
+}

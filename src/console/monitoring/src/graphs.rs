@@ -1,0 +1,37 @@
+//! Module history.
+
+mod agent_page;
+pub(crate) mod api;
+mod chart;
+pub mod compact;
+mod comparison;
+pub(crate) mod controls;
+pub mod export;
+pub mod page;
+pub(crate) mod query;
+pub(crate) mod service;
+
+use elpis_access::Permission::View;
+use elpis_api::modules::{Series, SeriesQuery};
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{MODULE_ID, op, operations};
+use elpis_console_core::http::routing::get;
+use elpis_console_core::ui::menu::{Menu, MenuEntry};
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/modules/{id}/graph.svg", &DATA, get(page::download_svg)),
+        page!("/agents/{agent}/graphs", &DATA, get(agent_page::show)),
+    ],
+    menu: &[MenuEntry::new(Menu::Agent, 20, "/agents/{agent}/graphs", "Graphs")],
+    manual: "reference/monitoring#graphs",
+    ..Feature::EMPTY
+};
+
+operations! {
+    DATA = op!("module data", GET "/api/v1/modules/{id}/data", View, api::show, || vec![MODULE_ID],
+        "Show a module's history as a time series, with the minimum, average and maximum of each \
+         interval")
+        .query::<SeriesQuery>().response::<Series>();
+}

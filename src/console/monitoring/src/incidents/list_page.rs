@@ -1,0 +1,117 @@
+//! The Incidents page.
+
+use super::{NAV_ENTRY, OPEN, page_url};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
+use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use elpis_monitor::format::natural_cmp;
+use elpis_reports::labels::group_label;
+use elpis_store::incidents::{CLOSED, IncidentFilter, IncidentRow, PRIORITIES, STATUSES};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// Returns the label of a status or a priority, such as `In progress`.
+pub(super) fn label(name: &str) -> String {
+    let mut label = name.replace('_', " ");
+    if let Some(first) = label.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    label
+}
+
+/// Returns the options of a drop-down list of statuses or priorities.
+pub(super) fn options(names: &[&str]) -> Vec<(String, String)> {
+    names.iter().map(|name| ((*name).to_owned(), label(name))).collect()
+}
+
+/// Renders the priority, in colour until the incident is closed.
+pub(super) fn priority_badge(priority: &str, status: &str) -> Markup {
+    let state = match priority {
+        _ if status == CLOSED => "not_init",
+        "critical" => "critical",
+        "high" => "warning",
+        "medium" => "unknown",
+        _ => "not_init",
+    };
+    labelled_badge(state, &label(priority))
+}
+
+pub(super) fn owner_label(owner: &str) -> Markup {
+    html! { @if owner.is_empty() { span.muted { "Unassigned" } } @else { (owner) } }
+}
+
+fn columns(view: &View) -> Vec<Column<'_, IncidentRow>> {
+    vec![
+        Column::new("", "ID", |row: &IncidentRow| row.id.to_string()).class("muted").hide_on_phone(),
+        Column::new("", "Priority", |row: &IncidentRow| label(&row.priority))
+            .markup(|row| priority_badge(&row.priority, &row.status)),
+        Column::new("", "Title", |row: &IncidentRow| row.title.clone())
+            .primary()
+            .class("text")
+            .markup(|row| html! { a href=(page_url(row.id)) { (row.title) } }),
+        Column::new("", "Status", |row: &IncidentRow| label(&row.status)).class("nowrap"),
+        Column::new("", "Owner", |row: &IncidentRow| row.owner.clone())
+            .markup(|row| owner_label(&row.owner))
+            .hide_on_phone(),
+        Column::new("", "Group", |row: &IncidentRow| group_label(&row.group).to_owned()).hide_on_phone(),
+        Column::new("", "Source", |row: &IncidentRow| row.source.clone()).hide_when_narrow(),
+        Column::new("", "Opened", |row: &IncidentRow| view.export_time(row.opened_at))
+            .markup(|row| view.timestamp(row.opened_at))
+            .hide_when_narrow(),
+        Column::new("", "Updated", |row: &IncidentRow| view.export_time(row.updated_at))
+            .markup(|row| view.timestamp(row.updated_at))
+            .hide_on_phone(),
+    ]
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let [status, priority, owner, group, search] =
+        ["status", "priority", "owner", "group", "q"].map(|name| query.get(name).to_owned());
+    let filter = IncidentFilter {
+        status,
+        priority,
+        owner,
+        group,
+        search,
+        limit: query.limit(),
+        offset: query.offset(),
+    };
+    let (rows, total) = store.incidents(&filter).await?;
+    let page = ListPage { rows, total };
+    let groups = store.groups().await?;
+    let mut groups: Vec<(&str, &str)> =
+        groups.iter().map(|one| (&*one.name, group_label(&one.name))).collect();
+    groups.sort_by(|a, b| natural_cmp(a.1, b.1));
+    let mut statuses = options(STATUSES);
+    statuses.insert(0, ("active".to_owned(), "Not closed".to_owned()));
+    let filters = html! {
+        (query.select("status", "Status", "Any status", statuses))
+        (query.select("priority", "Priority", "Any priority", options(PRIORITIES)))
+        (query.select("owner", "Owner", "Any owner", [(view.caller.name(), "Assigned to me")]))
+        (query.select("group", "Group", "All groups", groups))
+    };
+    let list = List::new("incident", columns(&view)).filters(filters).empty(html! {
+        strong { "No incidents" }
+        "An incident collects the problems, events, notes and files of an outage."
+        @if view.may(&OPEN) { " Select " a href="/" { "problems" } " or " a href="/events" { "events" } " to open one from them." }
+    });
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head {
+            h1 { "Incidents" }
+            @if view.may(&OPEN) { div.tools.end { a.button.main href="/incidents/new" { "Open an incident" } } }
+        }
+        section.panel { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Incidents", NAV_ENTRY, &LiveUpdate::Refresh(30), &body))
+}

@@ -1,0 +1,73 @@
+//! The page that lists, adds and deletes incident sources.
+
+use super::ADD_SOURCE;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_monitor::SettingValues;
+use elpis_store::incidents::{AddSource, DeleteSource};
+use maud::html;
+use std::sync::Arc;
+
+const PAGE: &str = "/incident-sources";
+
+async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
+    let sources = view.caller.store(app)?.incident_sources().await?;
+    let may_edit = view.caller.may_in_all_groups(&ADD_SOURCE);
+    let body = html! {
+        (breadcrumbs())
+        div.head { h1 { "Incident sources" } span.sub { "how incidents are discovered" } }
+        section.panel.form-panel {
+            @if sources.is_empty() { p.pad.muted { "There are no sources." } }
+            @else { ul.incident-items { @for name in &sources { li {
+                div { (name) }
+                @if may_edit { form method="post" action={(PAGE) "/" (url_encode(name)) "/delete"} {
+                    (view.csrf())
+                    button.button.quiet disabled[!view.writable] { "Delete" span.vh { " " (name) } }
+                } }
+            } } } }
+            @if may_edit { form.pad method="post" action=(PAGE) {
+                (view.csrf())
+                (form.with_summary(&form.field("name", "New source").hint("Deleting a source does not change the incidents that have it.").required().text()))
+                div.tools { button.button.main disabled[!view.writable] { "Add source" } }
+            } }
+        }
+    };
+    Ok(view.render("Incident sources", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render(&view, &app, &FormState::default()).await
+}
+
+pub(super) async fn add(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let form = FormState::new(input);
+    let command = AddSource(form.get("name").to_owned());
+    match view.caller.execute(&app, &command).await {
+        Ok(result) => Ok(flash::redirect_after_save(PAGE, &result)),
+        Err(error) if error.status == StatusCode::BAD_REQUEST => {
+            Ok((error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute_delete(&app, &DeleteSource(name)).await?;
+    Ok(flash::redirect_with(PAGE, "deleted"))
+}

@@ -1,0 +1,196 @@
+//! API handlers that list, change (singly or in bulk), run and delete modules.
+
+use super::service::preview_thresholds;
+use axum::extract::{Path, State};
+use axum::http::HeaderValue;
+use bytes::Bytes;
+use elpis_api::common::BulkChanges;
+use elpis_api::modules::{
+    AgentQuery, BulkSetRequest, DeletedModule, HistoryQuery, Module, ModuleDetail, ModuleRun, Sample,
+    SampleValue, ThresholdPreview,
+};
+use elpis_console_collection::mibs::names::resolve_settings;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{
+    ApiResult, HISTORY_UNREACHABLE_HEADER, MAX_ROWS, command_changes, json_response, list_changes,
+    parse_body, parse_settings,
+};
+use elpis_console_core::http::paging::with_total;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::http::time_input::ClusterClock;
+use elpis_console_core::lookup;
+use elpis_console_core::lookup::{find_module, parse_module_id};
+use elpis_console_core::node_status::Status;
+use elpis_console_core::ui::delay::is_delayed;
+use elpis_monitor::setting::{FieldType, module_settings};
+use elpis_monitor::{ModuleId, SettingValues};
+use elpis_store::credentials::is_only_references;
+use elpis_store::{
+    DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ServerKind, SetModules, SettingsUpdate,
+    displayed_value,
+};
+use std::sync::Arc;
+
+pub(crate) async fn list(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<AgentQuery>,
+) -> ApiResult {
+    let store = caller.store(&app)?;
+    let agent =
+        lookup::find_optional_agent(&store, query.agent.as_deref(), app.now()).await?.map(|row| row.agent.id);
+    let all = ModuleFilter { agent, ..ModuleFilter::default() };
+    let filter =
+        ModuleFilter { limit: query.limit.unwrap_or(all.limit), offset: query.offset.unwrap_or(0), ..all };
+    let (rows, total) = tokio::try_join!(store.modules(&filter), store.count_modules(agent))?;
+    let cluster = app.node.get().await.ok();
+    let modules: Vec<Module> = rows.iter().map(|row| to_module(row, cluster.as_deref(), app.now())).collect();
+    Ok(with_total(json_response(&modules), total))
+}
+
+fn to_module(row: &ModuleRow, cluster: Option<&Status>, now: i64) -> Module {
+    Module {
+        id: row.module.id.0,
+        agent: row.agent.clone(),
+        name: row.module.name.clone(),
+        module_type: row.module.module_type.name().to_owned(),
+        status: row.state.status.as_str().to_owned(),
+        value: row.state.data.clone(),
+        timestamp: row.state.timestamp,
+        running_by: row.running_by.clone(),
+        remark: row.state.last_error.clone(),
+        alert_fired: row.fired,
+        delayed: is_delayed(row, cluster, now),
+    }
+}
+
+pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
+    let row = find_module(&caller.store(&app)?, parse_module_id(&id)?).await?;
+    let readable = module_settings().iter().filter(|one| {
+        let is_readable = one.field_type != FieldType::Secret || is_only_references(&(one.get)(&row.module));
+        (one.applies_to)(&row.module) && is_readable
+    });
+    let settings = readable.map(|one| (one.name.to_owned(), displayed_value(one, &row.module))).collect();
+    let origin =
+        Box::pin(elpis_console_collection::policies::origin::load(&caller.store(&app)?, row.module.id))
+            .await?;
+    let module = to_module(&row, app.node.get().await.ok().as_deref(), app.now());
+    Ok(json_response(&ModuleDetail { module, settings, origin }))
+}
+
+/// Returns a module's stored samples, newest first.
+pub(crate) async fn history(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    Query(query): Query<HistoryQuery>,
+) -> ApiResult {
+    let store = caller.store(&app)?;
+    let module = find_module(&store, parse_module_id(&id)?).await?.module;
+    let limit = query.limit.unwrap_or(100).clamp(1, MAX_ROWS);
+    let clock = ClusterClock::read(&store, app.now()).await?;
+    let range = clock.parse_range(&query.from, &query.to)?;
+    let (from, to) = (range.0.unwrap_or(0), range.1.unwrap_or(i64::MAX));
+    if from > to {
+        return Err(ApiError::bad_request(format!(
+            "the time range ends ({to}) before it begins ({from}); swap from and to"
+        )));
+    }
+    let (rows, history_unreachable) = store.newest_with_status(&module, (from, to), limit).await?;
+    let sample = |(timestamp, value): (i64, elpis_monitor::Value)| {
+        let value = match value {
+            elpis_monitor::Value::Number(number) => SampleValue::Number(number),
+            elpis_monitor::Value::Text(text) => SampleValue::Text(text),
+        };
+        Sample { timestamp, value }
+    };
+    let mut response = json_response(&rows.into_iter().map(sample).collect::<Vec<_>>());
+    if let (Ok(summary), false) = (HeaderValue::try_from(clock.format_range(range)), range == (None, None)) {
+        response.headers_mut().insert("x-time-range", summary);
+    }
+    if history_unreachable {
+        // Use a header so that the body stays the plain list that API clients expect.
+        response.headers_mut().insert(HISTORY_UNREACHABLE_HEADER, HeaderValue::from_static("true"));
+    }
+    Ok(response)
+}
+
+/// `GET /api/v1/modules/7/try?critical=90..`: previews thresholds without changing anything.
+pub(crate) async fn preview(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    Query(settings): Query<SettingValues>,
+) -> ApiResult {
+    let store = caller.store(&app)?;
+    let row = find_module(&store, parse_module_id(&id)?).await?;
+    let preview = preview_thresholds(&store, &row, &settings, app.now()).await?;
+    Ok(json_response(&ThresholdPreview { critical: preview.critical, warning: preview.warning }))
+}
+
+/// Changes the settings of one module.
+pub(crate) async fn set(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let (id, settings) = (parse_module_id(&id)?, parse_settings(&parse_body(&body)?)?);
+    let change = SettingsUpdate::new(id, resolve_settings(&caller, &app, settings).await?);
+    Ok(json_response(&command_changes(&caller.execute(&app, &SetModules(vec![change])).await?)))
+}
+
+pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let request: BulkSetRequest = parse_body(&body)?;
+    let settings = resolve_settings(&caller, &app, parse_settings(&request.settings)?).await?;
+    let single_id = request.name.strip_prefix("id:").map(parse_module_id).transpose()?;
+    let ids: Vec<ModuleId> = match request.ids.as_slice() {
+        [] if let Some(id) = single_id => vec![id],
+        [] if request.name.is_empty() && request.agent.is_empty() => {
+            return Err(ApiError::bad_request(
+                "no modules selected; specify a module name, an agent, or * for all",
+            ));
+        }
+        [] => {
+            let kind = request.checks.then_some(ServerKind::Network);
+            let pattern = ModulePattern { name: request.name.clone(), agent: request.agent.clone(), kind };
+            caller
+                .store(&app)?
+                .limited_to_write_scope()
+                .find_modules(&pattern)
+                .await?
+                .into_iter()
+                .map(|(id, ..)| id)
+                .collect()
+        }
+        ids => ids.iter().map(|id| ModuleId(*id)).collect(),
+    };
+    if ids.is_empty() {
+        let what = if request.checks { "check" } else { "module" };
+        let of = if request.agent.is_empty() { String::new() } else { format!(" of {}", request.agent) };
+        return Err(ApiError::not_found(format!(
+            "no {what}{of} matches {}; use `elpis {what} list` to see all of them",
+            request.name
+        )));
+    }
+    let command = SetModules(super::service::changes(ids.iter().copied(), &settings));
+    let changes = match request.dry_run {
+        true => list_changes(&caller.dry_run(&app, &command).await?.affected),
+        false => command_changes(&caller.execute(&app, &command).await?),
+    };
+    Ok(json_response(&BulkChanges { changes, matched: ids.len() }))
+}
+
+pub(crate) async fn run(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
+    let id = parse_module_id(&id)?;
+    caller.execute(&app, &RunCheck(id)).await?;
+    Ok(json_response(&ModuleRun { run: id.0 }))
+}
+
+pub(crate) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
+    let id = parse_module_id(&id)?;
+    caller.execute_delete(&app, &DeleteModule(id)).await?;
+    Ok(json_response(&DeletedModule { deleted: id.0 }))
+}

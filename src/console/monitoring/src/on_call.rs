@@ -1,0 +1,53 @@
+//! On-call rotations: who is on call, the calendar, and overrides. A rotation is a notification channel.
+
+mod api;
+mod calendar;
+mod config;
+mod override_page;
+mod page;
+mod rotation_page;
+mod service;
+
+use crate::alerts::SET_CHANNEL;
+use elpis_access::Permission::{EditAlerts, View};
+use elpis_api::common::PageQuery;
+use elpis_api::on_call::{AddedOverride, DeletedOverride, OnCall, OnCallOverride, OverrideRequest};
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+
+pub(super) static FEATURE: Feature = Feature {
+    config: config::SECTIONS,
+    operations: OPERATIONS,
+    pages: &[
+        page!("/on-call", &LIST, get(page::show)),
+        page!("/on-call/rotation", &SET_CHANNEL, get(rotation_page::show)),
+        page!("/on-call/override", &ADD_OVERRIDE, get(override_page::show)),
+        page!("/on-call/overrides/{id}/delete", &DELETE_OVERRIDE, get(override_page::confirm_deletion)),
+    ],
+    forms: &[
+        page!("/on-call/rotation", &SET_CHANNEL, post(rotation_page::submit)),
+        page!("/on-call/override", &ADD_OVERRIDE, post(override_page::submit)),
+        page!("/on-call/overrides/{id}/delete", &DELETE_OVERRIDE, post(override_page::delete)),
+    ],
+    menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 15, "/on-call", "On call")
+        .with_summary("rotations, calendar and overrides")],
+    manual: "how-to/notifications#on-call-rotations",
+    ..Feature::EMPTY
+};
+
+operations! {
+    LIST = op!("on-call list", GET "/api/v1/on-call", View, api::list, NO_PARAMS,
+        "Show who is on call now and next in each rotation")
+        .query::<PageQuery>().response::<Vec<OnCall>>();
+    LIST_OVERRIDES = op!("on-call override list", GET "/api/v1/on-call/overrides", View, api::list_overrides, NO_PARAMS,
+        "List the current and future overrides of on-call rotations")
+        .query::<PageQuery>().response::<Vec<OnCallOverride>>();
+    ADD_OVERRIDE = op!("on-call override add", POST "/api/v1/on-call/overrides", EditAlerts, api::add_override, NO_PARAMS,
+        "Put another channel on call in a rotation for a time")
+        .body::<OverrideRequest>().response::<AddedOverride>();
+    DELETE_OVERRIDE = op!("on-call override delete", DELETE "/api/v1/on-call/overrides/{id}", EditAlerts, api::delete_override,
+        || vec![path("id", "Override ID")], "Delete an override of an on-call rotation")
+        .response::<DeletedOverride>();
+}

@@ -1,0 +1,188 @@
+//! The Problems page: one row per cause, with who acknowledged it and which channel was notified.
+
+use super::{overview, table};
+use crate::problems::connect::ConnectButtons;
+use crate::{alerts, checklist, downtimes};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_admin::{news, restore};
+use elpis_console_collection::{admission, checks};
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{ListPage, ListQuery};
+use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, url_encode};
+use elpis_store::{ProblemPage, ProblemQuery, ProblemTotals, UndeliveredSummary};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+pub(crate) async fn show(
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+    view: View,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let filter = table::filter(&query);
+    let range =
+        ProblemQuery { offset: query.offset(), limit: query.limit(), by_attention: true, skip_log: true };
+    let problems =
+        Box::pin(async { Ok::<_, ErrorPage>(store.matching_problems(view.now, &filter, range).await?) });
+    if query.wants_csv() {
+        let found = problems.await?;
+        if found.total() == 0 {
+            app.health.confirm_no_problems()?;
+        }
+        let page = ListPage { total: found.total() as u64, rows: found.problems };
+        return Ok(table::list(&view, &query, &[]).csv(&page)?);
+    }
+    let surroundings = Box::pin(async {
+        let restore_banner = if view.may_view_system() {
+            restore::page::banner(&view, &store).await?
+        } else {
+            html! {}
+        };
+        let checklist = checklist::render(&view, &app, &store).await?;
+        let pending_agents =
+            if view.may(&admission::APPROVE) { store.count_undecided_agents().await? } else { 0 };
+        let news = news::start_page::render(&view, &store).await?;
+        let notices = html! {
+            (restore_banner) (warnings(&view, &store.undelivered(view.now).await?))
+            (admission::pending_notice(pending_agents))
+            (news)
+        };
+        let (groups, monitors_anything) = (store.groups().await?, store.monitors_anything().await?);
+        Ok((notices, checklist, groups, monitors_anything))
+    });
+    let overview = Box::pin(async { Ok::<_, ErrorPage>(store.status_overview(view.now).await?) });
+    let (found, (notices, checklist, groups, monitors_anything), overview) =
+        tokio::try_join!(problems, surroundings, overview)?;
+    let total = found.total() as u64;
+    let ProblemPage { problems: rows, counts, unfiltered, invalid_rules } = found;
+    let agents = rows.iter().map(|one| (one.agent, one.group_id)).collect();
+    let connect = Box::pin(ConnectButtons::load(&view, &store, agents)).await?;
+    let is_monitoring = view.fault.is_none();
+    let body = html! {
+        div.head {
+            h1 { (headline(is_monitoring, monitors_anything, unfiltered)) }
+            span.sub { (agent_summary(unfiltered.agents, overview.agents.values().sum())) }
+            @if view.may(&downtimes::ADD) || view.may(&checks::ADD) { div.tools.end {
+                @if view.may(&downtimes::ADD) { a.button href="/downtimes/new" data-dialog { "Schedule downtime" } }
+                @if view.may(&checks::ADD) { a.button href="/checks/add" { "Add a check" } }
+            } }
+        }
+        (notices)
+        @for (rule, reason) in &invalid_rules {
+            p.note.bad role="alert" {
+                strong {
+                    "The alert rule "
+                    @if view.may(&alerts::SET_RULE) { a href={"/settings/rule?name=" (url_encode(rule))} { (rule) } } @else { (rule) }
+                    " never fires. "
+                }
+                "Correct its condition: " (ellipsize(reason, 300))
+            }
+        }
+        // Problems that need attention come before the checklist.
+        @if unfiltered.unacknowledged == 0 { (checklist) }
+        div.stack {
+            section.panel.problem-list aria-label="Problems" {
+                @if unfiltered.problems == 0 { (no_problems(&view, monitors_anything)) }
+                @else { (table::render(&view, &query, &groups, &ListPage { rows, total }, &counts, &connect)) }
+            }
+            @if unfiltered.unacknowledged > 0 { (checklist) }
+            (overview::render(&view, &overview))
+        }
+    };
+    Ok(view.render(
+        &title(is_monitoring, unfiltered.unacknowledged),
+        "Problems",
+        &LiveUpdate::Refresh(5),
+        &body,
+    ))
+}
+
+/// Returns the title of the browser tab, which starts with the number of unacknowledged problems.
+fn title(is_monitoring: bool, unacknowledged: usize) -> String {
+    match unacknowledged {
+        _ if !is_monitoring => "(?) Problems".to_owned(),
+        0 => "Problems".to_owned(),
+        count => format!("({count}) Problems"),
+    }
+}
+
+/// Returns the page's headline, which summarizes the current state regardless of the filters.
+fn headline(is_monitoring: bool, monitors_anything: bool, totals: ProblemTotals) -> String {
+    match (totals.unacknowledged, totals.problems) {
+        (0, _) if !is_monitoring => "Monitoring may have stopped".to_owned(),
+        (0, 0) if !monitors_anything => "Nothing is monitored yet".to_owned(),
+        (0, 0) => "Everything is normal".to_owned(),
+        (0, _) => "No unacknowledged problems".to_owned(),
+        (unacknowledged, _) => count_of(unacknowledged, "unacknowledged problem"),
+    }
+}
+
+fn agent_summary(affected: usize, total: u32) -> String {
+    match (total, affected) {
+        (0, _) => "no agents".to_owned(),
+        (total, 0) => count_of(total, "agent"),
+        (total, affected) => format!("{affected} of {} affected", count_of(total, "agent")),
+    }
+}
+
+fn warnings(view: &View, undelivered: &[UndeliveredSummary]) -> Markup {
+    let list = view
+        .cluster
+        .as_ref()
+        .filter(|_| view.may_view_system())
+        .map_or(&[][..], |status| status.warnings.as_slice());
+    html! {
+        @if !undelivered.is_empty() { div.note.bad role="alert" {
+            @for one in undelivered.iter().take(8) {
+                p { strong { (one.count) @if one.count == 1 { " notification" } @else { " notifications" } " via " (one.channel) " could not be delivered. " } (ellipsize(&one.reason, 300)) }
+            }
+            a href="/notifications" { "View notifications" }
+        } }
+        @if !list.is_empty() { ul.note { @for text in list.iter().take(8) { li { (text) } } } }
+    }
+}
+
+fn no_problems(view: &View, monitors_anything: bool) -> Markup {
+    html! {
+        div.empty {
+            @if view.fault.is_some() {
+                strong { "Current problems are unknown" } "The last stored states are normal, but they may be out of date."
+                @if view.may_view_system() { div.tools { a.button href="/cluster" { "View cluster" } } }
+            } @else if !monitors_anything {
+                strong { "No modules yet" } "Configure an agent to send reports"
+                @if view.may(&checks::ADD) { ", or " a href="/checks/add" { "add a check" } } "."
+                div.tools { (elpis_console_collection::discovery::scan_button(view)) }
+            } @else {
+                strong { "No problems" } "All modules that have data are within their thresholds."
+                div.tools { a.button href="/events" { "View events" } }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headline_and_title_count_all_unacknowledged_problems() {
+        for (monitors_anything, problems, unacknowledged, text) in [
+            (false, 0, 0, "Nothing is monitored yet"),
+            (false, 1, 1, "1 unacknowledged problem"),
+            (true, 0, 0, "Everything is normal"),
+            (true, 2, 0, "No unacknowledged problems"),
+            (true, 2000, 1574, "1574 unacknowledged problems"),
+        ] {
+            let totals = ProblemTotals { problems, unacknowledged, agents: 1 };
+            assert_eq!(headline(true, monitors_anything, totals), text);
+            let unknown = if unacknowledged > 0 { text } else { "Monitoring may have stopped" };
+            assert_eq!(headline(false, monitors_anything, totals), unknown);
+        }
+        assert_eq!(
+            [title(true, 0), title(true, 7), title(false, 0)],
+            ["Problems", "(7) Problems", "(?) Problems"]
+        );
+    }
+}

@@ -1,0 +1,120 @@
+//! The suggestions of pickers: agents, modules, groups, channels and users that match what the user has typed.
+
+use axum::extract::State;
+use elpis_access::Permission::View;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, json_response};
+use elpis_console_core::http::operation::Operation;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::http::routing::get;
+use elpis_console_core::ui::form::Picker;
+use elpis_monitor::format::natural_cmp;
+use elpis_reports::labels::group_label;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const MAX_SUGGESTIONS: usize = 20;
+/// Maximum length of the search text, in characters.
+const MAX_SEARCH_LEN: usize = 200;
+
+pub(super) static FEATURE: Feature =
+    Feature { pages: &[page!("/suggestions", &SUGGEST, get(suggest))], ..Feature::EMPTY };
+
+static SUGGEST: Operation = Operation::without_api("suggestions", View);
+
+#[derive(Deserialize)]
+struct SuggestionQuery {
+    picker: Picker,
+    #[serde(default)]
+    q: String,
+}
+
+#[derive(Serialize)]
+struct Suggestion {
+    /// The text to put into the input.
+    value: String,
+    label: String,
+    detail: String,
+}
+
+impl Suggestion {
+    fn new(name: String, detail: String) -> Suggestion {
+        Suggestion { value: name.clone(), label: name, detail }
+    }
+}
+
+async fn suggest(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<SuggestionQuery>,
+) -> ApiResult {
+    let search =
+        query.q.replace('*', " ").chars().take(MAX_SEARCH_LEN).collect::<String>().trim().to_lowercase();
+    let words: Vec<&str> = search.split_whitespace().collect();
+    let mut suggestions = candidates(&caller, &app, query.picker, &words).await?;
+    // Names that start with the search text come first.
+    let is_later = |one: &Suggestion| !one.label.to_lowercase().starts_with(&search);
+    suggestions.sort_by(|a, b| {
+        is_later(a)
+            .cmp(&is_later(b))
+            .then_with(|| natural_cmp(&a.label, &b.label))
+            .then_with(|| natural_cmp(&a.detail, &b.detail))
+    });
+    suggestions.truncate(MAX_SUGGESTIONS);
+    Ok(json_response(&suggestions))
+}
+
+/// Returns the objects that contain all `words`, which are in lower case.
+async fn candidates(
+    caller: &Caller,
+    app: &App,
+    picker: Picker,
+    words: &[&str],
+) -> Result<Vec<Suggestion>, ApiError> {
+    let store = caller.store(app)?;
+    let mut all: Vec<Suggestion> = match picker {
+        Picker::Module => {
+            let modules = store.suggest_modules(words).await?.into_iter();
+            return Ok(modules
+                .map(|(id, label, detail)| Suggestion { value: id.to_string(), label, detail })
+                .collect());
+        }
+        Picker::ModuleName => {
+            let names = store.suggest_module_names(words).await?.into_iter();
+            return Ok(names.map(|name| Suggestion::new(name, String::new())).collect());
+        }
+        Picker::Agent => {
+            let suggestion = |(_, name, alias): (_, String, String)| match alias.is_empty() || alias == name {
+                true => Suggestion::new(name, String::new()),
+                false => Suggestion::new(alias, name),
+            };
+            store.agent_names().await?.into_iter().map(suggestion).collect()
+        }
+        Picker::Group => {
+            let suggestion = |name: String| Suggestion {
+                label: group_label(&name).to_owned(),
+                value: name,
+                detail: String::new(),
+            };
+            store.groups().await?.into_iter().map(|group| suggestion(group.name)).collect()
+        }
+        Picker::Channel => store
+            .channels()
+            .await?
+            .into_iter()
+            .map(|channel| Suggestion::new(channel.name, String::new()))
+            .collect(),
+        Picker::User => {
+            let users = store.directory(caller.name(), caller.access()).await?.accounts;
+            users.into_iter().map(|user| Suggestion::new(user.name, user.full_name)).collect()
+        }
+    };
+    all.retain(|one| {
+        let text = format!("{}\n{}", one.label, one.detail).to_lowercase();
+        words.iter().all(|word| text.contains(word))
+    });
+    Ok(all)
+}

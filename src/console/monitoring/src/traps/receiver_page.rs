@@ -1,0 +1,137 @@
+//! The pages of the trap servers: their state and their settings.
+
+use super::service::printable;
+use super::tabs::{self, NAV_ENTRY};
+use super::{LIST_SERVERS, SET_SETTINGS, servers};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_api::traps::TrapServer;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
+use elpis_monitor::SettingValues;
+use elpis_monitor::trap::TRAP_RECEIVER_SETTINGS;
+use elpis_store::traps::SetTrapReceiver;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const SETTINGS_PATH: &str = "/trap-settings";
+const COUNTER_LABELS: [&str; 7] =
+    ["Accepted", "Filtered", "Rejected", "Malformed", "Dropped in storms", "Lost", "Waiting on disk"];
+
+/// Renders a sentence that says where devices must send their traps.
+pub(super) fn destinations(view: &View) -> Markup {
+    let cluster = view.cluster.as_deref().filter(|_| view.may_view_system());
+    let virtual_ips = cluster.iter().flat_map(|status| status.addresses.keys());
+    let virtual_ips: Vec<&str> = virtual_ips.filter_map(|address| address.split('/').next()).collect();
+    let nodes = cluster.iter().flat_map(|status| &status.nodes);
+    let mut hosts: Vec<&str> = nodes.filter_map(|node| Some(node.address.rsplit_once(':')?.0)).collect();
+    hosts.dedup();
+    html! {
+        "Send SNMP traps and informs to UDP port 162 of "
+        @if virtual_ips.is_empty() { "any node" @if !hosts.is_empty() { " (" (hosts.join(", ")) ")" } }
+        @else { "the virtual IP (" (virtual_ips.join(", ")) ") or of any node" }
+        ". A trap belongs to the agent that has the sender's address."
+    }
+}
+
+/// Renders a warning if a trap server may not be receiving traps.
+pub(super) async fn server_warning(view: &View, app: &App) -> Markup {
+    if !view.may(&LIST_SERVERS) {
+        return html! {};
+    }
+    let text = match servers::list(&view.caller, app).await {
+        Ok(servers) => {
+            let failing = servers.iter().filter(|server| server.state != "up");
+            let failing: Vec<String> =
+                failing.map(|server| format!("{} ({})", server.node, server.state)).collect();
+            if failing.is_empty() {
+                return html! {};
+            }
+            format!("These nodes may not be receiving traps: {}.", failing.join(", "))
+        }
+        Err(error) => format!("The state of the trap servers is unknown: {}.", error.message),
+    };
+    html! { p.note role="status" { (text) " " a href="/trap-servers" { "Show the trap servers" } } }
+}
+
+fn server_row(view: &View, server: &TrapServer) -> Markup {
+    let TrapServer { received, filtered, rejected, malformed, storm_dropped, lost, spooled, .. } = server;
+    let state = match server.state.as_str() {
+        "up" => "normal",
+        "down" => "critical",
+        _ => "unknown",
+    };
+    html! { tr {
+        td.name { (server.node) @if server.started > 0 { small { "started " (view.relative_time(server.started)) } } }
+        td.text {
+            (labelled_badge(state, &server.state))
+            @if !server.problem.is_empty() { small { (server.problem) } }
+            @for (reason, count) in &server.rejections { small { (reason) ": " (count) } }
+            @if !server.last_rejection.is_empty() { small { "Last rejection: " bdi { (printable(&server.last_rejection)) } } }
+        }
+        @for count in [received, filtered, rejected, malformed, storm_dropped, lost, spooled] {
+            td.num.muted[server.state != "up"] { @if server.last_contact == 0 { "–" } @else { (count) } }
+        }
+    } }
+}
+
+pub(super) async fn show_servers(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    let servers = servers::list(&view.caller, &app).await?;
+    let body = html! {
+        div.head { h1 { "Trap servers" } span.sub { "counters since each server started" } }
+        (tabs::render(&view, "/trap-servers"))
+        section.panel {
+            div.pad {
+                p { (destinations(&view)) }
+                dl.facts { dt { "Engine ID for SNMPv3 informs" } dd { (servers::format_engine_id(&app)) } }
+            }
+            div.scroll tabindex="0" role="region" aria-label="List of trap servers" { table {
+                thead { tr { th { "Node" } th { "State" } @for label in COUNTER_LABELS { th.num { (label) } } } }
+                tbody { @for server in &servers { (server_row(&view, server)) } }
+            } }
+        }
+    };
+    Ok(view.render("Trap servers", NAV_ENTRY, &LiveUpdate::Refresh(5), &body))
+}
+
+async fn render_settings(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
+    let settings = view.caller.store(app)?.trap_receiver_settings().await?;
+    let body = html! {
+        div.head { h1 { "Trap settings" } span.sub { "for all nodes" } }
+        (tabs::render(view, SETTINGS_PATH))
+        section.panel { form.pad method="post" action=(SETTINGS_PATH) {
+            (view.csrf())
+            p { @match servers::community_count(&settings) {
+                None => "SNMPv1 and SNMPv2c traps are accepted with any community.",
+                Some(0) => "The communities cannot be decrypted, so all SNMPv1 and SNMPv2c traps are rejected. Enter them again.",
+                Some(count) => { "The list of accepted communities has " (count_of(count, "item")) ". It is never shown; enter a new list to replace it." }
+            } }
+            (form.with_summary(&html! { @for setting in TRAP_RECEIVER_SETTINGS { (form.setting(setting, &settings)) } }))
+            @if view.may(&SET_SETTINGS) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
+        } }
+    };
+    Ok(view.render("Trap settings", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn show_settings(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    render_settings(&view, &app, &FormState::default()).await
+}
+
+pub(super) async fn save_settings(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, _) = form::changed_values(&input);
+    Ok(match view.caller.execute(&app, &SetTrapReceiver(values.clone())).await {
+        Ok(result) => flash::redirect_after_save(SETTINGS_PATH, &result),
+        Err(error) => {
+            let mut form = FormState::new(values).with_errors(&error.message);
+            form.discard_secrets(&["communities"]);
+            (error.status, render_settings(&view, &app, &form).await?).into_response()
+        }
+    })
+}

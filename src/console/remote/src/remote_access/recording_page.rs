@@ -1,0 +1,108 @@
+//! The page that turns recording on or off for each group.
+
+use super::{SET_RECORDING, links, status};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_admin::settings;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::safe_redirect_path;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::format::emphasized_badge;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_monitor::SettingValues;
+use elpis_monitor::format::{format_size, natural_cmp};
+use elpis_monitor::setting::{format_bool, parse_bool};
+use elpis_reports::labels::group_label;
+use elpis_store::remote::{GroupRecording, SetRecording};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+fn state_label(group: &GroupRecording) -> &'static str {
+    match (group.is_enabled, group.is_inherited) {
+        (true, true) => "on, also by a parent group",
+        (true, false) => "on",
+        (false, true) => "on, by a parent group",
+        (false, false) => "off",
+    }
+}
+
+fn switch(view: &View, group: &GroupRecording) -> Markup {
+    html! {
+        form method="post" action=(links::RECORDING) {
+            (view.csrf())
+            input type="hidden" name="group" value=(group.name);
+            input type="hidden" name="back" value=(view.return_url());
+            button.button name="enabled" value=(format_bool(!group.is_enabled)) disabled[!view.writable] {
+                @if group.is_enabled { "Turn off" } @else { "Turn on" } span.vh { " for " (group_label(&group.name)) }
+            }
+        }
+    }
+}
+
+fn columns(view: &View) -> Vec<Column<'_, GroupRecording>> {
+    vec![
+        Column::new("name", "Group", |one: &GroupRecording| group_label(&one.name).to_owned()).primary(),
+        Column::new("state", "Recording", |one: &GroupRecording| state_label(one).to_owned()).markup(|one| {
+            html! { @if one.is_recorded() { (emphasized_badge("normal", state_label(one))) } @else { span.muted { (state_label(one)) } } }
+        }),
+        Column::actions(|one: &GroupRecording| html! { @if one.is_enabled || !one.is_inherited { (switch(view, one)) } }),
+    ]
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let (limits, mut groups) = tokio::try_join!(store.remote_settings(), store.group_recordings())?;
+    groups.retain(|one| view.may_in(&SET_RECORDING, one.group));
+    groups.sort_by(|a, b| natural_cmp(group_label(&a.name), group_label(&b.name)));
+    let list = List::new("group", columns(&view));
+    let page = list.paginate(&query, groups);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (status::header(&view, links::RECORDING, limits.is_enabled))
+        div.cols {
+            section.panel.remote-recording { (list.render(&view, &query, &page)) }
+            section.panel {
+                header {
+                    h2 { "What is recorded" }
+                    @if view.may(&settings::SET) { a.end href="/settings/general#f-remote_recording_limit" { "Change limits" } }
+                }
+                div.pad {
+                    p { "The terminal output of SSH and Telnet sessions to the agents of a group and its subgroups. Users see a notice when they connect." }
+                    p { "Keystrokes and VNC sessions are not recorded. A recording contains any secret that the terminal displays." }
+                    dl.facts {
+                        dt { "Size limit" } dd { (format_size(f64::from(limits.recording_limit_bytes))) " per session" }
+                        dt { "Retention" } dd { (count_of(u64::from(limits.retention_days), "day")) }
+                    }
+                }
+            }
+        }
+    };
+    Ok(view.render("Session recording", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let form = FormState::new(input);
+    let is_enabled =
+        parse_bool(form.get("enabled")).map_err(|why| ApiError::bad_request(format!("enabled: {why}")))?;
+    view.caller.execute(&app, &SetRecording { group: form.get("group").to_owned(), is_enabled }).await?;
+    let back = if form.get("back").is_empty() {
+        links::RECORDING
+    } else {
+        safe_redirect_path(Some(form.get("back")))
+    };
+    Ok(flash::redirect_with_text(&view, back, "Saved. The change applies to new sessions."))
+}

@@ -1,0 +1,22 @@
+//! Console features for dashboards, maps and reports.
+#![forbid(unsafe_code)]
+#![allow(missing_debug_implementations)] // only the console uses these types
+
+mod dashboards;
+pub mod maps;
+mod report_schedules;
+mod reports;
+mod share_links;
+mod shared_pages;
+mod widgets;
+
+use elpis_console_core::feature::Feature;
+
+pub static FEATURES: &[&Feature] = &[
+    &dashboards::FEATURE,
+    &maps::FEATURE,
+    &report_schedules::FEATURE,
+    &reports::FEATURE,
+    &share_links::FEATURE,
+    &shared_pages::FEATURE,
+];

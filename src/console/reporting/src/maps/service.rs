@@ -1,0 +1,89 @@
+//! Logic for maps that the API and the pages share.
+
+use super::network::{Agent, Topology};
+use super::status::{MapStatus, Statuses};
+use axum::http::StatusCode;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::delay::is_delayed;
+use elpis_monitor::{AgentId, ModuleId};
+use elpis_reports::labels::module_label;
+use elpis_store::maps::{Item, ItemKind, Map, SaveMap, not_found};
+use elpis_store::{AgentSummary, CommandResult, ScopedStore};
+use std::collections::BTreeSet;
+
+pub(super) const NOT_MIGRATED: &str =
+    "Custom maps are not available until all nodes are updated and the database schema is migrated.";
+
+/// Returns all maps, or the map `root` followed by those nested in it.
+pub(super) async fn read(store: &ScopedStore, root: Option<u32>) -> Result<Vec<Map>, ApiError> {
+    store.maps(root).await?.ok_or_else(|| ApiError::new(StatusCode::CONFLICT, NOT_MIGRATED))
+}
+
+pub(super) async fn find(store: &ScopedStore, id: u32) -> Result<Map, ApiError> {
+    read(store, Some(id)).await?.into_iter().next().ok_or_else(|| not_found(id).into())
+}
+
+pub(super) async fn find_with_statuses(
+    app: &App,
+    store: &ScopedStore,
+    id: u32,
+) -> Result<(Map, Statuses), ApiError> {
+    let maps = read(store, Some(id)).await?;
+    let statuses = Box::pin(statuses(app, store, &maps)).await?;
+    Ok((maps.into_iter().next().ok_or_else(|| not_found(id))?, statuses))
+}
+
+/// Reads the status of everything on these maps. The number of queries does not depend on the number of items.
+pub(super) async fn statuses(app: &App, store: &ScopedStore, maps: &[Map]) -> Result<Statuses, ApiError> {
+    let ids = |kind| maps.iter().flat_map(|map| map.objects(kind)).collect::<BTreeSet<u32>>();
+    let module_ids: Vec<ModuleId> = ids(ItemKind::Module).into_iter().map(ModuleId).collect();
+    let modules = store.modules_by_id(&module_ids).await?;
+    let mut agent_ids = ids(ItemKind::Agent);
+    agent_ids.extend(modules.iter().map(|row| row.module.agent.0));
+    let agent_ids: Vec<AgentId> = agent_ids.into_iter().map(AgentId).collect();
+    let (groups, only) = if ids(ItemKind::Group).is_empty() {
+        (Vec::new(), Some(agent_ids.as_slice()))
+    } else {
+        (store.groups().await?, None)
+    };
+    let agents = store.agent_summaries(only, app.now()).await?;
+    let cluster = app.node.get().await.ok();
+    let (is_stale, now) = (app.health.fault().is_some(), app.now());
+    Ok(Statuses::calculate(maps, &agents, &modules, &groups, is_stale, |row| {
+        is_delayed(row, cluster.as_deref(), now)
+    }))
+}
+
+pub(super) async fn topology(app: &App, store: &ScopedStore) -> Result<Topology, ApiError> {
+    let is_stale = app.health.fault().is_some();
+    let to_agent = |row: AgentSummary| Agent {
+        id: row.agent.id.0,
+        parent: row.agent.parent.0,
+        status: MapStatus::of_agent(&row, is_stale),
+        name: if row.agent.alias.is_empty() { row.agent.name } else { row.agent.alias },
+    };
+    let rows = store.agent_summaries(None, app.now()).await?;
+    Ok(Topology::new(rows.into_iter().map(to_agent).collect()))
+}
+
+pub(super) async fn save(
+    caller: &Caller,
+    app: &App,
+    command: &SaveMap,
+) -> Result<CommandResult<u32>, ApiError> {
+    Box::pin(caller.execute(app, command)).await
+}
+
+/// Returns the name of an item's object; empty if it has none.
+pub(super) fn object_name(item: &Item) -> String {
+    let names = &item.names;
+    let agent = if names.alias.is_empty() { &names.agent } else { &names.alias };
+    match item.kind {
+        ItemKind::Module if !item.is_missing() => module_label(&names.module, agent),
+        ItemKind::Map => names.map.clone(),
+        ItemKind::Group => names.group.clone(),
+        _ => agent.clone(),
+    }
+}

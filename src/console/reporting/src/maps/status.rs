@@ -1,0 +1,154 @@
+//! The statuses of map items, calculated from the objects that the viewer may see.
+
+use elpis_console_core::ui::format::state_label;
+use elpis_monitor::{RollupStatus, Status};
+use elpis_reports::value::format_value;
+use elpis_store::maps::{Item, ItemKind, Map};
+use elpis_store::{AgentSummary, Group, ModuleRow};
+use std::collections::{HashMap, HashSet};
+
+/// The status of an item, ordered from least to most severe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum MapStatus {
+    Disabled,
+    #[default]
+    NotInit,
+    Normal,
+    /// Normal, but possibly out of date because Elpis has fallen behind.
+    Delayed,
+    Deleted,
+    Unknown,
+    Warning,
+    Critical,
+}
+
+impl MapStatus {
+    /// Returns the name in the API, which is also the CSS class.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            MapStatus::Disabled => "disabled",
+            MapStatus::NotInit => "not_init",
+            MapStatus::Normal => "normal",
+            MapStatus::Delayed => "delayed",
+            MapStatus::Deleted => "deleted",
+            MapStatus::Unknown => "unknown",
+            MapStatus::Warning => "warning",
+            MapStatus::Critical => "critical",
+        }
+    }
+
+    pub(super) fn label(self) -> &'static str {
+        state_label(self.name())
+    }
+
+    /// `is_stale` = monitoring is interrupted, so a stored normal status proves nothing.
+    pub(super) fn of_agent(row: &AgentSummary, is_stale: bool) -> MapStatus {
+        match row.severity {
+            _ if row.agent.disabled => MapStatus::Disabled,
+            RollupStatus::NotInit => MapStatus::NotInit,
+            RollupStatus::Normal if !is_stale => MapStatus::Normal,
+            RollupStatus::Normal | RollupStatus::Unknown => MapStatus::Unknown,
+            RollupStatus::Warning => MapStatus::Warning,
+            RollupStatus::Critical | RollupStatus::AlertFired => MapStatus::Critical,
+        }
+    }
+
+    fn of_module(row: &ModuleRow, is_stale: bool, is_delayed: bool) -> MapStatus {
+        match row.state.status {
+            _ if row.module.disabled => MapStatus::Disabled,
+            Status::NotInit => MapStatus::NotInit,
+            Status::Normal if !is_stale && is_delayed => MapStatus::Delayed,
+            Status::Normal if !is_stale => MapStatus::Normal,
+            Status::Normal | Status::Unknown => MapStatus::Unknown,
+            Status::Warning => MapStatus::Warning,
+            Status::Critical => MapStatus::Critical,
+        }
+    }
+}
+
+/// The status of each object on some maps, and of the maps themselves.
+#[derive(Debug, Default)]
+pub(super) struct Statuses {
+    objects: HashMap<(ItemKind, u32), MapStatus>,
+    /// The formatted last value of each module.
+    values: HashMap<u32, String>,
+}
+
+impl Statuses {
+    pub(super) fn calculate(
+        maps: &[Map],
+        agents: &[AgentSummary],
+        modules: &[ModuleRow],
+        groups: &[Group],
+        is_stale: bool,
+        is_delayed: impl Fn(&ModuleRow) -> bool,
+    ) -> Statuses {
+        let mut all = Statuses::default();
+        let mut by_group: HashMap<u32, MapStatus> = HashMap::new();
+        for row in agents {
+            let status = MapStatus::of_agent(row, is_stale);
+            all.objects.insert((ItemKind::Agent, row.agent.id.0), status);
+            let worst = by_group.entry(row.agent.group.0).or_default();
+            *worst = status.max(*worst);
+        }
+        for row in modules {
+            let agent = all.objects.get(&(ItemKind::Agent, row.module.agent.0)).copied();
+            let status = agent.filter(|status| *status == MapStatus::Disabled);
+            let status = status.unwrap_or_else(|| MapStatus::of_module(row, is_stale, is_delayed(row)));
+            all.objects.insert((ItemKind::Module, row.module.id.0), status);
+            all.values.insert(row.module.id.0, format_value(&row.module, &row.state.data));
+        }
+        let parents: HashMap<u32, u32> = groups.iter().map(|group| (group.id.0, group.parent.0)).collect();
+        for group in groups {
+            let status = by_group.get(&group.id.0).copied().unwrap_or_default();
+            let ancestors = std::iter::successors(Some(group.id.0), |id| parents.get(id).copied());
+            for id in ancestors.take(groups.len()) {
+                let worst = all.objects.entry((ItemKind::Group, id)).or_default();
+                *worst = status.max(*worst);
+            }
+        }
+        let (by_id, mut visited) = (maps.iter().map(|map| (map.id, map)).collect(), HashSet::new());
+        for map in maps {
+            all.roll_up(map, &by_id, &mut visited);
+        }
+        all
+    }
+
+    /// Calculates the status of a map after those of its nested maps. In a cycle, the unfinished map counts as unknown.
+    fn roll_up(&mut self, map: &Map, maps: &HashMap<u32, &Map>, visited: &mut HashSet<u32>) {
+        if !visited.insert(map.id) {
+            return;
+        }
+        for nested in map.objects(ItemKind::Map).filter_map(|id| maps.get(&id)) {
+            self.roll_up(nested, maps, visited);
+        }
+        let worst = match map.items.iter().filter_map(|item| self.of_item(item)).max().unwrap_or_default() {
+            MapStatus::Deleted => MapStatus::Unknown,
+            status => status,
+        };
+        self.objects.insert((ItemKind::Map, map.id), worst);
+    }
+
+    /// Returns `None` for labels and lines.
+    pub(super) fn of_item(&self, item: &Item) -> Option<MapStatus> {
+        if item.is_missing() {
+            return Some(MapStatus::Deleted);
+        }
+        item.kind.has_object().then(|| self.of_object(item.kind, item.object))
+    }
+
+    pub(super) fn of_map(&self, map: &Map) -> MapStatus {
+        self.of_object(ItemKind::Map, map.id)
+    }
+
+    fn of_object(&self, kind: ItemKind, id: u32) -> MapStatus {
+        self.objects.get(&(kind, id)).copied().unwrap_or(MapStatus::Unknown)
+    }
+
+    /// Returns the last value if the item shows a module that has one.
+    pub(super) fn value(&self, item: &Item) -> Option<&str> {
+        let value =
+            self.values.get(&item.object).filter(|value| item.kind == ItemKind::Module && !value.is_empty());
+        value.map(String::as_str)
+    }
+}

@@ -1,0 +1,134 @@
+//! The page of one report schedule, with its runs and the actions that send and delete it.
+
+use super::list_page::{owner_label, report_link, smtp_warning, status_badge};
+use super::{NAV_ENTRY, PAGE, SET, page_url, service};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::report_schedules::{ReportRun, ReportSchedule, ReportScheduleDetail};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::deletion_dialog::DeletionDialog;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, flash};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const REFRESH_S: u32 = 5;
+const PAUSE_NOTICE: &str = "This schedule has been paused since the restore, because the original cluster may still send it. \
+    If this cluster replaces the original, run `elpis backup resume`.";
+
+pub(super) fn breadcrumbs() -> Markup {
+    html! { nav.crumbs aria-label="Breadcrumb" { a href=(PAGE) { "Report schedules" } } }
+}
+
+fn settings_panel(view: &View, schedule: &ReportSchedule) -> Markup {
+    html! {
+        section.panel {
+            header { h2 { "Settings" } }
+            dl.facts.pad {
+                dt { "Report" } dd { (report_link(schedule)) }
+                dt { "When" } dd { (schedule.when) }
+                @if let Some(at) = schedule.next_run_at { dt { "Next run" } dd { (view.timestamp(at)) } }
+                dt { "Recipients" } dd { (schedule.recipients.join(", ")) }
+                dt { "Owner" } dd { (owner_label(schedule)) }
+            }
+        }
+    }
+}
+
+fn history_panel(view: &View, runs: &[ReportRun]) -> Markup {
+    html! {
+        section.panel.stacked-list {
+            header { h2 { "History" } }
+            @if runs.is_empty() { p.pad.muted { "This schedule has not run yet." } } @else {
+                table {
+                    thead { tr { th { "Period" } th { "Status" } th { "Started" } th { "Result" } } }
+                    tbody { @for run in runs { tr {
+                        td.name.nowrap { (run.period) }
+                        td { (status_badge(&run.state)) }
+                        td.nowrap { (view.timestamp(run.started_at)) @if run.manual { span.muted { ", manually" } } }
+                        td.reason {
+                            (with_code(&run.result))
+                            @if run.possible_repeat { div.muted { "Recipients may receive this email twice." } }
+                            @if let Some(at) = run.next_attempt_at.filter(|at| *at > view.now) {
+                                div.muted { "Next attempt: " (view.timestamp(at)) }
+                            }
+                        }
+                    } } }
+                }
+            }
+        }
+    }
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let ReportScheduleDetail { schedule, runs } = service::detail(&app, &view.caller, &id).await?;
+    let (url, warning) = (page_url(schedule.id), smtp_warning(&view, &app).await?);
+    let body = html! {
+        (breadcrumbs())
+        div.head {
+            h1 { (schedule.name) }
+            (status_badge(&schedule.status))
+            @if view.caller.may(&SET) {
+                form.tools.end method="post" action={(url) "/send"} {
+                    (view.csrf())
+                    button.button disabled[!view.writable] { "Send now" }
+                    a.button href={(url) "/edit"} { "Edit" }
+                    a.button href={(url) "/delete"} data-dialog { "Delete…" }
+                }
+            }
+        }
+        @if schedule.status == "paused" { p.note { (with_code(PAUSE_NOTICE)) } }
+        (warning)
+        div.stack { (settings_panel(&view, &schedule)) (history_panel(&view, &runs)) }
+    };
+    Ok(view.render(&schedule.name, NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+}
+
+pub(super) async fn send(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    let id = service::parse_id(&id)?;
+    service::send_now(&app, &view.caller, id).await?;
+    Ok(flash::redirect_with_text(
+        &view,
+        &page_url(id),
+        "The report was requested. The history shows its status.",
+    ))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let schedule = service::read(&app, &view.caller, &id).await?.0.schedule;
+    let url = page_url(schedule.id);
+    let dialog = DeletionDialog {
+        title: &format!("Delete the schedule {}?", schedule.name),
+        consequence: "Its history is deleted, and no further emails will be sent. The report itself remains.",
+        button: "Delete schedule",
+        action: &format!("{url}/delete"),
+        back: &url,
+    };
+    Ok(dialog.render(&view, NAV_ENTRY))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    service::delete(&app, &view.caller, &id).await?;
+    Ok(flash::redirect_with(PAGE, "deleted"))
+}

@@ -1,0 +1,99 @@
+//! The list of report schedules.
+
+use super::{ADD, NAV_ENTRY, PAGE, page_url, service};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::report_schedules::ReportSchedule;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const REFRESH_S: u32 = 15;
+
+/// Renders the status of a schedule or the state of a run.
+pub(super) fn status_badge(status: &str) -> Markup {
+    let state = match status {
+        "sent" => "normal",
+        "failed" | "overdue" => "critical",
+        "incomplete" | "skipped" | "paused" => "warning",
+        _ => "not_init",
+    };
+    labelled_badge(state, status)
+}
+
+pub(super) fn report_link(schedule: &ReportSchedule) -> Markup {
+    html! {
+        @match &schedule.report_name {
+            Some(name) => a href={"/reports/" (schedule.report)} { (name) },
+            None => span.muted { "Deleted or hidden report" },
+        }
+        " (" (schedule.format.to_uppercase()) ")"
+    }
+}
+
+/// Renders a warning if no SMTP server is set.
+pub(super) async fn smtp_warning(view: &View, app: &App) -> Result<Markup, ErrorPage> {
+    let has_smtp_server = view.caller.store(app)?.has_smtp_server().await?;
+    Ok(html! { @if !has_smtp_server { p.note {
+        "No SMTP server is set, so reports cannot be sent yet. An administrator can set one in the delivery settings."
+    } } })
+}
+
+pub(super) fn owner_label(schedule: &ReportSchedule) -> String {
+    format!("{}{}", schedule.owner, if schedule.owner_deleted { " (deleted)" } else { "" })
+}
+
+fn list(view: &View) -> List<'_, ReportSchedule> {
+    let next_run = |row: &ReportSchedule| row.next_run_at.unwrap_or(0);
+    let columns = vec![
+        Column::new("id", "ID", |row: &ReportSchedule| row.id.to_string())
+            .rank(|row| row.id.into())
+            .class("muted")
+            .hide_on_phone(),
+        Column::new("name", "Name", |row: &ReportSchedule| row.name.clone())
+            .primary()
+            .class("reason")
+            .markup(|row| html! { a href=(page_url(row.id)) { (row.name) } }),
+        Column::new("status", "Status", |row: &ReportSchedule| row.status.clone()).markup(|row| status_badge(&row.status)),
+        Column::new("report", "Report", |row: &ReportSchedule| row.report_name.clone().unwrap_or_default())
+            .class("reason")
+            .markup(report_link),
+        Column::new("when", "When", |row: &ReportSchedule| row.when.clone()),
+        Column::new("next", "Next run", move |row: &ReportSchedule| view.export_time(next_run(row)))
+            .rank(next_run)
+            .markup(|row| html! { @if let Some(at) = row.next_run_at { span.phone-label { "Next" } (view.timestamp(at)) } }),
+        Column::new("recipients", "Recipients", |row: &ReportSchedule| row.recipients.join(", "))
+            .class("reason")
+            .hide_when_narrow(),
+        Column::new("owner", "Owner", owner_label).hide_on_phone(),
+    ];
+    List::new("schedule", columns).empty(
+        html! { strong { "No schedules" } "A schedule sends a report by email every day, week or month." },
+    )
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let list = list(&view);
+    let page = list.paginate(&query, service::list(&app, &view.caller).await?);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let warning = smtp_warning(&view, &app).await?;
+    let body = html! {
+        (view.report_tabs(PAGE))
+        div.head {
+            h1 { "Schedules" }
+            @if view.caller.may(&ADD) { div.tools.end { a.button href={(PAGE) "/new"} { "Add a schedule" } } }
+        }
+        (warning)
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Report schedules", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+}

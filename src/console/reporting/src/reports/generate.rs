@@ -1,0 +1,105 @@
+//! Report files, and their generation for schedules.
+
+use super::{load, output, service};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use jiff::tz::TimeZone;
+use std::fmt;
+use std::str::FromStr;
+
+/// A saved or built-in report. `Display` gives a key of at most 32 ASCII characters (`12`, `monthly-availability`,
+/// `weekly-summary`), which `FromStr` reads back. The report's page is `/reports/KEY`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum ReportRef {
+    /// `treport.id_report`.
+    Saved(u32),
+    MonthlyAvailability,
+    WeeklySummary,
+}
+
+impl ReportRef {
+    pub(crate) const BUILT_IN: [ReportRef; 2] = [ReportRef::MonthlyAvailability, ReportRef::WeeklySummary];
+}
+
+impl fmt::Display for ReportRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ReportRef::Saved(id) => write!(f, "{id}"),
+            ReportRef::MonthlyAvailability => f.write_str("monthly-availability"),
+            ReportRef::WeeklySummary => f.write_str("weekly-summary"),
+        }
+    }
+}
+
+impl FromStr for ReportRef {
+    type Err = ApiError;
+
+    fn from_str(key: &str) -> Result<Self, ApiError> {
+        let built_in = ReportRef::BUILT_IN.into_iter().find(|report| report.to_string() == key);
+        built_in
+            .or(key.parse().ok().map(ReportRef::Saved))
+            .ok_or_else(|| elpis_store::reports::not_found(key).into())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReportFormat {
+    Pdf,
+    Csv,
+    Html,
+}
+
+impl ReportFormat {
+    pub(crate) const ALL: [ReportFormat; 3] = [ReportFormat::Pdf, ReportFormat::Csv, ReportFormat::Html];
+
+    /// Returns the format's name, which is also its file extension.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            ReportFormat::Pdf => "pdf",
+            ReportFormat::Csv => "csv",
+            ReportFormat::Html => "html",
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<ReportFormat> {
+        ReportFormat::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(text.trim()))
+    }
+}
+
+pub(crate) struct ReportFile {
+    /// A file name with an extension. It has only ASCII letters, digits, hyphens and one dot.
+    pub(crate) name: String,
+    pub(crate) content_type: &'static str,
+    pub(crate) bytes: Vec<u8>,
+    /// A line for each item that shows an error instead of its data.
+    pub(crate) failures: Vec<String>,
+    /// Whether one of those items may load in a later attempt.
+    pub(crate) has_transient_failure: bool,
+}
+
+/// Lists the reports that the caller may view with their titles, the built-in ones first.
+pub(crate) async fn list(app: &App, caller: &Caller) -> Result<Vec<(ReportRef, String)>, ApiError> {
+    let entries = service::list(&caller.store(app)?).await?;
+    Ok(entries.into_iter().map(|entry| (entry.reference, entry.summary.name)).collect())
+}
+
+/// Generates a report for `span` (Unix seconds, without its end) with the data that the caller may view. Times are shown in
+/// `zone`; business hours always follow the cluster's zone.
+///
+/// Fails with status 404 if the report was deleted or is hidden from the caller, and with 429 or 5xx if a later attempt may
+/// succeed. Takes at most two minutes.
+pub(crate) async fn generate(
+    app: &App,
+    caller: &Caller,
+    report: &ReportRef,
+    span: (i64, i64),
+    zone: &TimeZone,
+    format: ReportFormat,
+) -> Result<ReportFile, ApiError> {
+    let store = caller.store(app)?;
+    let report = service::find(&store, *report).await?;
+    let loaded =
+        Box::pin(load::load(app, &store, &report, span.0..span.1, zone, load::BACKGROUND_TIMEOUT)).await?;
+    output::to_file(loaded, format).await
+}

@@ -1,0 +1,180 @@
+//! The list of reports, the page that shows one, and downloads.
+
+use super::generate::{ReportFile, ReportFormat};
+use super::service::{self, Entry};
+use super::{NAV_ENTRY, PAGE, api, html as report_html, load};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use elpis_api::availability::AvailabilityQuery;
+use elpis_api::reports::ReportQuery;
+use elpis_api::time::TimeInput;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::ErrorPage;
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_monitoring::availability::form::{
+    CUSTOM_PERIOD, encode, period_field, period_label, time_fields,
+};
+use elpis_reports::labels::group_label;
+use elpis_store::reports::ReportSummary;
+use maud::{Markup, html};
+use std::fmt::Display;
+use std::sync::Arc;
+
+pub(super) fn path(key: impl Display) -> String {
+    format!("{PAGE}/{key}")
+}
+
+pub(super) fn breadcrumbs(parent: Option<&ReportSummary>) -> Markup {
+    html! { nav.crumbs.report-crumbs aria-label="Breadcrumb" {
+        a href=(PAGE) { "Reports" }
+        @if let Some(parent) = parent { " / " a href=(path(parent.id)) { (parent.name) } }
+    } }
+}
+
+/// Renders the links that edit and copy a report, if the user may do so.
+fn edit_links(view: &View, entry: &Entry) -> Markup {
+    let name = html! { span.vh { " " (entry.summary.name) } };
+    html! {
+        @if !entry.is_built_in() && view.may_in(&super::SET, entry.summary.group_id) {
+            a.button href={(path(entry.reference)) "/edit"} { "Edit" (name) }
+        }
+        @if view.may(&super::ADD) { a.button href={(PAGE) "/new?copy=" (entry.reference)} { "Copy" (name) } }
+    }
+}
+
+fn report_list(view: &View) -> List<'_, Entry> {
+    let actions = move |entry: &Entry| {
+        html! {
+            (edit_links(view, entry))
+            a.button href={(path(entry.reference)) "/download/pdf"} { "PDF" span.vh { " of " (entry.summary.name) } }
+        }
+    };
+    let group = |entry: &Entry| match entry.is_built_in() {
+        true => "All your groups (built in)".to_owned(),
+        false => group_label(&entry.summary.group).to_owned(),
+    };
+    let columns = vec![
+        Column::new("name", "Report", |entry: &Entry| entry.summary.name.clone())
+            .markup(|entry| html! { a href=(path(entry.reference)) { (entry.summary.name) } small { (entry.summary.description) } })
+            .primary(),
+        Column::new("group", "Group", group),
+        Column::new("period", "Default period", |entry: &Entry| period_label(&entry.summary.period)).hide_on_phone(),
+        Column::actions(actions),
+    ];
+    List::new("report", columns)
+}
+
+pub(super) async fn list(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let entries = service::list(&view.caller.store(&app)?).await?;
+    let list = report_list(&view);
+    let page = list.paginate(&query, entries);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (view.report_tabs(PAGE))
+        div.head {
+            h1 { "Reports" }
+            @if view.may(&super::ADD) { div.tools.end { a.button href="/reports/new" { "Add a report" } } }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Reports", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+}
+
+fn to_query(form: &FormState) -> ReportQuery {
+    let value = |name: &str| Some(form.get(name).to_owned());
+    let is_custom = form.get("period") == CUSTOM_PERIOD;
+    // A browser also submits the time fields while they are hidden.
+    let time = |name: &str| value(name).filter(|_| is_custom).map(TimeInput);
+    ReportQuery {
+        period: value("period").filter(|_| !is_custom),
+        from: time("from"),
+        to: time("to"),
+        timezone: value("timezone"),
+    }
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    input: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let (entry, report) = service::open(&store, &key).await?;
+    let names = ["period", "from", "to", "timezone"].into_iter().filter(|name| !input.get(name).is_empty());
+    let mut form = FormState::new(names.map(|name| (name.to_owned(), input.get(name).to_owned())).collect());
+    let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
+    form.set_default("period", if has_times { CUSTOM_PERIOD } else { &report.summary.period });
+    let query = to_query(&form);
+    let result = match service::parse_query(&store, &query, &report.summary, view.now).await {
+        Ok((period, zone)) => {
+            Box::pin(load::load(&app, &store, &report, period, &zone, load::REQUEST_TIMEOUT)).await
+        }
+        Err(error) => Err(error),
+    };
+    let (status, content) = match result {
+        Ok(loaded) => (StatusCode::OK, report_html::render(&loaded, |_, _| html! {})),
+        Err(error) if error.status.is_server_error() => return Err(error.into()),
+        Err(error) => {
+            form.add_errors(&error.message);
+            (
+                error.status,
+                html! { div.note.bad role="alert" { strong { "No report. " } (with_code(&error.message)) } },
+            )
+        }
+    };
+    let url = path(entry.reference);
+    let body = html! {
+        (breadcrumbs(None))
+        div.head.report-head {
+            h1 { (report.summary.name) }
+            div.tools.end {
+                (edit_links(&view, &entry))
+                @if view.may_open("/reports/schedules/new") {
+                    a.button href={"/reports/schedules/new?report=" (entry.reference)} { "Schedule" }
+                }
+                @if status.is_success() { @for format in ReportFormat::ALL {
+                    a.button href={(url) "/download/" (format.name()) "?" (encode(&query))} {
+                        span.vh { "Download " } (format.name().to_uppercase())
+                    }
+                } }
+            }
+        }
+        form.report-form method="get" action=(url) {
+            (period_field(&form)) (time_fields(&form)) (input.hidden("timezone"))
+            button.button { "Show" }
+        }
+        (content)
+    };
+    Ok((status, view.render(&report.summary.name, NAV_ENTRY, &LiveUpdate::Refresh(0), &body)).into_response())
+}
+
+pub(super) async fn download(
+    caller: Caller,
+    app: State<Arc<App>>,
+    path: Path<(String, String)>,
+    query: Query<ReportQuery>,
+) -> Result<ReportFile, ErrorPage> {
+    Ok(api::download(caller, app, path, query).await?)
+}
+
+pub(super) async fn download_sla(
+    caller: Caller,
+    app: State<Arc<App>>,
+    format: Path<String>,
+    query: Query<AvailabilityQuery>,
+) -> Result<ReportFile, ErrorPage> {
+    Ok(api::download_sla(caller, app, format, query).await?)
+}

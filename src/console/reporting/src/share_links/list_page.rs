@@ -1,0 +1,125 @@
+//! The list of share links, and the revocation of one.
+
+use super::{PAGE, service};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::deletion_dialog::DeletionDialog;
+use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
+use elpis_store::share_links::{LinkState, ShareLink, not_found};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+fn state_label(link: &ShareLink) -> String {
+    service::describe_state(link.state).0.replace('_', " ")
+}
+
+fn state_cell(link: &ShareLink) -> Markup {
+    let class = match link.state {
+        LinkState::Active => "normal",
+        LinkState::Limited => "warning",
+        _ => "not_init",
+    };
+    let explanation = service::describe_state(link.state).1;
+    html! { (labelled_badge(class, &state_label(link))) @if !explanation.is_empty() { span.under-line { (explanation) } } }
+}
+
+/// Returns the list of links. `has_objects` adds the column that names each link's dashboard or map.
+pub(super) fn link_list(view: &View, has_objects: bool) -> List<'_, ShareLink> {
+    let object = Column::new("object", "Shows", |link: &ShareLink| link.object_name.clone()).class("text").markup(|link| {
+        html! {
+            @if link.object_name.is_empty() { span.muted { "deleted " (link.object.kind()) } }
+            @else { a href=(service::object_path(link.object)) { (link.object_name) } " " span.muted { (link.object.kind()) } }
+        }
+    });
+    let mut columns = vec![
+        Column::new("label", "Link", |link: &ShareLink| link.label.clone()).primary(),
+        Column::new("state", "State", state_label).markup(state_cell),
+        Column::new("user", "User", |link: &ShareLink| link.user.clone()).markup(|link| {
+            html! {
+                span.phone-label { "User " } (link.user)
+                @if link.created_by != link.user { span.under-line { "created by " (link.created_by) } }
+            }
+        }),
+        Column::new("expires", "Expires", |link: &ShareLink| view.export_time(link.expires.unwrap_or(0)))
+            .rank(|link| link.expires.unwrap_or(i64::MAX))
+            .markup(
+                |link| html! { span.phone-label { "Expires " } (view.timestamp(link.expires.unwrap_or(0))) },
+            ),
+        Column::new("used", "Last used", |link: &ShareLink| view.export_time(link.last_used.unwrap_or(0)))
+            .rank(|link| link.last_used.unwrap_or(0))
+            .markup(|link| {
+                html! {
+                    span.phone-label { "Last used " } (view.timestamp(link.last_used.unwrap_or(0)))
+                    @if link.last_used.is_some() { " from " (link.last_address) }
+                }
+            }),
+        Column::actions(|link: &ShareLink| {
+            html! { a.button href={(PAGE) "/" (link.id) "/revoke"} data-dialog { "Revoke…" span.vh { " " (link.label) } } }
+        }),
+    ];
+    if has_objects {
+        columns.insert(1, object);
+    }
+    List::new("link", columns).empty(
+        html! { strong { "No share links" } "To create one, open a dashboard or a map and select Share." },
+    )
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let links = service::list(&view.caller, &app).await?;
+    let list = link_list(&view, true);
+    let page = list.paginate(&query, links);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        (breadcrumbs())
+        div.head { h1 { "Share links" } span.sub { "dashboards and maps that are visible without a sign-in" } }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Share links", "Settings", &LiveUpdate::Refresh(0), &body))
+}
+
+async fn find(view: &View, app: &App, id: u32) -> Result<ShareLink, ApiError> {
+    let links = service::list(&view.caller, app).await?;
+    Ok(links.into_iter().find(|link| link.id == id).ok_or_else(|| not_found(id))?)
+}
+
+pub(super) async fn confirm_revocation(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<u32>,
+) -> Result<Response, ErrorPage> {
+    let link = find(&view, &app, id).await?;
+    let dialog = DeletionDialog {
+        title: &format!("Revoke the link {}?", link.label),
+        consequence: &format!(
+            "Screens that use it stop showing the {} at their next update. This cannot be undone.",
+            link.object.kind()
+        ),
+        button: "Revoke link",
+        action: &format!("{PAGE}/{id}/revoke"),
+        back: PAGE,
+    };
+    Ok(dialog.render(&view, "Settings"))
+}
+
+pub(super) async fn revoke(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<u32>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    service::revoke(&view.caller, &app, id).await?;
+    Ok(flash::redirect_with_text(&view, PAGE, "The link was revoked."))
+}

@@ -1,0 +1,137 @@
+//! Loads many widgets at once. They share their reads, so the number of queries does not grow with the number of widgets.
+
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::node_status::Status;
+use elpis_console_core::ui::delay::is_delayed;
+use elpis_console_monitoring::availability::summary;
+use elpis_monitor::ModuleId;
+use elpis_reports::availability::summary::AvailabilitySummary;
+use elpis_reports::widgets::data::LoadedWidget;
+use elpis_reports::widgets::definition::{Definition, Kind};
+use elpis_reports::widgets::select::{Inventory, Reads, matches_modules};
+use elpis_reports::widgets::summarize::Details;
+use elpis_store::widgets::WidgetSource;
+use elpis_store::{ModuleRow, ProblemFilter, ScopedStore};
+use std::collections::HashMap;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A load uses up to three database connections, and must leave some of the pool to other requests.
+static LOAD_PERMITS: Semaphore = Semaphore::const_new(2);
+
+/// A widget to load.
+pub(crate) struct WidgetRequest<'a> {
+    pub(crate) definition: &'a Definition,
+    pub(crate) source: &'a WidgetSource,
+    /// Whether the viewer must not see the patterns of the source.
+    pub(crate) is_restricted: bool,
+}
+
+/// Runs a read if it is needed. Its failure becomes the error of the widgets that depend on it.
+async fn read_if<T: Default, E: Into<ApiError>>(
+    is_needed: bool,
+    read: impl Future<Output = Result<T, E>>,
+) -> Result<T, String> {
+    if !is_needed {
+        return Ok(T::default());
+    }
+    match tokio::time::timeout(READ_TIMEOUT, read).await {
+        Ok(result) => result.map_err(|error| describe_failure(&error.into())),
+        Err(_) => Err("Loading took too long. Select fewer modules or a shorter time range.".to_owned()),
+    }
+}
+
+/// The beginning of a widget's error if a read failed, as opposed to a problem with the widget's settings.
+pub(crate) const READ_FAILURE_PREFIX: &str = "Cannot load the data: ";
+
+pub(crate) fn describe_failure(error: &ApiError) -> String {
+    format!("{READ_FAILURE_PREFIX}{}.", error.message.trim_end_matches('.'))
+}
+
+async fn read_inventory(
+    store: &ScopedStore,
+    widgets: &[WidgetRequest<'_>],
+    now: i64,
+) -> Result<Inventory, ApiError> {
+    let has_names = widgets.iter().any(|one| matches_modules(&one.definition.kind, one.source));
+    let has_graphs = widgets.iter().any(|one| one.source.graph_id.is_some());
+    let has_problems = widgets.iter().any(|one| matches!(one.definition.kind, Kind::Problems { .. }));
+    let (groups, saved_graphs) =
+        (store.groups().await?, read_if(has_graphs, Box::pin(store.saved_graphs())).await);
+    let filter = ProblemFilter::default();
+    let (agents, module_names, problems) = tokio::join!(
+        Box::pin(store.agent_summaries(None, now)),
+        read_if(has_names, Box::pin(store.module_names())),
+        read_if(has_problems, Box::pin(store.problem_outlines(now, &filter))),
+    );
+    Ok(Inventory { groups, agents: agents?, module_names, saved_graphs, problems })
+}
+
+/// Loads the widgets for the time range `span`, in the same order. Each shows only what `store` may read.
+///
+/// Fails only if the console is busy, or the agents or groups cannot be read. Any other error is reported in the widgets
+/// that it affects.
+pub(crate) async fn load(
+    store: &ScopedStore,
+    widgets: &[WidgetRequest<'_>],
+    span: (i64, i64),
+    now: i64,
+    cluster: Option<&Status>,
+) -> Result<Vec<LoadedWidget>, ApiError> {
+    let Ok(Ok(_permit)) = tokio::time::timeout(QUEUE_TIMEOUT, LOAD_PERMITS.acquire()).await else {
+        return Err(ApiError::unavailable("too many dashboards are being loaded; try again in a moment"));
+    };
+    let inventory = Box::pin(read_inventory(store, widgets, now)).await?;
+    let (mut reads, mut selections) = (Reads::default(), Vec::new());
+    for WidgetRequest { definition, source, is_restricted } in widgets {
+        let selection = inventory.select(&definition.kind, source, *is_restricted);
+        selections.push(selection.and_then(|one| reads.add(&definition.kind, &one.modules).map(|()| one)));
+        // Matching takes milliseconds in a large system, so let other requests run.
+        tokio::task::yield_now().await;
+    }
+    let mut ids: Vec<ModuleId> = reads.rows.iter().copied().collect();
+    ids.sort_unstable();
+    let (rows, rows_error) = match read_if(!ids.is_empty(), Box::pin(store.modules_by_id(&ids))).await {
+        Ok(rows) => (rows, None),
+        Err(why) => (Vec::new(), Some(why)),
+    };
+    let rows: HashMap<ModuleId, ModuleRow> = rows.into_iter().map(|row| (row.module.id, row)).collect();
+    let plotted: Vec<&ModuleRow> =
+        reads.histories.iter().filter_map(|id| rows.get(id)).filter(|row| !row.module.is_text()).collect();
+    let (mut sla_widgets, mut sla_sets) = (Vec::new(), Vec::new());
+    for (index, (widget, selection)) in widgets.iter().zip(&selections).enumerate() {
+        if let (Kind::Sla { .. }, Ok(selection)) = (&widget.definition.kind, selection) {
+            sla_widgets.push(index);
+            sla_sets.push(selection.modules.iter().filter_map(|id| rows.get(id).cloned()).collect());
+        }
+    }
+    let (histories, summaries) = tokio::join!(
+        read_if(!plotted.is_empty(), Box::pin(store.module_graphs(&plotted, span, now))),
+        read_if(!sla_sets.is_empty(), Box::pin(summary::calculate_all(store, sla_sets, span.0..span.1, now))),
+    );
+    let describe =
+        |summary: Result<AvailabilitySummary, ApiError>| summary.map_err(|error| describe_failure(&error));
+    let availabilities =
+        summaries.map(|list| sla_widgets.into_iter().zip(list.into_iter().map(describe)).collect());
+    let disabled_agents =
+        inventory.agents.iter().filter(|row| row.agent.disabled).map(|row| row.agent.id).collect();
+    let delayed =
+        rows.values().filter(|row| is_delayed(row, cluster, now)).map(|row| row.module.id).collect();
+    let details = Details {
+        groups: &inventory.groups,
+        disabled_agents,
+        delayed,
+        rows,
+        rows_error,
+        histories,
+        availabilities,
+        span,
+    };
+    let loaded = widgets.iter().zip(selections).enumerate();
+    Ok(loaded
+        .map(|(index, (widget, selection))| details.summarize(index, widget.definition, selection))
+        .collect())
+}

@@ -1,0 +1,5 @@
+//! Availability reports.
+
+pub mod input;
+pub mod report;
+pub mod summary;

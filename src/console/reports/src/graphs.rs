@@ -1,0 +1,4 @@
+//! The series and axes of graphs.
+
+pub mod axis;
+pub mod series;

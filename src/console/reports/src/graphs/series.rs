@@ -1,0 +1,99 @@
+//! PURE: The series of a chart, without the values that were not measured.
+
+use elpis_monitor::graph::Point;
+use elpis_monitor::{Module, Threshold, ValueKind};
+use elpis_store::{ModuleHistory, ModuleRow};
+
+/// One series of a chart: a module's values, possibly from another period for comparison.
+#[derive(Default)]
+pub struct Series {
+    /// The CSS class that styles the series.
+    pub class: String,
+    /// The values. Where a point does not begin at the end of the previous one, the line has a gap.
+    pub points: Vec<Point>,
+    /// The value at the end of the time range.
+    pub last: Option<f64>,
+    pub is_on_right_axis: bool,
+}
+
+impl Series {
+    pub fn new(class: &str, module: &Module, history: &ModuleHistory) -> Series {
+        let all = history.graph.points();
+        let points = if module.is_text() { all.to_vec() } else { measured_points(all, &history.unknown) };
+        let reaches_end = points.last().map(|point| point.to) == all.last().map(|point| point.to);
+        let last = history.graph.last.filter(|_| reaches_end);
+        Series { class: class.to_owned(), points, last, is_on_right_axis: false }
+    }
+
+    /// Like [`Series::new`], but the series of a disabled module ends at its last sample.
+    pub fn of_row(class: &str, row: &ModuleRow, history: &ModuleHistory) -> Series {
+        let mut series = Series::new(class, &row.module, history);
+        if row.module.disabled {
+            let end = row.state.utimestamp.saturating_add(1);
+            series.points.retain(|point| point.from < end);
+            for point in &mut series.points {
+                point.to = point.to.min(end);
+            }
+            series.last = None;
+        }
+        series
+    }
+}
+
+/// Removes the values that were merely carried into `unknown` periods. Samples that arrived late remain.
+fn measured_points(points: &[Point], unknown: &[(i64, i64)]) -> Vec<Point> {
+    let mut measured = Vec::new();
+    for (index, point) in points.iter().enumerate() {
+        let previous = points[..index].last();
+        let is_unchanged =
+            previous.is_some_and(|previous| (previous.min..=previous.max).contains(&point.mean));
+        let later = &unknown[unknown.partition_point(|(_, end)| *end <= point.from)..];
+        let mut from = point.from;
+        for &(begin, end) in later.iter().take_while(|(begin, _)| *begin < point.to) {
+            if point.min == point.max && (point.from <= begin || is_unchanged) {
+                measured.extend((from < begin).then_some(Point { from, to: begin, ..*point }));
+                from = end;
+            } else if point.min != point.max && begin <= point.from && end <= point.to {
+                // This bucket has the carried value until the period ends.
+                from = end;
+            }
+        }
+        measured.extend((from == point.from || from < point.to).then_some(Point { from, ..*point }));
+    }
+    measured
+}
+
+/// Returns the time of a numeric module's first value if there is none to carry into the range that starts at `from`.
+pub fn first_value_at(module: &Module, history: &ModuleHistory, from: i64) -> Option<i64> {
+    let first = history.graph.points().first()?.from;
+    (first > from && !module.is_text() && !history.history_unavailable).then_some(first)
+}
+
+/// Returns the value range to shade for one of a module's thresholds; `None` if the threshold is off or is not a single
+/// absolute range.
+pub fn threshold_range(module: &Module, threshold: &Threshold) -> Option<(f64, f64)> {
+    let is_numeric = !matches!(module.module_type.kind(), ValueKind::Text | ValueKind::Boolean);
+    if !is_numeric || threshold.percentage || threshold.min == threshold.max {
+        return None;
+    }
+    match (threshold.inverse, threshold.max > threshold.min) {
+        (false, true) => Some((threshold.min, threshold.max)),
+        (false, false) => Some((threshold.min, f64::INFINITY)),
+        (true, false) => Some((f64::NEG_INFINITY, threshold.min)),
+        (true, true) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_periods_interrupt_carried_values_but_not_late_samples() {
+        let flat = |(from, to, value)| Point { from, to, min: value, mean: value, max: value };
+        let points = [(0, 20, 5.0), (20, 30, 5.0), (30, 35, 9.0), (35, 90, 7.0)].map(flat);
+        let measured = measured_points(&points, &[(10, 40), (50, 60)]);
+        assert_eq!(measured, [(0, 10, 5.0), (30, 35, 9.0), (35, 50, 7.0), (60, 90, 7.0)].map(flat));
+        assert_eq!(measured_points(&points, &[]), points);
+    }
+}

@@ -1,0 +1,302 @@
+//! Decides which agents, modules and problems each widget shows.
+
+use super::definition::{Kind, Tiles};
+use elpis_monitor::alert::{Scope, matches_wildcard};
+use elpis_monitor::format::{count_of, natural_cmp};
+use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
+use elpis_store::saved_graphs::{self, SavedGraph};
+use elpis_store::widgets::{ModuleNames, WidgetSource, split_patterns};
+use elpis_store::{AgentSummary, Attention, Group, Problem};
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+
+/// Limits for one widget.
+const MAX_SLA_MODULES: usize = 1000;
+pub const MAX_MODULES: usize = 10_000;
+/// Limits for all widgets that are loaded together.
+const MAX_TOTAL_GRAPH_MODULES: usize = 200;
+const MAX_TOTAL_SLA_MODULES: usize = 2000;
+const MAX_TOTAL_MODULES: usize = 20_000;
+
+/// What the viewer may see. A part that no widget needs is empty, and one that could not be read holds the reason.
+pub struct Inventory {
+    pub groups: Vec<Group>,
+    pub agents: Vec<AgentSummary>,
+    pub module_names: Result<ModuleNames, String>,
+    pub saved_graphs: Result<Vec<SavedGraph>, String>,
+    pub problems: Result<Vec<Problem>, String>,
+}
+
+/// The objects of one widget.
+#[derive(Default)]
+pub struct Selection<'a> {
+    /// The name of the widget's saved graph or group.
+    pub name: Option<&'a str>,
+    /// The widget's group.
+    pub group: Option<GroupId>,
+    pub agents: Vec<&'a AgentSummary>,
+    /// The modules that must be read in full.
+    pub modules: Vec<ModuleId>,
+    pub problems: Vec<&'a Problem>,
+    pub notes: Vec<String>,
+}
+
+/// Returns a state's position in a list that starts with the most severe.
+pub(crate) fn severity_rank(state: &str) -> usize {
+    ["critical", "alert_fired", "warning", "unknown", "not_init", "delayed", "normal"]
+        .iter()
+        .position(|one| *one == state)
+        .unwrap_or(usize::MAX)
+}
+
+/// Returns whether a widget selects modules by name.
+pub fn matches_modules(kind: &Kind, source: &WidgetSource) -> bool {
+    match kind {
+        Kind::Graph => source.graph_id.is_none(),
+        Kind::StatusGrid { tiles } => *tiles == Tiles::Modules,
+        Kind::Value | Kind::Gauge { .. } | Kind::Top { .. } | Kind::Sla { .. } => true,
+        Kind::StatusSummary | Kind::Problems { .. } | Kind::Text { .. } | Kind::Unsupported => false,
+    }
+}
+
+/// Returns whether an agent is enabled and has an enabled module.
+pub(crate) fn is_monitored(row: &AgentSummary) -> bool {
+    !row.agent.disabled && row.counts.total() > 0
+}
+
+/// Returns a note for each pattern in `list` that matches none of the names.
+fn unmatched_notes(noun: &str, list: &str, names: &[&str]) -> Vec<String> {
+    let matches = |pattern: &str| names.iter().any(|name| matches_wildcard(pattern, name));
+    // A name may contain commas.
+    if list.contains(',') && matches(list) {
+        return Vec::new();
+    }
+    let unmatched = split_patterns(list).filter(|pattern| !matches(pattern));
+    unmatched.map(|pattern| format!("No {noun} matches “{pattern}”.")).collect()
+}
+
+impl Inventory {
+    /// Returns an inventory from which agents and modules can be selected.
+    pub fn of_agents(groups: Vec<Group>, agents: Vec<AgentSummary>, module_names: ModuleNames) -> Inventory {
+        Inventory {
+            groups,
+            agents,
+            module_names: Ok(module_names),
+            saved_graphs: Ok(Vec::new()),
+            problems: Ok(Vec::new()),
+        }
+    }
+
+    pub fn select(
+        &self,
+        kind: &Kind,
+        source: &WidgetSource,
+        is_restricted: bool,
+    ) -> Result<Selection<'_>, String> {
+        match (kind, source.graph_id) {
+            _ if *kind == Kind::Unsupported || !source.is_supported() => {
+                return Err("This widget needs a newer version of Elpis.".to_owned());
+            }
+            (Kind::Text { .. }, _) => return Ok(Selection::default()),
+            (Kind::Graph, Some(id)) => return self.select_saved_graph(id),
+            _ => {}
+        }
+        let mut selection = self.matching_agents(source, is_restricted)?;
+        let unmonitored = selection.agents.iter().filter(|row| !is_monitored(row)).count();
+        if unmonitored > 0
+            && !source.agent.is_empty()
+            && matches!(kind, Kind::Problems { .. } | Kind::StatusSummary)
+        {
+            selection.notes.push(format!(
+                "Not monitored: {} (disabled, or no enabled modules).",
+                count_of(unmonitored, "agent")
+            ));
+        }
+        if let Kind::Problems { limit } = kind {
+            self.select_problems(&mut selection, *limit)?;
+        } else if matches_modules(kind, source) {
+            let max = match kind {
+                Kind::Graph => usize::MAX,
+                Kind::Sla { .. } => MAX_SLA_MODULES,
+                _ => MAX_MODULES,
+            };
+            self.add_modules(&mut selection, source, is_restricted, max)?;
+            if *kind == Kind::Graph {
+                self.truncate_modules(&mut selection, saved_graphs::MAX_MODULES)?;
+            }
+        }
+        Ok(selection)
+    }
+
+    /// Reduces more than `max` modules to the first ones by agent and name, and adds a note.
+    fn truncate_modules(&self, selection: &mut Selection<'_>, max: usize) -> Result<(), String> {
+        if selection.modules.len() <= max {
+            return Ok(());
+        }
+        let names = self.module_names.as_ref()?;
+        let matched: HashSet<ModuleId> = selection.modules.iter().copied().collect();
+        let mut agents = selection.agents.clone();
+        agents.sort_by(|a, b| {
+            natural_cmp(&a.agent.alias, &b.agent.alias).then(a.agent.id.0.cmp(&b.agent.id.0))
+        });
+        let sorted = agents.iter().flat_map(|row| {
+            let mut modules: Vec<_> =
+                names.of_agent(row.agent.id).filter(|(id, _)| matched.contains(id)).collect();
+            modules.sort_by(|a, b| natural_cmp(a.1, b.1).then(a.0.cmp(&b.0)));
+            modules
+        });
+        selection.modules = sorted.take(max).map(|(id, _)| id).collect();
+        selection
+            .notes
+            .push(format!("Showing {max} of {} modules: the first by agent and name.", matched.len()));
+        Ok(())
+    }
+
+    /// Selects the agents of a source, with a note for each pattern that matches none.
+    pub fn matching_agents(
+        &self,
+        source: &WidgetSource,
+        is_restricted: bool,
+    ) -> Result<Selection<'_>, String> {
+        let mut selection = self.select_agents(source)?;
+        if !source.agent.is_empty() && !is_restricted {
+            let names =
+                selection.agents.iter().flat_map(|row| [row.agent.name.as_str(), row.agent.alias.as_str()]);
+            selection.notes = unmatched_notes("agent", &source.agent, &names.collect::<Vec<_>>());
+        }
+        Ok(selection)
+    }
+
+    /// Adds the matching modules of the selected agents, unless there are more than `max`.
+    pub fn add_modules(
+        &self,
+        selection: &mut Selection<'_>,
+        source: &WidgetSource,
+        is_restricted: bool,
+        max: usize,
+    ) -> Result<(), String> {
+        let (modules, names) = self.match_modules(&selection.agents, &source.module)?;
+        if modules.len() > max {
+            return Err(format!(
+                "{} modules match, but at most {max} can be used here. Select fewer.",
+                modules.len()
+            ));
+        }
+        if !is_restricted && !modules.is_empty() {
+            selection.notes.extend(unmatched_notes("module", &source.module, &names));
+        }
+        selection.modules = modules;
+        Ok(())
+    }
+
+    fn select_saved_graph(&self, id: u32) -> Result<Selection<'_>, String> {
+        let graph = self.saved_graphs.as_ref()?.iter().find(|graph| graph.id == id);
+        let graph = graph.ok_or("The saved graph was deleted, or is in a group that you cannot view.")?;
+        let omitted = [(graph.missing_count(), "missing"), (graph.hidden_count(), "in other groups")];
+        let note = |(count, why)| format!("Not shown: {} ({why}).", count_of(count, "module"));
+        Ok(Selection {
+            name: Some(&graph.name),
+            modules: graph.sources.iter().map(|source| source.id).collect(),
+            notes: omitted.into_iter().filter(|(count, _)| *count > 0).map(note).collect(),
+            ..Selection::default()
+        })
+    }
+
+    fn select_agents(&self, source: &WidgetSource) -> Result<Selection<'_>, String> {
+        let mut scope = Scope { agents: source.agent.clone(), ..Scope::default() };
+        let mut name = None;
+        if let Some(root) = source.group_id.map(GroupId) {
+            let group = self.groups.iter().find(|group| group.id == root);
+            name = Some(group.ok_or("The group was deleted, or you cannot view it.")?.name.as_str());
+            let parents: HashMap<GroupId, GroupId> =
+                self.groups.iter().map(|group| (group.id, group.parent)).collect();
+            let is_within = |id: &GroupId| {
+                std::iter::successors(Some(*id), |id| parents.get(id).copied())
+                    .take(parents.len())
+                    .any(|id| id == root)
+            };
+            scope.groups = parents.keys().copied().filter(is_within).collect();
+        }
+        let agents: Vec<&AgentSummary> =
+            self.agents.iter().filter(|row| scope.covers(&row.agent, "")).collect();
+        if agents.is_empty() {
+            let is_filtered = !source.agent.is_empty() || source.group_id.is_some();
+            return Err(if is_filtered {
+                "No agent that you can view matches."
+            } else {
+                "There are no agents yet."
+            }
+            .to_owned());
+        }
+        Ok(Selection { name, group: source.group_id.map(GroupId), agents, ..Selection::default() })
+    }
+
+    /// Returns the matching modules, and their distinct names.
+    fn match_modules(
+        &self,
+        agents: &[&AgentSummary],
+        patterns: &str,
+    ) -> Result<(Vec<ModuleId>, Vec<&str>), String> {
+        let names = self.module_names.as_ref()?;
+        let (scope, any_agent) =
+            (Scope { modules: patterns.to_owned(), ..Scope::default() }, Agent::default());
+        // Most agents have the same module names, so each name is matched only once.
+        let mut matched: HashMap<&str, bool> = HashMap::new();
+        let modules = agents.iter().flat_map(|row| names.of_agent(row.agent.id));
+        let selected = modules
+            .filter(|(_, name)| *matched.entry(name).or_insert_with(|| scope.covers(&any_agent, name)));
+        let ids = selected.map(|(id, _)| id).collect();
+        Ok((ids, matched.into_iter().filter_map(|(name, is_match)| is_match.then_some(name)).collect()))
+    }
+
+    fn select_problems<'a>(&'a self, selection: &mut Selection<'a>, limit: usize) -> Result<(), String> {
+        let agents: HashSet<AgentId> = selection.agents.iter().map(|row| row.agent.id).collect();
+        let all = self.problems.as_ref()?.iter().filter(|one| agents.contains(&one.agent));
+        let (suppressed, mut problems): (Vec<&Problem>, Vec<&Problem>) =
+            all.partition(|one| one.attention() == Attention::Suppressed);
+        problems.sort_by_key(|one| {
+            (one.attention(), severity_rank(one.status_name()), Reverse(one.since), one.id())
+        });
+        if problems.len() > limit {
+            selection.notes.push(format!("Showing {limit} of {} problems.", problems.len()));
+        }
+        if !suppressed.is_empty() {
+            selection.notes.push(format!("Not shown: {}.", count_of(suppressed.len(), "suppressed problem")));
+        }
+        problems.truncate(limit);
+        selection.modules = problems.iter().map(|one| one.id()).collect();
+        selection.problems = problems;
+        Ok(())
+    }
+}
+
+/// The distinct modules that all widgets together read.
+#[derive(Default)]
+pub struct Reads {
+    pub rows: HashSet<ModuleId>,
+    pub histories: HashSet<ModuleId>,
+    availabilities: HashSet<ModuleId>,
+}
+
+impl Reads {
+    /// Adds the modules of a widget, unless that would exceed a limit.
+    pub fn add(&mut self, kind: &Kind, modules: &[ModuleId]) -> Result<(), String> {
+        let mut sets = vec![(&mut self.rows, MAX_TOTAL_MODULES, "All widgets")];
+        match kind {
+            Kind::Graph => sets.push((&mut self.histories, MAX_TOTAL_GRAPH_MODULES, "All graphs")),
+            Kind::Sla { .. } => {
+                sets.push((&mut self.availabilities, MAX_TOTAL_SLA_MODULES, "All availability widgets"));
+            }
+            _ => {}
+        }
+        for (set, max, subject) in &sets {
+            if set.len() + modules.iter().filter(|id| !set.contains(*id)).count() > *max {
+                return Err(format!("{subject} together can use at most {max} modules. Select fewer."));
+            }
+        }
+        for (set, ..) in sets {
+            set.extend(modules);
+        }
+        Ok(())
+    }
+}

@@ -1,5 +1,0 @@
-//! Availability reports.
-
-pub(crate) mod input;
-pub(crate) mod report;
-pub(crate) mod summary;

@@ -1,4 +1,0 @@
-//! The series and axes of graphs.
-
-pub(crate) mod axis;
-pub(crate) mod series;

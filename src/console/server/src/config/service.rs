@@ -1,0 +1,218 @@
+//! Assembles an export from the features' sections, and validates and applies a document.
+
+use super::{EXPORT, permissions};
+use axum::http::StatusCode;
+use elpis_api::common::{Changes, ChangesWithNotice};
+use elpis_api::config::{ConfigExport, DOCUMENT_VERSION, Document, ExportQuery};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::config::export::too_large;
+use elpis_console_core::config::{Exporter, Object, Plan, sections};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{MAX_BODY_BYTES, changed_object, list_changes};
+use elpis_store::{ApplySteps, AuditChange, Command, ConfigStep, StoreError};
+use serde_json::{Value, json};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The sections of an export that is limited to some agents.
+const AGENT_SECTIONS: [&str; 2] = ["groups", "agents"];
+/// The keys of a document that are not sections.
+const HEADER_KEYS: [&str; 3] = ["version", "omitted", "dry_run"];
+/// Maximum number of objects that a dry run lists, so that the CLI can still read the response.
+const MAX_PREVIEW_OBJECTS: usize = 20_000;
+
+/// Returns the keys of all sections, in order.
+pub(crate) fn section_keys() -> Vec<&'static str> {
+    sections(&crate::features::FEATURES).iter().map(|section| section.key).collect()
+}
+
+/// Formats an exported configuration as YAML.
+///
+/// # Errors
+/// If the YAML library fails.
+pub fn to_yaml(document: &Value) -> Result<String, String> {
+    elpis_console_core::config::yaml::write(document, &section_keys())
+}
+
+fn ensure_known<'a>(mut keys: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
+    let known = section_keys();
+    keys.find(|key| !known.contains(key)).map_or(Ok(()), |key| {
+        Err(ApiError::bad_request(format!("unknown section {key:?}; the sections are {}", known.join(", "))))
+    })
+}
+
+/// Fails for a caller who sees only some groups, because a file describes the whole cluster.
+pub(super) fn require_all_groups(caller: &Caller) -> Result<(), ApiError> {
+    if caller.may_in_all_groups(&EXPORT) { Ok(()) } else { Err(StoreError::needs_all_groups().into()) }
+}
+
+pub(crate) async fn export(caller: &Caller, app: &App, query: ExportQuery) -> Result<Value, ApiError> {
+    require_all_groups(caller)?;
+    let mut selected: Vec<&str> = match (&query.section, &query.agent_pattern) {
+        (Some(list), _) => list.split(',').map(str::trim).collect(),
+        (None, Some(_)) => AGENT_SECTIONS.to_vec(),
+        (None, None) => section_keys(),
+    };
+    ensure_known(selected.iter().copied())?;
+    let (mut exporter, mut values) =
+        (Exporter::new(caller, app, query.agent_pattern.clone())?, Object::new());
+    for key in selected.clone() {
+        match permissions::require_export(caller.access(), key) {
+            Ok(()) => {}
+            Err(error) if query.section.is_some() => return Err(error),
+            Err(_) => {
+                selected.retain(|other| *other != key);
+                exporter.omit(&["section", key], "you do not have the permission to view it");
+            }
+        }
+    }
+    for section in sections(app.features) {
+        let value =
+            if selected.contains(&section.key) { (section.export)(&mut exporter).await? } else { continue };
+        // Released clients expect these two lists even if they are empty.
+        if AGENT_SECTIONS.contains(&section.key) || ![Value::Null, json!([]), json!({})].contains(&value) {
+            values.insert(section.key.to_owned(), value);
+        }
+    }
+    fit_to_limit(exporter.finish(values))
+}
+
+/// Returns a document that is small enough to be applied again, if necessary without the maps' background images.
+fn fit_to_limit(mut export: ConfigExport) -> Result<Value, ApiError> {
+    let serialize =
+        |export: &ConfigExport| Some(json!(export)).filter(|all| all.to_string().len() <= MAX_BODY_BYTES);
+    if let Some(document) = serialize(&export) {
+        return Ok(document);
+    }
+    elpis_console_reporting::maps::omit_backgrounds(&mut export);
+    serialize(&export).ok_or_else(too_large)
+}
+
+/// Validates a whole document, and applies it unless it asks for a dry run.
+pub(crate) async fn apply(
+    caller: &Caller,
+    app: &Arc<App>,
+    document: Object,
+) -> Result<ChangesWithNotice, ApiError> {
+    let mut plan = build_plan(caller, app, document).await?;
+    let transactions = into_transactions(&mut plan)?;
+    let (mut changes, mut undo) = (Vec::new(), None);
+    if plan.dry_run || transactions.len() > 1 {
+        for steps in &transactions {
+            add_new(&mut changes, caller.dry_run(app, &ApplySteps(steps)).await?.affected);
+        }
+    }
+    let notice = Some(plan.notices.join("\n")).filter(|notice| !notice.is_empty());
+    if plan.dry_run {
+        changes.extend(plan.follow_ups.into_iter().flat_map(|follow_up| follow_up.preview));
+        let changed = changes.len();
+        let objects = changes.into_iter().take(MAX_PREVIEW_OBJECTS).map(changed_object).collect();
+        return Ok(ChangesWithNotice { changes: Changes { changed, objects, undo }, notice });
+    }
+    changes.clear();
+    for steps in &transactions {
+        let result =
+            caller.execute(app, &ApplySteps(steps)).await.map_err(|error| partly_applied(error, &changes))?;
+        undo = Some(result.undo_id()).filter(|_| transactions.len() == 1);
+        add_new(&mut changes, result.affected);
+    }
+    for follow_up in plan.follow_ups {
+        let affected = follow_up.run.await.map_err(|error| partly_applied(error, &changes))?;
+        undo = undo.map(|id| id.filter(|_| affected.is_empty()));
+        changes.extend(affected);
+    }
+    Ok(ChangesWithNotice { changes: Changes { undo, ..list_changes(&changes) }, notice })
+}
+
+/// Lets each section parse its part of the document. Reports all of their errors at once.
+async fn build_plan(caller: &Caller, app: &Arc<App>, document: Object) -> Result<Plan, ApiError> {
+    let (header, values): (Object, Object) =
+        document.into_iter().partition(|(key, _)| HEADER_KEYS.contains(&key.as_str()));
+    let header: Document = serde_json::from_value(header.into())
+        .map_err(|error| ApiError::bad_request(format!("invalid document: {error}")))?;
+    let version = header.version.as_f64().or_else(|| header.version.as_str()?.trim().parse().ok());
+    if version != Some(DOCUMENT_VERSION as f64) {
+        return Err(ApiError::bad_request(format!(
+            "the document has version {}, but only version {DOCUMENT_VERSION} is supported",
+            header.version
+        )));
+    }
+    ensure_known(values.keys().map(String::as_str))?;
+    for (key, _) in values.iter().filter(|(_, value)| !value.is_null()) {
+        permissions::require_apply(caller.access(), key)?;
+    }
+    let mut plan = Plan::new(caller, app, values, header.dry_run)?;
+    for section in sections(app.features) {
+        let Some(value) = plan.remaining.remove(section.key).filter(|value| !value.is_null()) else {
+            continue;
+        };
+        match (section.plan)(&mut plan, value).await {
+            Err(error) if error.status == StatusCode::BAD_REQUEST => {
+                plan.errors.push(format!("{}: {}", section.key, error.message));
+            }
+            other => other?,
+        }
+    }
+    if plan.errors.is_empty() { Ok(plan) } else { Err(ApiError::bad_request(plan.errors.join("\n"))) }
+}
+
+/// Returns one transaction, unless the file has too many modules for that. Each also works on its own, so that all
+/// can be tried before the first is committed.
+fn into_transactions(plan: &mut Plan) -> Result<Vec<Vec<ConfigStep>>, ApiError> {
+    let inventory = std::mem::take(&mut plan.inventory);
+    // Duplicates must be found before the batches separate them.
+    inventory.check()?;
+    let mut steps = std::mem::take(&mut plan.steps);
+    steps.append(&mut plan.late_steps);
+    if inventory.fits_one_transaction() {
+        steps.insert(0, ConfigStep::new("", inventory));
+        return Ok(vec![steps]);
+    }
+    let mut transactions: Vec<_> =
+        inventory.batches().into_iter().map(|batch| vec![ConfigStep::new("", batch)]).collect();
+    if !steps.is_empty() {
+        steps.insert(0, ConfigStep::new("", inventory.subset(&plan.referenced_modules)));
+        transactions.push(steps);
+    }
+    Ok(transactions)
+}
+
+/// Adds the objects that no earlier transaction has listed. Groups and parents recur in several.
+fn add_new(all: &mut Vec<AuditChange>, mut changes: Vec<AuditChange>) {
+    let seen: HashSet<_> = all.iter().map(|one| (&one.kind, &one.agent_name, &one.name)).collect();
+    changes.retain(|one| !seen.contains(&(&one.kind, &one.agent_name, &one.name)));
+    all.append(&mut changes);
+}
+
+fn partly_applied(error: ApiError, committed: &[AuditChange]) -> ApiError {
+    if committed.is_empty() {
+        return error;
+    }
+    let count = elpis_console_core::ui::count_of(committed.len(), "object");
+    let message = format!(
+        "{}. The file was applied in part ({count} changed); apply it again once this is fixed",
+        error.message
+    );
+    ApiError { message, ..error }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_export_omits_backgrounds_before_it_is_refused() {
+        let export = |other_bytes: usize| {
+            let maps = json!([{ "name": "Rack", "background": "a".repeat(2000) }, { "name": "Plain" }]);
+            let document = json!({ "agents": "a".repeat(other_bytes), "maps": maps });
+            fit_to_limit(serde_json::from_value(document).unwrap()).ok()
+        };
+        assert!(export(0).unwrap()["maps"][0]["background"].is_string());
+        let reduced = export(MAX_BODY_BYTES - 1000).unwrap();
+        assert_eq!(reduced["maps"], json!([{ "name": "Rack" }, { "name": "Plain" }]));
+        let note = "map Rack: the background image does not fit in this file; export it with --section maps";
+        assert_eq!(reduced["omitted"], json!([note]));
+        assert!(export(MAX_BODY_BYTES).is_none());
+    }
+}

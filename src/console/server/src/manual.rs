@@ -1,0 +1,53 @@
+//! The manual, which is embedded from `docs`. It needs no sign-in, because its recovery guides are needed when the
+//! database, and therefore signing in, is unavailable.
+
+mod markdown;
+mod page;
+
+use axum::Router;
+use elpis_console_core::feature::Feature;
+use elpis_console_core::http::routing::get;
+use elpis_console_core::ui::assets::files_in;
+
+pub(super) static FEATURE: Feature = Feature {
+    public_routes: || {
+        Router::new().route("/manual", get(page::index)).route("/manual/{*name}", get(page::show))
+    },
+    ..Feature::EMPTY
+};
+
+/// The name of the page that lists the others.
+const INDEX: &str = "README";
+
+/// Returns the Markdown text of a page.
+fn find_page(name: &str) -> Option<&'static str> {
+    files_in("docs/").find(|(path, _)| path.strip_suffix(".md") == Some(name)).map(|(_, text)| text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_page_links_to_an_existing_section() {
+        for feature in crate::features::FEATURES.iter() {
+            for page in feature.pages.iter().filter(|page| page.path != "/suggestions") {
+                let target = page.manual.unwrap_or(feature.manual);
+                let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
+                assert_ne!(name, INDEX, "set `manual` in the feature of {}", page.path);
+                let headings = markdown::render(name, find_page(name).expect(target)).headings;
+                assert!(anchor.is_empty() || headings.iter().any(|(_, id, _)| id == anchor), "{target}");
+            }
+        }
+    }
+
+    #[test]
+    fn embeds_every_page_for_operators() {
+        for directory in ["getting-started", "how-to", "reference"] {
+            for entry in std::fs::read_dir(format!("../../../docs/{directory}")).unwrap() {
+                let name = format!("{directory}/{}", entry.unwrap().path().file_stem().unwrap().display());
+                assert!(find_page(&name).is_some(), "{name} is not embedded");
+            }
+        }
+    }
+}
