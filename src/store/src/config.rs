@@ -110,7 +110,7 @@ impl Command for ApplyConfig<'_> {
                 }
                 None => continue,
             };
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         Ok(())
     }
@@ -158,7 +158,7 @@ impl Command for ApplyConfig<'_> {
                 let text = format!(
                     "{name:?} is not a valid agent name: use 1 to 255 characters, with no space at either end"
                 );
-                return Err(StoreError::Invalid(text).into());
+                return Err(StoreError::invalid(text).into());
             }
             let row = Agent { address: String::new(), last_contact: 0, ..default_agent(&agent.name, now) };
             let id = insert_agent(c, &row, "a configuration", now).await?;
@@ -262,6 +262,6 @@ impl ExistingModules {
 fn build_module(agent: &str, module: &ConfigModule) -> Result<Module, StoreError> {
     let mut new = module.base.clone();
     apply_changes(module_settings(), &mut new, &module.values)
-        .map_err(|why| StoreError::Invalid(format!("agent {agent}, module {}: {why}", module.base.name)))?;
+        .map_err(|why| StoreError::invalid_in(&format!("agent {agent}, module {}", module.base.name), why))?;
     Ok(new)
 }

@@ -22,6 +22,7 @@ pub(crate) mod like;
 pub(crate) mod named_object;
 pub(crate) mod owner;
 pub(crate) mod pool;
+pub mod record;
 pub(crate) mod revision;
 pub(crate) mod schema_state;
 pub(crate) mod scoped;

@@ -101,6 +101,7 @@ pub use db::fence::Writer;
 pub use db::grants::DbRole;
 pub use db::owner::Owner;
 pub use db::pool::{LeaseCheck, Routing, Store};
+pub use db::record;
 pub use db::revision::ConfigRevision;
 pub use db::schema_state::record_schema_complete;
 pub use db::scoped::{Scope, ScopedStore};

@@ -312,9 +312,7 @@ impl Store {
     #[boxed]
     pub async fn add_check(&self, w: &Writer, check: &NewCheck, now: i64) -> Result<Module, CommitError> {
         let mut added = self.add_checks(w, std::slice::from_ref(check), now).await?;
-        added
-            .pop()
-            .ok_or_else(|| CommitError::NotCommitted(StoreError::Invalid("no check was given".to_owned())))
+        added.pop().ok_or_else(|| CommitError::NotCommitted(StoreError::invalid("no check was given")))
     }
 
     /// Adds many checks.
@@ -355,6 +353,6 @@ impl Store {
 fn creation_error(created: Option<Result<Created, StoreError>>) -> CommitError {
     let error = created.and_then(Result::err);
     CommitError::NotCommitted(
-        error.unwrap_or_else(|| StoreError::Invalid("the result has an unexpected type".to_owned())),
+        error.unwrap_or_else(|| StoreError::invalid("the result has an unexpected type")),
     )
 }

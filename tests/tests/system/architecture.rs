@@ -1,5 +1,7 @@
 //! Enforces the structure that `docs/ARCHITECTURE.md` describes: dependencies between crates, and check types.
 
+mod imports;
+
 use crate::support::{cargo_packages, root};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -22,10 +24,10 @@ const GROUPS: &[&str] = &[
     "tests",
 ];
 
-/// Crates, and the only ones of the product that may depend on them.
+/// Crates, and the only ones of the product that may depend on them. A name may end with a wildcard.
 const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     // The other services have no database account.
-    ("elpis-store", &["elpis-data-server", "elpis-worker", "elpis-console", "elpis-cli"]),
+    ("elpis-store", &["elpis-data-server", "elpis-worker", "elpis-reports", "elpis-console*", "elpis-cli"]),
     // Services learn the cluster's decisions from node.sock.
     ("elpis-cluster", &["elpis-appliance", "elpis-database", "elpis-sim", "elpis-cli"]),
     ("elpis-cluster-core", &["elpis-cluster"]),
@@ -47,6 +49,7 @@ const LIMITED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-cluster-core", &["elpis-node-api"]),
     ("elpis-monitor", &["elpis-regex"]),
     ("elpis-panics", &[]),
+    ("elpis-reports", &["elpis-api", "elpis-availability", "elpis-monitor", "elpis-store"]),
 ];
 
 /// The software agent is small because its crates use only each other and these.
@@ -60,10 +63,10 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("sqlx", &["elpis-store", "elpis-database"]),
     ("async-snmp", &["elpis-probe", "elpis-trap-server", "elpis-notify"]),
     ("quick-xml", &["elpis-agentxml", "elpis-agent-collector"]),
-    ("axum", &["elpis-console"]),
+    ("axum", &["elpis-console*"]),
     ("krilla", &["elpis-pdf"]),
     ("lettre", &["elpis-notify"]),
-    ("maud", &["elpis-console"]),
+    ("maud", &["elpis-console*"]),
     ("ratatui", &["elpis-appliance", "elpis-cli"]),
     ("schemars", &["elpis-api"]),
     ("systemd", &["elpis-cli"]),
@@ -114,7 +117,9 @@ fn crates_use_only_allowed_dependencies() {
             let mut restrictions = RESTRICTED_CRATES.iter().chain(RESTRICTED_LIBRARIES);
             if let Some((_, owners)) = restrictions.find(|(restricted, _)| restricted == dependency) {
                 assert!(
-                    owners.contains(&name.as_str()),
+                    owners.iter().any(|owner| owner
+                        .strip_suffix('*')
+                        .map_or(owner == name, |start| name.starts_with(start))),
                     "only {owners:?} may depend on {dependency}, not {name}"
                 );
             }
@@ -183,4 +188,13 @@ fn no_library_embeds_the_manual_styles_or_scripts() {
     let mut files = rust_files(&root().join("src"));
     files.retain(|path| std::fs::read_to_string(path).unwrap().lines().any(embeds_asset));
     assert!(files.is_empty(), "use elpis-console-assets in {files:?}");
+}
+
+#[test]
+fn report_calculations_cannot_query_the_store() {
+    let files = rust_files(&root().join("src/console/reports/src"));
+    assert!(files.len() > 10, "{files:?}");
+    for path in files {
+        assert!(!std::fs::read_to_string(&path).unwrap().contains(".await"), "{}", path.display());
+    }
 }

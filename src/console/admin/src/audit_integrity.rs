@@ -11,7 +11,7 @@ use elpis_access::Permission::{ManageSecurity, ViewAudit, ViewSystem};
 use elpis_api::audit_integrity::{AcceptBreakRequest, AuditStream, AuditStreamTest, AuditVerification};
 use elpis_api::common::Changes;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::AUDIT_STREAM_SETTINGS;
@@ -51,7 +51,8 @@ operations! {
     SET_STREAM = op!("audit stream set", PATCH "/api/v1/audit/stream", ManageSecurity, api::set_stream,
         || settings(ParamLocation::Body, AUDIT_STREAM_SETTINGS).collect(),
         "Change the syslog server to which the audit log is streamed")
-        .response::<Changes>();
+        .response::<Changes>()
+        .cli(Cli::CHANGES.example("--server logs.example.org --ca-file ca.pem"));
     TEST_STREAM = op!("audit stream test", POST "/api/v1/audit/stream/test", ManageSecurity, api::test_stream, NO_PARAMS,
         "Send a test message to the audit log's syslog server")
         .response::<AuditStreamTest>();

@@ -11,11 +11,14 @@ use elpis_api::groups::{AddedGroup, Group};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use elpis_console_core::http::operation::{
+    Cli, Field, NO_PARAMS, ParamLocation, op, operations, path, settings,
+};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::delete_by_api;
 use elpis_console_core::ui::count_of;
 use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
-use elpis_store::GROUP_SETTINGS;
+use elpis_store::{DeleteGroup, GROUP_SETTINGS};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -36,7 +39,8 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     LIST = op!("group list", GET "/api/v1/groups", View, api::list, NO_PARAMS, "List agent groups")
-        .query::<PageQuery>().response::<Vec<Group>>();
+        .query::<PageQuery>().response::<Vec<Group>>()
+        .cli(Cli::table(&["id", "name", "parent"], "no groups yet"));
     ADD = op!("group add", POST "/api/v1/groups", EditChecks, api::add,
         || settings(ParamLocation::Body, GROUP_SETTINGS).map(|field| Field { required: field.name == "name", ..field }).collect(), "Add a group")
         .response::<AddedGroup>();
@@ -44,9 +48,10 @@ operations! {
         || std::iter::once(path("group", "Group name")).chain(settings(ParamLocation::Body, GROUP_SETTINGS)).collect(),
         "Rename a group or change its settings")
         .response::<Changes>();
-    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", EditChecks, api::delete,
+    DELETE = op!("group delete", DELETE "/api/v1/groups/{group}", EditChecks, delete_by_api(DeleteGroup),
         || vec![path("group", "Group name")], "Delete an empty group")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("group {group} deleted"));
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

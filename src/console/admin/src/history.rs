@@ -11,7 +11,7 @@ use elpis_api::history::{HistoryFlags, HistoryOffQuery, HistoryStatus, HistoryTe
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::count_of;
 use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
@@ -51,7 +51,8 @@ operations! {
         .query::<HistoryOffQuery>().response::<ChangesWithNotice>();
     RELEASE_HOLD = op!("history release-hold", DELETE "/api/v1/history/hold", ManageCluster, api::release_hold, NO_PARAMS,
         "Let retention delete data that was waiting to be archived when archiving stopped")
-        .response::<ChangesWithNotice>();
+        .response::<ChangesWithNotice>()
+        .cli(Cli::CHANGES);
 }
 
 fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {

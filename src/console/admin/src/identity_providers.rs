@@ -12,7 +12,7 @@ use elpis_access::Permission::ManageSecurity;
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::identity_providers::{IdentityProvider, ProviderTest, ProviderTestRequest};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, body, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, body, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_monitor::setting::FieldType;
@@ -61,7 +61,9 @@ fn new_provider_fields() -> Vec<Field> {
 operations! {
     LIST = op!("identity-provider list", GET "/api/v1/identity-providers", ManageSecurity, api::list, NO_PARAMS,
         "List the identity providers with their settings and last errors, without their secrets")
-        .query::<PageQuery>().response::<Vec<IdentityProvider>>();
+        .query::<PageQuery>().response::<Vec<IdentityProvider>>()
+        .cli(Cli::table(&["name", "type", "state", "users", "last_error"],
+            "no identity providers; `elpis identity-provider add` adds one"));
     SHOW = op!("identity-provider show", GET "/api/v1/identity-providers/{name}", ManageSecurity, api::show, name_in_path,
         "Show an identity provider's settings, mappings and last error, without its secret")
         .response::<IdentityProvider>();
@@ -77,5 +79,6 @@ operations! {
         .body::<ProviderTestRequest>().response::<ProviderTest>();
     DELETE = op!("identity-provider delete", DELETE "/api/v1/identity-providers/{name}", ManageSecurity, api::delete, name_in_path,
         "Delete an identity provider and its users")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("provider {name} and its users deleted"));
 }

@@ -8,7 +8,7 @@ use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::PageQuery;
 use elpis_api::jobs::{HousekeepingRequest, HousekeepingRun, Job, JobRun};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
@@ -24,7 +24,9 @@ pub(super) static FEATURE: Feature = Feature {
 operations! {
     LIST = op!("job list", GET "/api/v1/jobs", ViewSystem, api::list, NO_PARAMS,
         "List the cluster-wide jobs with their last and next runs")
-        .query::<PageQuery>().response::<Vec<Job>>();
+        .query::<PageQuery>().response::<Vec<Job>>()
+        .cli(Cli::table(&["name", "node", "state", "started", "took_ms", "next_run", "result"],
+            "no worker has picked up a job yet"));
     RUN = op!("job run", POST "/api/v1/jobs/{name}/run", ManageCluster, api::run, || vec![path("name", "Job name")],
         "Run a job now, on its assigned node")
         .response::<JobRun>();

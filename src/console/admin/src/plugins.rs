@@ -12,13 +12,14 @@ use elpis_api::common::{ChangesWithNotice, Deleted, PageQuery};
 use elpis_api::plugins::{Plugin, PluginContent};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
-    Field, NO_PARAMS, ParamLocation, body, op, operations, path, settings,
+    Cli, Field, NO_PARAMS, ParamLocation, body, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_monitor::plugin::MAX_FILE_BYTES;
 use elpis_monitor::setting::FieldType;
-use elpis_store::plugins::PLUGIN_SETTINGS;
+use elpis_store::plugins::{DeletePlugin, PLUGIN_SETTINGS};
 
 /// Maximum size of a request with a file, in bytes. It allows for Base64.
 const MAX_UPLOAD_BYTES: usize = MAX_FILE_BYTES / 2 * 3;
@@ -47,7 +48,7 @@ pub(super) static FEATURE: Feature = Feature {
             &SET,
             post(form_page::submit_existing).layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES))
         ),
-        page!("/plugins/{name}/delete", &DELETE, post(list_page::delete)),
+        page!("/plugins/{name}/delete", &DELETE, post(delete_by_form(DeletePlugin, PAGE))),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 27, PAGE, "Plugins")
         .with_summary("scripts and Nagios plugins that the nodes run for checks")],
@@ -62,7 +63,8 @@ fn with_settings(fields: [Field; 2]) -> Vec<Field> {
 operations! {
     LIST = op!("plugin list", GET "/api/v1/plugins", View, api::list, NO_PARAMS,
         "List the uploaded and built-in plugins with the checks that run them")
-        .query::<PageQuery>().response::<Vec<Plugin>>();
+        .query::<PageQuery>().response::<Vec<Plugin>>()
+        .cli(Cli::table(&["name", "origin", "output", "checks", "uploader", "description"], "no plugins"));
     SHOW = op!("plugin show", GET "/api/v1/plugins/{name}", View, api::show, || vec![NAME],
         "Show a plugin and the checks that run it")
         .response::<Plugin>();
@@ -76,7 +78,7 @@ operations! {
     DOWNLOAD = op!("plugin download", GET "/api/v1/plugins/{name}/file", UploadPlugins, api::download, || vec![NAME],
         "Get the file of an uploaded plugin")
         .response::<PluginContent>();
-    DELETE = op!("plugin delete", DELETE "/api/v1/plugins/{name}", UploadPlugins, api::delete, || vec![NAME],
+    DELETE = op!("plugin delete", DELETE "/api/v1/plugins/{name}", UploadPlugins, delete_by_api(DeletePlugin), || vec![NAME],
         "Delete a plugin that no check runs")
         .response::<Deleted>();
 }

@@ -8,7 +8,7 @@ use elpis_access::Permission::{ManageSecurity, View};
 use elpis_api::access::{AddRoleRequest, Role, SetRoleRequest};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
@@ -39,5 +39,6 @@ operations! {
         .body::<SetRoleRequest>().response::<Changes>();
     DELETE = op!("role delete", DELETE "/api/v1/roles/{name}", ManageSecurity, api::delete,
         || vec![path("name", "Role name")], "Delete a role that is not in use")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("role {name} deleted"));
 }

@@ -17,7 +17,7 @@ use elpis_api::users::{
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{AGENT_NAME, Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{AGENT_NAME, Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
@@ -74,7 +74,8 @@ operations! {
         .body::<GrantRequest>().response::<ChangedGrant>();
     DELETE = op!("user delete", DELETE "/api/v1/users/{name}", ManageUsers, api::delete, USER_NAME,
         "Delete a user and end all of their sessions")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("user {name} deleted; all their sessions have ended"));
     RESET_PASSWORD = op!("user reset-password", POST "/api/v1/users/{name}/password", ManageUsers, api::reset_password,
         USER_NAME, "Reset a lost password", true, |route| route)
         .body::<ResetPasswordRequest>().response::<ResetPassword>();

@@ -11,7 +11,7 @@ use elpis_access::Permission::{EnrollAgents, View};
 use elpis_api::admission::{ApproveAgentsRequest, PendingAgent, PendingAgentsRequest};
 use elpis_api::common::{Changes, PageQuery};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::edit::MAX_SETTINGS_FORM_BYTES;
 
@@ -39,7 +39,9 @@ pub(super) static FEATURE: Feature = Feature {
 operations! {
     LIST = op!("agent pending", GET "/api/v1/pending-agents", View, api::list, NO_PARAMS,
         "List the agents that wait for approval, and those that were rejected")
-        .query::<PageQuery>().response::<Vec<PendingAgent>>();
+        .query::<PageQuery>().response::<Vec<PendingAgent>>()
+        .cli(Cli::table(&["name", "state", "address", "group", "os", "held_reports", "last_contact"],
+            "no pending agents"));
     APPROVE = op!("agent approve", POST "/api/v1/pending-agents/approve", EnrollAgents, api::approve, NO_PARAMS,
         "Approve pending agents, which creates them and processes their held reports")
         .body::<ApproveAgentsRequest>().response::<Changes>();

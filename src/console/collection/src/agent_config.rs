@@ -14,7 +14,7 @@ use elpis_api::agent_config::{
 };
 use elpis_api::common::{Changes, PageQuery};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{AGENT_NAME, op, operations, path};
+use elpis_console_core::http::operation::{AGENT_NAME, Cli, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
@@ -63,8 +63,10 @@ operations! {
         .body::<ApproveUploadRequest>().response::<SavedConfig>();
     ENABLE = op!("agent config enable", POST "/api/v1/agents/{agent}/config/enable", UploadExecutables, api::switch,
         || vec![AGENT_NAME], "Serve an agent's remote configuration again")
-        .response::<Changes>();
+        .response::<Changes>()
+        .cli(Cli::message("remote configuration of {agent} is switched on"));
     DISABLE = op!("agent config disable", POST "/api/v1/agents/{agent}/config/disable", UploadExecutables, api::switch,
         || vec![AGENT_NAME], "Stop serving an agent's remote configuration; its versions remain")
-        .response::<Changes>();
+        .response::<Changes>()
+        .cli(Cli::message("remote configuration of {agent} is switched off"));
 }

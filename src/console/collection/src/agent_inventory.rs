@@ -10,7 +10,7 @@ use elpis_api::agent_inventory::{
 };
 use elpis_api::common::PageQuery;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{AGENT_NAME, op, operations, path};
+use elpis_console_core::http::operation::{AGENT_NAME, Cli, op, operations, path};
 use elpis_console_core::http::routing::get;
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
@@ -40,5 +40,6 @@ operations! {
         .query::<AgentLogQuery>().response::<Vec<AgentLogLine>>();
     ADDRESSES = op!("agent addresses", GET "/api/v1/agents/{agent}/addresses", View, api::addresses, || vec![AGENT_NAME],
         "List the changes of an agent's reported address, newest first")
-        .query::<PageQuery>().response::<Vec<AddressChange>>();
+        .query::<PageQuery>().response::<Vec<AddressChange>>()
+        .cli(Cli::table(&["timestamp", "old_address", "new_address"], "no address changes"));
 }

@@ -16,7 +16,7 @@ use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
@@ -56,7 +56,9 @@ fn file_in_path() -> Vec<Field> {
 operations! {
     LIST = op!("agent collection list", GET "/api/v1/collections", View, api::list, NO_PARAMS,
         "List the files of all collections")
-        .query::<PageQuery>().response::<Vec<CollectionFile>>();
+        .query::<PageQuery>().response::<Vec<CollectionFile>>()
+        .cli(Cli::table(&["collection", "name", "state", "size", "uploader", "agents", "sha256"],
+            "no collections; `elpis agent collection upload NAME FILE` creates one"));
     UPLOAD = op!("agent collection upload", PUT "/api/v1/collections/{collection}/files/{name}", UploadExecutables,
         api::upload, file_in_path, "Add a file to a collection, or replace one", false,
         |route| route.layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))

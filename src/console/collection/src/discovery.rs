@@ -13,11 +13,14 @@ use elpis_access::Permission::{EditChecks, View as ViewPermission};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::discovery::{DiscoveredHost, DiscoveredHostQuery, DiscoveryTask, HostSelection, HostsChanged};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
+use elpis_console_core::http::operation::{
+    Cli, Field, NO_PARAMS, ParamLocation, op, operations, path, settings,
+};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_console_core::ui::{View, url_encode};
-use elpis_store::discovery::TASK_SETTINGS;
+use elpis_store::discovery::{DeleteTask, TASK_SETTINGS};
 use maud::{Markup, html};
 
 const PAGE: &str = "/discovery";
@@ -39,7 +42,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/discovery/tasks/{name}/edit", &SET, post(form_page::set)),
         page!("/discovery/tasks/{name}/run", &RUN, post(task_page::run)),
         page!("/discovery/tasks/{name}/cancel", &CANCEL, post(task_page::cancel)),
-        page!("/discovery/tasks/{name}/delete", &DELETE, post(task_page::delete)),
+        page!("/discovery/tasks/{name}/delete", &DELETE, post(delete_by_form(DeleteTask, PAGE))),
         page!("/discovery/accept", &ACCEPT, post(host_list::review)),
         page!("/discovery/ignore", &IGNORE, post(host_list::review)),
         page!("/discovery/unignore", &UNIGNORE, post(host_list::review)),
@@ -79,7 +82,9 @@ fn changed_task_fields() -> Vec<Field> {
 operations! {
     LIST = op!("discovery list", GET "/api/v1/discovery/tasks", ViewPermission, api::list, NO_PARAMS,
         "List the discovery tasks")
-        .query::<PageQuery>().response::<Vec<DiscoveryTask>>();
+        .query::<PageQuery>().response::<Vec<DiscoveryTask>>()
+        .cli(Cli::table(&["id", "name", "status", "network", "group", "new", "accepted", "monitored", "gone", "next_run_at"],
+            "no discovery tasks; `elpis discovery add NAME --network CIDR` adds one"));
     SHOW = op!("discovery show", GET "/api/v1/discovery/tasks/{name}", ViewPermission, api::show, name_in_path,
         "Show a discovery task with the progress of its scan")
         .response::<DiscoveryTask>();
@@ -89,7 +94,7 @@ operations! {
     SET = op!("discovery set", PATCH "/api/v1/discovery/tasks/{name}", EditChecks, api::set, changed_task_fields,
         "Change a discovery task. A scan in progress starts again")
         .response::<Changes>();
-    DELETE = op!("discovery delete", DELETE "/api/v1/discovery/tasks/{name}", EditChecks, api::delete, name_in_path,
+    DELETE = op!("discovery delete", DELETE "/api/v1/discovery/tasks/{name}", EditChecks, delete_by_api(DeleteTask), name_in_path,
         "Delete a discovery task with its results. Its agents remain")
         .response::<Deleted>();
     RUN = op!("discovery run", POST "/api/v1/discovery/tasks/{name}/run", EditChecks, api::run, name_in_path,

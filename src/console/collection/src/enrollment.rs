@@ -18,9 +18,11 @@ use elpis_api::enrollment::{
     AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, IdentityQuery, NewEnrollmentToken,
 };
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_store::enrollment::DeleteIdentity;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -36,7 +38,11 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/agents/install", &CREATE_TOKEN, post(install_page::submit)),
         page!("/agents/tokens/{id}/revoke", &REVOKE_TOKEN, post(token_pages::revoke)),
         page!("/agents/identities/{name}/revoke", &REVOKE_IDENTITY, post(identity_pages::revoke)),
-        page!("/agents/identities/{name}/delete", &DELETE_IDENTITY, post(identity_pages::delete)),
+        page!(
+            "/agents/identities/{name}/delete",
+            &DELETE_IDENTITY,
+            post(delete_by_form(DeleteIdentity, "/agents/identities"))
+        ),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 40, "/agents/identities", "Agent identities")
         .with_summary("enrolled agents and enrollment tokens")],
@@ -52,20 +58,25 @@ fn name_in_path() -> Vec<Field> {
 operations! {
     LIST_TOKENS = op!("agent token list", GET "/api/v1/enrollment/tokens", View, api::list_tokens, NO_PARAMS,
         "List the enrollment tokens, without their secrets")
-        .query::<PageQuery>().response::<Vec<EnrollmentToken>>();
+        .query::<PageQuery>().response::<Vec<EnrollmentToken>>()
+        .cli(Cli::table(&["id", "state", "group", "names", "used", "uses", "expires_at", "description"],
+            "no enrollment tokens; `elpis agent token create` creates one"));
     CREATE_TOKEN = op!("agent token create", POST "/api/v1/enrollment/tokens", EnrollAgents, api::create_token, NO_PARAMS,
         "Create an enrollment token, and return the command that installs an agent with it")
         .body::<NewEnrollmentToken>().response::<CreatedEnrollmentToken>();
     REVOKE_TOKEN = op!("agent token revoke", POST "/api/v1/enrollment/tokens/{id}/revoke", EnrollAgents, api::revoke_token,
         || vec![path("id", "Token ID")], "Revoke an enrollment token; the agents that it has enrolled are not affected")
-        .response::<Changes>();
+        .response::<Changes>()
+        .cli(Cli::message("token {id} revoked"));
     LIST_IDENTITIES = op!("agent identity list", GET "/api/v1/enrollment/identities", View, api::list_identities, NO_PARAMS,
         "List the identities of enrolled agents")
         .query::<IdentityQuery>().response::<Vec<AgentIdentity>>();
     REVOKE_IDENTITY = op!("agent identity revoke", POST "/api/v1/enrollment/identities/{name}/revoke", EnrollAgents,
         api::revoke_identity, name_in_path, "Revoke an agent's identity; all reports in its name are refused until it enrolls again")
-        .response::<Changes>();
+        .response::<Changes>()
+        .cli(Cli::message("identity of {name} revoked; reports in this name are refused"));
     DELETE_IDENTITY = op!("agent identity delete", DELETE "/api/v1/enrollment/identities/{name}", EnrollAgents,
-        api::delete_identity, name_in_path, "Delete an agent's identity; unsigned reports in its name are accepted again")
-        .response::<Deleted>();
+        delete_by_api(DeleteIdentity), name_in_path, "Delete an agent's identity; unsigned reports in its name are accepted again")
+        .response::<Deleted>()
+        .cli(Cli::message("identity of {name} deleted; the agent and its data remain"));
 }

@@ -14,9 +14,11 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::mibs::{MibContent, MibFile, OidLookup, OidQuery};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_store::mibs::DeleteMibFile;
 
 /// Maximum size of an API request with a file, in bytes. It allows for Base64.
 const MAX_REQUEST_BYTES: usize = elpis_mib::MAX_FILE_BYTES / 2 * 3;
@@ -33,7 +35,7 @@ pub(super) static FEATURE: Feature = Feature {
     ],
     forms: &[
         page!("/mibs", &ADD, post(page::upload).layer(DefaultBodyLimit::max(MAX_FORM_BYTES))),
-        page!("/mibs/{name}/delete", &DELETE, post(page::delete)),
+        page!("/mibs/{name}/delete", &DELETE, post(delete_by_form(DeleteMibFile, "/mibs"))),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 37, "/mibs", "MIB files")
         .with_summary("names for SNMP OIDs in checks and traps")],
@@ -55,9 +57,10 @@ operations! {
     DOWNLOAD = op!("mib download", GET "/api/v1/mibs/{name}", View, api::download, name_in_path,
         "Get the content of a MIB file")
         .response::<MibContent>();
-    DELETE = op!("mib delete", DELETE "/api/v1/mibs/{name}", EditChecks, api::delete, name_in_path,
-        "Delete a MIB file")
-        .response::<Deleted>();
+    DELETE = op!("mib delete", DELETE "/api/v1/mibs/{name}", EditChecks, delete_by_api(DeleteMibFile), name_in_path,
+        "Delete a MIB file. Existing checks keep working")
+        .response::<Deleted>()
+        .cli(Cli::message("MIB file {name} deleted"));
     LOOKUP = op!("mib lookup", GET "/api/v1/oids", View, api::lookup, NO_PARAMS,
         "Translate between an OID and its name")
         .query::<OidQuery>().response::<OidLookup>();

@@ -20,7 +20,7 @@ use elpis_api::policies::{
     RestoreChecksRequest, SavePolicyRequest,
 };
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, MODULE_ID, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, MODULE_ID, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_console_core::ui::url_encode;
@@ -80,7 +80,9 @@ fn name_in_path() -> Vec<Field> {
 operations! {
     LIST = op!("policy list", GET "/api/v1/policies", View, api::list, NO_PARAMS,
         "List the policies with the worst status of their agents")
-        .query::<PageQuery>().response::<Vec<PolicySummary>>();
+        .query::<PageQuery>().response::<Vec<PolicySummary>>()
+        .cli(Cli::table(&["name", "status", "agent_count", "state", "template_names", "error"],
+            "no policies; `elpis policy add` adds one"));
     SHOW = op!("policy show", GET "/api/v1/policies/{name}", View, api::show, name_in_path,
         "Show a policy with its agents, conflicts and overrides")
         .response::<PolicyDetail>();

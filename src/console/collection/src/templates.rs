@@ -13,9 +13,11 @@ use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::policies::ChangesWithPreview;
 use elpis_api::templates::{CopyTemplateRequest, SaveTemplateRequest, TemplateDetail, TemplateSummary};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_store::templates::DeleteTemplate;
 use maud::{Markup, html};
 
 /// Not below [`PAGE`], where it would hide a template of the same name.
@@ -35,7 +37,7 @@ pub(super) static FEATURE: Feature = Feature {
     forms: &[
         page!("/add-template", &ADD, post(editor_page::add)),
         page!("/templates/{name}/edit", &SET, post(editor_page::set)),
-        page!("/templates/{name}/delete", &DELETE, post(detail_page::delete)),
+        page!("/templates/{name}/delete", &DELETE, post(delete_by_form(DeleteTemplate, PAGE))),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 12, PAGE, "Templates")
         .with_summary("reusable sets of checks, thresholds and alert rules")],
@@ -54,7 +56,8 @@ fn name_in_path() -> Vec<Field> {
 operations! {
     LIST = op!("template list", GET "/api/v1/templates", View, api::list, NO_PARAMS,
         "List the shipped and custom templates")
-        .query::<PageQuery>().response::<Vec<TemplateSummary>>();
+        .query::<PageQuery>().response::<Vec<TemplateSummary>>()
+        .cli(Cli::table(&["name", "shipped", "group", "policies", "description"], "no templates"));
     SHOW = op!("template show", GET "/api/v1/templates/{name}", View, api::show, name_in_path,
         "Show a template with its definition and variables")
         .response::<TemplateDetail>();
@@ -67,7 +70,7 @@ operations! {
     COPY = op!("template copy", POST "/api/v1/templates/{name}/copy", EditChecks, api::copy, name_in_path,
         "Copy a template under a new name")
         .body::<CopyTemplateRequest>().response::<Changes>();
-    DELETE = op!("template delete", DELETE "/api/v1/templates/{name}", EditChecks, api::delete, name_in_path,
+    DELETE = op!("template delete", DELETE "/api/v1/templates/{name}", EditChecks, delete_by_api(DeleteTemplate), name_in_path,
         "Delete a template that no policy uses")
         .response::<Deleted>();
 }

@@ -1,6 +1,6 @@
 //! Configuration files. Each feature contributes the [`Section`]s for what users configure in it.
 //!
-//! To add one, create `features/NAME/config.rs` with a `SECTIONS` list, and name it in the `config` field of the
+//! To add one, create `NAME/config.rs` with a `SECTIONS` list, and name it in the `config` field of the
 //! `FEATURE`. With a settings table, [`Exporter::settings`], [`Plan::changed_values`] and
 //! [`schema::object`] do nearly everything, and include later settings automatically.
 
@@ -15,6 +15,7 @@ pub use plan::{FollowUp, Object, Plan, take_text};
 
 use crate::feature::Feature;
 use crate::http::error::ApiError;
+use elpis_access::Permission;
 use serde_json::Value;
 use std::pin::Pin;
 
@@ -27,6 +28,8 @@ pub struct Section {
     pub help: &'static str,
     /// Sections are written and applied in this order, so a section may refer to objects of those before it.
     pub position: u16,
+    /// The permissions to export and to apply it, which the caller needs in all groups.
+    pub permissions: (Permission, Permission),
     /// Returns the JSON Schema of the section.
     pub schema: fn() -> Value,
     /// Returns the stored configuration. Applying the result must change nothing.

@@ -3,6 +3,7 @@
 use crate::app::App;
 use crate::config::Section;
 use crate::http::operation::Operation;
+use crate::resource::ResourcePages;
 use crate::ui::menu::MenuEntry;
 use axum::Router;
 use axum::routing::MethodRouter;
@@ -18,6 +19,8 @@ pub struct Feature {
     pub pages: &'static [Page],
     /// The POST routes of forms.
     pub forms: &'static [Page],
+    /// The pages and forms that are derived from a [`Resource`](crate::resource::Resource).
+    pub resources: &'static [ResourcePages],
     /// Links to this feature's pages.
     pub menu: &'static [MenuEntry],
     /// The part of the manual that the pages link to, as a path in `docs` without `.md`, with an optional anchor.
@@ -43,6 +46,7 @@ impl Feature {
         operations: &[],
         pages: &[],
         forms: &[],
+        resources: &[],
         menu: &[],
         manual: "README",
         config: &[],
@@ -51,6 +55,16 @@ impl Feature {
         task: None,
         supervisor: None,
     };
+
+    /// Returns the pages, including those of the resources.
+    pub fn all_pages(&self) -> impl Iterator<Item = &'static Page> + use<> {
+        self.pages.iter().chain(self.resources.iter().flat_map(|resource| resource.pages.iter().flatten()))
+    }
+
+    /// Returns the forms, including those of the resources.
+    pub fn all_forms(&self) -> impl Iterator<Item = &'static Page> + use<> {
+        self.forms.iter().chain(self.resources.iter().flat_map(|resource| resource.forms.iter().flatten()))
+    }
 }
 
 /// The route of a page or a form submission.

@@ -17,5 +17,6 @@ mod metrics;
 pub mod node_status;
 pub mod options;
 pub mod process;
+pub mod resource;
 pub mod tasks;
 pub mod ui;

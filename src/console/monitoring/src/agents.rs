@@ -17,7 +17,7 @@ use elpis_api::agents::{
 use elpis_api::common::{BulkChanges, Changes, Deleted, PageQuery};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
-    AGENT_NAME, NO_PARAMS, ParamLocation, op, operations, path, settings,
+    AGENT_NAME, Cli, NO_PARAMS, ParamLocation, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::edit::MAX_SETTINGS_FORM_BYTES;
@@ -57,7 +57,8 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     LIST = op!("agent list", GET "/api/v1/agents", View, api::list, NO_PARAMS, "List all agents")
-        .query::<PageQuery>().response::<Vec<Agent>>();
+        .query::<PageQuery>().response::<Vec<Agent>>()
+        .cli(Cli::table(&["id", "name", "alias", "group", "status", "modules", "last_contact"], "no agents yet"));
     SHOW = op!("agent show", GET "/api/v1/agents/{agent}", View, api::show, || vec![AGENT_NAME],
         "Show an agent, its settings, and any parts of its reports that could not be interpreted")
         .response::<AgentDetail>()

@@ -21,12 +21,16 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
-    MODULE_ID, NO_PARAMS, ParamLocation, body, op, operations, path, settings,
+    Cli, MODULE_ID, NO_PARAMS, ParamLocation, body, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::delete_by_api;
 use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use elpis_monitor::setting::FieldType;
-use elpis_store::{CHANNEL_SETTINGS, COMPOUND_SETTINGS, DELIVERY_SETTINGS, RULE_SETTINGS};
+use elpis_store::{
+    CHANNEL_SETTINGS, COMPOUND_SETTINGS, DELIVERY_SETTINGS, DeleteChannel, DeleteCompound, DeleteRule,
+    RULE_SETTINGS,
+};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -81,7 +85,7 @@ operations! {
         || std::iter::once(path("name", "Channel name")).chain(settings(ParamLocation::Body, CHANNEL_SETTINGS)).collect(),
         "Add or change a notification channel")
         .query::<SaveOptions>().response::<Changes>();
-    DELETE_CHANNEL = op!("alert way delete", DELETE "/api/v1/alerts/channels/{name}", EditAlerts, api::delete_channel,
+    DELETE_CHANNEL = op!("alert way delete", DELETE "/api/v1/alerts/channels/{name}", EditAlerts, delete_by_api(DeleteChannel),
         || vec![path("name", "Channel name")], "Delete a notification channel that no rule uses")
         .response::<Deleted>();
     LIST_RULES = op!("alert rules", GET "/api/v1/alerts/rules", View, api::list_rules, NO_PARAMS, "List alert rules")
@@ -91,9 +95,10 @@ operations! {
         || std::iter::once(path("name", "Rule name")).chain(settings(ParamLocation::Body, RULE_SETTINGS)).collect(),
         "Add or change an alert rule")
         .query::<SaveOptions>().response::<SavedRule>();
-    DELETE_RULE = op!("alert rule delete", DELETE "/api/v1/alerts/rules/{name}", EditAlerts, api::delete_rule,
+    DELETE_RULE = op!("alert rule delete", DELETE "/api/v1/alerts/rules/{name}", EditAlerts, delete_by_api(DeleteRule),
         || vec![path("name", "Rule name")], "Delete an alert rule")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("rule {name} deleted"));
     LIST_COMPOUNDS = op!("alert compounds", GET "/api/v1/alerts/compounds", View, api::list_compounds, NO_PARAMS,
         "List compound alerts, which combine other alerts")
         .query::<PageQuery>().response::<Vec<CompoundAlert>>()
@@ -102,9 +107,10 @@ operations! {
         || std::iter::once(path("name", "Name of the compound alert")).chain(settings(ParamLocation::Body, COMPOUND_SETTINGS)).collect(),
         "Add or change a compound alert")
         .query::<SaveOptions>().response::<Changes>();
-    DELETE_COMPOUND = op!("alert compound delete", DELETE "/api/v1/alerts/compounds/{name}", EditAlerts, api::delete_compound,
+    DELETE_COMPOUND = op!("alert compound delete", DELETE "/api/v1/alerts/compounds/{name}", EditAlerts, delete_by_api(DeleteCompound),
         || vec![path("name", "Name of the compound alert")], "Delete a compound alert and its module")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("compound alert {name} deleted"));
     SHOW_DELIVERY = op!("alert delivery", GET "/api/v1/alerts/delivery", View, api::delivery, NO_PARAMS,
         "Show the notification delivery settings: SMTP server, sender and console URL")
         .response::<DeliverySettings>()

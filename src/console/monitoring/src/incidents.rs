@@ -18,10 +18,12 @@ use elpis_api::incidents::{
     IncidentNoteRequest, IncidentQuery, IncidentRequest, IncidentSource,
 };
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::edit::MAX_SETTINGS_FORM_BYTES;
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_store::incidents::{DeleteIncident, DeleteSource};
 
 /// The label of the menu entry.
 const NAV_ENTRY: &str = "Incidents";
@@ -50,7 +52,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/incidents/new", &OPEN, post(form_page::submit_new).layer(FORM_LIMIT)),
         page!("/incidents/link", &LINK, post(form_page::submit_links)),
         page!("/incidents/{id}/edit", &SET, post(form_page::submit_existing).layer(FORM_LIMIT)),
-        page!("/incidents/{id}/delete", &DELETE, post(item_forms::delete)),
+        page!("/incidents/{id}/delete", &DELETE, post(delete_by_form(DeleteIncident, "/incidents"))),
         page!("/incidents/{id}/notes", &ADD_NOTE, post(item_forms::add_note)),
         page!("/incidents/{id}/notes/{note}/delete", &DELETE_NOTE, post(item_forms::delete_note)),
         page!(
@@ -61,7 +63,11 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/incidents/{id}/attachments/{attachment}/delete", &DETACH, post(item_forms::detach)),
         page!("/incidents/{id}/links/{link}/delete", &UNLINK, post(item_forms::unlink)),
         page!("/incident-sources", &ADD_SOURCE, post(sources_page::add)),
-        page!("/incident-sources/{name}/delete", &DELETE_SOURCE, post(sources_page::delete)),
+        page!(
+            "/incident-sources/{name}/delete",
+            &DELETE_SOURCE,
+            post(delete_by_form(DeleteSource, "/incident-sources"))
+        ),
     ],
     menu: &[
         MenuEntry::new(Menu::Main, 15, "/incidents", NAV_ENTRY).secondary(),
@@ -122,11 +128,12 @@ operations! {
         .response::<Deleted>();
     LIST_SOURCES = op!("incident source list", GET "/api/v1/incident-sources", View, api::list_sources, NO_PARAMS,
         "List the sources that incidents can have")
-        .query::<PageQuery>().response::<Vec<IncidentSource>>();
+        .query::<PageQuery>().response::<Vec<IncidentSource>>()
+        .cli(Cli::table(&["name"], "no sources"));
     ADD_SOURCE = op!("incident source add", PUT "/api/v1/incident-sources/{name}", EditAlerts, api::add_source, SOURCE_NAME,
         "Add an incident source")
         .response::<Changes>();
-    DELETE_SOURCE = op!("incident source delete", DELETE "/api/v1/incident-sources/{name}", EditAlerts, api::delete_source, SOURCE_NAME,
+    DELETE_SOURCE = op!("incident source delete", DELETE "/api/v1/incident-sources/{name}", EditAlerts, delete_by_api(DeleteSource), SOURCE_NAME,
         "Delete an incident source; incidents that have it are not changed")
         .response::<Deleted>();
 }

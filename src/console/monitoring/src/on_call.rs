@@ -13,9 +13,11 @@ use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::common::PageQuery;
 use elpis_api::on_call::{AddedOverride, DeletedOverride, OnCall, OnCallOverride, OverrideRequest};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::delete_by_form;
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_store::DeleteOverride;
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -29,7 +31,11 @@ pub(super) static FEATURE: Feature = Feature {
     forms: &[
         page!("/on-call/rotation", &SET_CHANNEL, post(rotation_page::submit)),
         page!("/on-call/override", &ADD_OVERRIDE, post(override_page::submit)),
-        page!("/on-call/overrides/{id}/delete", &DELETE_OVERRIDE, post(override_page::delete)),
+        page!(
+            "/on-call/overrides/{id}/delete",
+            &DELETE_OVERRIDE,
+            post(delete_by_form(DeleteOverride, "/on-call"))
+        ),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 15, "/on-call", "On call")
         .with_summary("rotations, calendar and overrides")],
@@ -43,11 +49,14 @@ operations! {
         .query::<PageQuery>().response::<Vec<OnCall>>();
     LIST_OVERRIDES = op!("on-call override list", GET "/api/v1/on-call/overrides", View, api::list_overrides, NO_PARAMS,
         "List the current and future overrides of on-call rotations")
-        .query::<PageQuery>().response::<Vec<OnCallOverride>>();
+        .query::<PageQuery>().response::<Vec<OnCallOverride>>()
+        .cli(Cli::table(&["id", "rotation", "channel", "from", "to", "ignored", "user"],
+            "no current or future overrides"));
     ADD_OVERRIDE = op!("on-call override add", POST "/api/v1/on-call/overrides", EditAlerts, api::add_override, NO_PARAMS,
         "Put another channel on call in a rotation for a time")
         .body::<OverrideRequest>().response::<AddedOverride>();
     DELETE_OVERRIDE = op!("on-call override delete", DELETE "/api/v1/on-call/overrides/{id}", EditAlerts, api::delete_override,
-        || vec![path("id", "Override ID")], "Delete an override of an on-call rotation")
-        .response::<DeletedOverride>();
+        || vec![path("id", "Override ID")], "Delete an override of an on-call rotation, even if it has started")
+        .response::<DeletedOverride>()
+        .cli(Cli::message("override {id} deleted"));
 }

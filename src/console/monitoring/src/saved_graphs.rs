@@ -10,7 +10,7 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::saved_graphs::{SaveGraphRequest, SavedGraph};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
@@ -57,5 +57,6 @@ operations! {
         .body::<SaveGraphRequest>().response::<Changes>();
     DELETE = op!("graph delete", DELETE "/api/v1/graphs/{id}", EditChecks, api::delete, id_in_path,
         "Delete a saved graph. Its modules are not affected")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("graph {id} deleted"));
 }

@@ -6,9 +6,9 @@ mod config;
 mod detail_page;
 mod list_page;
 mod object;
-mod object_pages;
 mod prefill;
 mod receiver_page;
+mod resource;
 mod servers;
 mod service;
 mod tabs;
@@ -20,9 +20,11 @@ use elpis_api::traps::{self, ChangedTraps, ClearedTrapAlert, Trap, TrapQuery, Tr
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{api as resource_api, pages};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_monitor::trap::{TRAP_RECEIVER_SETTINGS, TrapFilter, TrapRule, TrapUser};
 use object::TrapObject;
+use resource::Objects;
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -31,15 +33,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/traps", &LIST, get(list_page::show)),
         page!("/traps/{id}", &SHOW, get(detail_page::show)),
         page!("/traps/{id}/delete", &DELETE, get(detail_page::confirm_deletion)),
-        page!("/trap-rules", &LIST_RULES, get(object_pages::list::<TrapRule>)),
-        page!("/trap-rules/edit", &SET_RULE, get(object_pages::edit::<TrapRule>)),
-        page!("/trap-rules/delete", &DELETE_RULE, get(object_pages::confirm_deletion::<TrapRule>)),
-        page!("/trap-filters", &LIST_FILTERS, get(object_pages::list::<TrapFilter>)),
-        page!("/trap-filters/edit", &SET_FILTER, get(object_pages::edit::<TrapFilter>)),
-        page!("/trap-filters/delete", &DELETE_FILTER, get(object_pages::confirm_deletion::<TrapFilter>)),
-        page!("/trap-users", &LIST_USERS, get(object_pages::list::<TrapUser>)),
-        page!("/trap-users/edit", &SET_USER, get(object_pages::edit::<TrapUser>)),
-        page!("/trap-users/delete", &DELETE_USER, get(object_pages::confirm_deletion::<TrapUser>)),
         page!("/trap-servers", &LIST_SERVERS, get(receiver_page::show_servers)),
         page!("/trap-settings", &SHOW_SETTINGS, get(receiver_page::show_settings)),
     ],
@@ -48,14 +41,9 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/traps/unack", &UNACKNOWLEDGE, post(list_page::acknowledge)),
         page!("/traps/{id}/delete", &DELETE, post(detail_page::delete)),
         page!("/problems/{id}/clear", &CLEAR_ALERT, post(clear::submit)),
-        page!("/trap-rules/edit", &SET_RULE, post(object_pages::save::<TrapRule>)),
-        page!("/trap-rules/delete", &DELETE_RULE, post(object_pages::delete::<TrapRule>)),
-        page!("/trap-filters/edit", &SET_FILTER, post(object_pages::save::<TrapFilter>)),
-        page!("/trap-filters/delete", &DELETE_FILTER, post(object_pages::delete::<TrapFilter>)),
-        page!("/trap-users/edit", &SET_USER, post(object_pages::save::<TrapUser>)),
-        page!("/trap-users/delete", &DELETE_USER, post(object_pages::delete::<TrapUser>)),
         page!("/trap-settings", &SET_SETTINGS, post(receiver_page::save_settings)),
     ],
+    resources: &[pages::<Objects<TrapRule>>(), pages::<Objects<TrapFilter>>(), pages::<Objects<TrapUser>>()],
     menu: &[
         MenuEntry::new(Menu::Main, 35, "/traps", "Traps").secondary(),
         MenuEntry::new(Menu::Settings(Topic::Alerts), 35, "/trap-rules", "Trap rules").with_loader(
@@ -81,7 +69,7 @@ fn name_in_path() -> Vec<Field> {
 }
 
 fn object_settings<T: TrapObject>() -> Vec<Field> {
-    settings(ParamLocation::Body, T::settings()).collect()
+    settings(ParamLocation::Body, T::SETTINGS).collect()
 }
 
 fn name_and_settings<T: TrapObject>() -> Vec<Field> {
@@ -109,31 +97,31 @@ operations! {
     CLEAR_ALERT = op!("trap alert clear", POST "/api/v1/problems/{id}/clear", Acknowledge, clear::clear,
         || vec![path("id", "Problem ID")], "Clear a trap alert, which resolves its problem")
         .response::<ClearedTrapAlert>();
-    LIST_RULES = op!("trap rule list", GET "/api/v1/trap-rules", View, api::list_objects::<TrapRule>, NO_PARAMS,
+    LIST_RULES = op!("trap rule list", GET "/api/v1/trap-rules", View, resource_api::list::<Objects<TrapRule>>, NO_PARAMS,
         "List the trap rules")
         .query::<PageQuery>().response::<Vec<traps::TrapRule>>().response_settings(object_settings::<TrapRule>);
     SET_RULE = op!("trap rule set", PUT "/api/v1/trap-rules/{name}", EditAlerts, api::put_object::<TrapRule>,
         name_and_settings::<TrapRule>, "Add or change a trap rule")
         .query::<SaveOptions>().response::<ChangesWithNotice>();
-    DELETE_RULE = op!("trap rule delete", DELETE "/api/v1/trap-rules/{name}", EditAlerts, api::delete_object::<TrapRule>,
+    DELETE_RULE = op!("trap rule delete", DELETE "/api/v1/trap-rules/{name}", EditAlerts, resource_api::delete::<Objects<TrapRule>>,
         name_in_path, "Delete a trap rule and clear its alerts")
         .response::<Deleted>();
-    LIST_FILTERS = op!("trap filter list", GET "/api/v1/trap-filters", View, api::list_objects::<TrapFilter>, NO_PARAMS,
+    LIST_FILTERS = op!("trap filter list", GET "/api/v1/trap-filters", View, resource_api::list::<Objects<TrapFilter>>, NO_PARAMS,
         "List the filters that discard traps")
         .query::<PageQuery>().response::<Vec<traps::TrapFilter>>().response_settings(object_settings::<TrapFilter>);
     SET_FILTER = op!("trap filter set", PUT "/api/v1/trap-filters/{name}", EditAlerts, api::put_object::<TrapFilter>,
         name_and_settings::<TrapFilter>, "Add or change a trap filter")
         .query::<SaveOptions>().response::<ChangesWithNotice>();
     DELETE_FILTER = op!("trap filter delete", DELETE "/api/v1/trap-filters/{name}", EditAlerts,
-        api::delete_object::<TrapFilter>, name_in_path, "Delete a trap filter")
+        resource_api::delete::<Objects<TrapFilter>>, name_in_path, "Delete a trap filter")
         .response::<Deleted>();
-    LIST_USERS = op!("trap user list", GET "/api/v1/trap-users", ViewSystem, api::list_objects::<TrapUser>, NO_PARAMS,
+    LIST_USERS = op!("trap user list", GET "/api/v1/trap-users", ViewSystem, resource_api::list::<Objects<TrapUser>>, NO_PARAMS,
         "List the SNMPv3 users whose traps are accepted, without their passwords")
         .query::<PageQuery>().response::<Vec<traps::TrapUser>>().response_settings(object_settings::<TrapUser>);
     SET_USER = op!("trap user set", PUT "/api/v1/trap-users/{name}", ManageCluster, api::put_object::<TrapUser>,
         name_and_settings::<TrapUser>, "Add or change an SNMPv3 user whose traps are accepted")
         .query::<SaveOptions>().response::<ChangesWithNotice>();
-    DELETE_USER = op!("trap user delete", DELETE "/api/v1/trap-users/{name}", ManageCluster, api::delete_object::<TrapUser>,
+    DELETE_USER = op!("trap user delete", DELETE "/api/v1/trap-users/{name}", ManageCluster, resource_api::delete::<Objects<TrapUser>>,
         name_in_path, "Stop accepting the traps of an SNMPv3 user")
         .response::<Deleted>();
     SHOW_SETTINGS = op!("trap settings", GET "/api/v1/trap-settings", ViewSystem, api::show_settings, NO_PARAMS,

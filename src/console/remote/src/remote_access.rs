@@ -25,7 +25,7 @@ use elpis_api::remote_access::{
 };
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
-    AGENT_NAME, Field, NO_PARAMS, ParamLocation, op, operations, path, settings,
+    AGENT_NAME, Cli, Field, NO_PARAMS, ParamLocation, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
@@ -99,7 +99,8 @@ operations! {
         .query::<RemoteSessionQuery>().response::<Vec<RemoteSession>>();
     END_SESSION = op!("remote session end", POST "/api/v1/remote/sessions/{id}/end", ManageRemoteAccess,
         api::end_session, session_in_path, "End an open remote session")
-        .response::<EndedRemoteSession>();
+        .response::<EndedRemoteSession>()
+        .cli(Cli::message("remote session {id} ends within a few seconds"));
     RECORDING = op!("remote recording play", GET "/api/v1/remote/sessions/{id}/recording", ManageRemoteAccess,
         recording::download, session_in_path, "Download the recording of a terminal session in asciicast v2 format")
         .file_response(&[recording::MEDIA_TYPE]);

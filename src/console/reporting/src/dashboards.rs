@@ -15,7 +15,7 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::dashboards::{Dashboard, DashboardSummary, SaveDashboardRequest, Widget};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
@@ -78,7 +78,8 @@ operations! {
         .body::<SaveDashboardRequest>().response::<Changes>();
     DELETE = op!("dashboard delete", DELETE "/api/v1/dashboards/{id}", EditChecks, api::delete, id_in_path,
         "Delete a dashboard with its widgets")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("dashboard {id} deleted"));
     ADD_WIDGET = op!("dashboard widget add", POST "/api/v1/dashboards/{id}/widgets", EditChecks, api::add_widget,
         id_in_path, "Add a widget to a dashboard")
         .body::<Widget>().response::<Changes>();

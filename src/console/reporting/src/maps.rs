@@ -19,9 +19,11 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::maps::{Map, MapBackground, MapItemRequest, NetworkMapAgent, SaveMapRequest};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
+use elpis_store::maps::DeleteMap;
 
 const PAGE: &str = "/maps";
 /// The entry of the main navigation that the pages belong to.
@@ -48,7 +50,7 @@ pub(super) static FEATURE: Feature = Feature {
     forms: &[
         page!("/maps/new", &ADD, post(settings_page::add)),
         page!("/maps/{id}/settings", &SET, post(settings_page::set)),
-        page!("/maps/{id}/delete", &DELETE, post(settings_page::delete)),
+        page!("/maps/{id}/delete", &DELETE, post(delete_by_form(DeleteMap, PAGE))),
         page!(
             "/maps/{id}/background",
             &SET_BACKGROUND,
@@ -75,22 +77,26 @@ const ITEM_ID: fn() -> Vec<Field> = || vec![MAP_ID, path("item", "Item ID")];
 operations! {
     LIST = op!("map list", GET "/api/v1/maps", View, api::list, NO_PARAMS,
         "List the custom maps with their items and statuses")
-        .query::<PageQuery>().response::<Vec<Map>>();
+        .query::<PageQuery>().response::<Vec<Map>>()
+        .cli(Cli::table(&["id", "name", "group", "status", "width", "height", "hidden_items"],
+            "no maps; `elpis map add NAME --group GROUP` adds one"));
     SHOW = op!("map show", GET "/api/v1/maps/{id}", View, api::show, ID,
         "Show a map with its items and their statuses")
         .response::<Map>();
     NETWORK = op!("map network", GET "/api/v1/network-map", View, api::network, NO_PARAMS,
         "List the agents of the network map, each after its parent")
-        .query::<PageQuery>().response::<Vec<NetworkMapAgent>>();
+        .query::<PageQuery>().response::<Vec<NetworkMapAgent>>()
+        .cli(Cli::table(&["id", "alias", "parent_id", "status", "descendants", "worst_status"], "no agents"));
     ADD = op!("map add", POST "/api/v1/maps", EditChecks, api::add, NO_PARAMS,
         "Add a map")
         .body::<SaveMapRequest>().response::<Changes>();
     SET = op!("map set", PATCH "/api/v1/maps/{id}", EditChecks, api::set, ID,
         "Change the name, group or size of a map, or replace its items")
         .body::<SaveMapRequest>().response::<Changes>();
-    DELETE = op!("map delete", DELETE "/api/v1/maps/{id}", EditChecks, api::delete, ID,
+    DELETE = op!("map delete", DELETE "/api/v1/maps/{id}", EditChecks, delete_by_api(DeleteMap), ID,
         "Delete a map. The objects that it shows are not affected")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("map {id} deleted"));
     ADD_ITEM = op!("map add-item", POST "/api/v1/maps/{id}/items", EditChecks, api::add_item, ID,
         "Add an agent, module, group, nested map, label or line to a map")
         .body::<MapItemRequest>().response::<Changes>();

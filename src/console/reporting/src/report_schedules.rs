@@ -12,7 +12,7 @@ use elpis_access::Permission::{EditAlerts, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::report_schedules::{ReportSchedule, ReportScheduleDetail, SaveReportScheduleRequest};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
@@ -53,7 +53,9 @@ fn id_in_path() -> Vec<Field> {
 operations! {
     LIST = op!("report schedule list", GET "/api/v1/report-schedules", View, api::list, NO_PARAMS,
         "List your report schedules; with edit-alerts in all groups, those of all users")
-        .query::<PageQuery>().response::<Vec<ReportSchedule>>();
+        .query::<PageQuery>().response::<Vec<ReportSchedule>>()
+        .cli(Cli::table(&["id", "name", "status", "report_name", "when", "next_run_at", "owner"],
+            "no report schedules; `elpis report schedule add` adds one"));
     SHOW = op!("report schedule show", GET "/api/v1/report-schedules/{id}", View, api::show, id_in_path,
         "Show a report schedule with its latest runs")
         .response::<ReportScheduleDetail>();
@@ -65,8 +67,10 @@ operations! {
         .body::<SaveReportScheduleRequest>().response::<Changes>();
     SEND = op!("report schedule send", POST "/api/v1/report-schedules/{id}/send", EditAlerts, api::send, id_in_path,
         "Send the report of the last full period now, in addition to the scheduled ones")
-        .response::<Changes>();
+        .response::<Changes>()
+        .cli(Cli::message("report requested; `elpis report schedule show {id}` shows its status"));
     DELETE = op!("report schedule delete", DELETE "/api/v1/report-schedules/{id}", EditAlerts, api::delete, id_in_path,
         "Delete a report schedule with its history")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("report schedule {id} deleted"));
 }

@@ -11,7 +11,7 @@ use elpis_access::Permission::EditChecks;
 use elpis_api::common::{Deleted, PageQuery};
 use elpis_api::share_links::{CreatedShareLink, NewShareLink, ShareLink};
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
@@ -45,5 +45,6 @@ operations! {
         .body::<NewShareLink>().response::<CreatedShareLink>();
     REVOKE = op!("share revoke", DELETE "/api/v1/share-links/{id}", EditChecks, api::revoke,
         || vec![path("id", "ID of the link")], "Revoke a share link")
-        .response::<Deleted>();
+        .response::<Deleted>()
+        .cli(Cli::message("share link {id} revoked"));
 }

@@ -77,14 +77,14 @@ mod tests {
     fn menu_entries_link_to_a_page_of_their_feature() {
         for feature in FEATURES.iter() {
             for entry in feature.menu {
-                assert!(feature.pages.iter().any(|page| page.path == entry.path), "{}", entry.path);
+                assert!(feature.all_pages().any(|page| page.path == entry.path), "{}", entry.path);
             }
         }
     }
 
     #[test]
     fn every_form_action_requires_write_permission() {
-        for form in FEATURES.iter().flat_map(|feature| feature.forms) {
+        for form in FEATURES.iter().flat_map(|feature| feature.all_forms()) {
             let actions = form.actions.iter().map(|(_, operation)| *operation);
             for operation in actions.chain([form.operation]) {
                 assert!(!operation.permission.is_read_only(), "{}: {}", form.path, operation.name);

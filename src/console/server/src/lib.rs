@@ -46,7 +46,7 @@ pub mod emergency {
 /// Returns the path and the audit operation name of each console form that makes a change. For a form
 /// with several actions, this is the default operation.
 pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
-    FEATURES.iter().flat_map(|feature| feature.forms).map(|form| (form.path, form.operation.name))
+    FEATURES.iter().flat_map(|feature| feature.all_forms()).map(|form| (form.path, form.operation.name))
 }
 
 /// Returns the method, the path, the submitted action and the operation of each page, each form, and each action that
@@ -54,8 +54,8 @@ pub fn forms() -> impl Iterator<Item = (&'static str, &'static str)> {
 pub fn routes() -> Vec<(&'static str, &'static str, &'static str, &'static operations::Operation)> {
     let mut routes = Vec::new();
     for feature in FEATURES.iter() {
-        routes.extend(feature.pages.iter().map(|page| ("GET", page.path, "", page.operation)));
-        for form in feature.forms {
+        routes.extend(feature.all_pages().map(|page| ("GET", page.path, "", page.operation)));
+        for form in feature.all_forms() {
             routes.push(("POST", form.path, "", form.operation));
             routes.extend(
                 form.actions.iter().map(|(action, operation)| ("POST", form.path, *action, *operation)),

@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn every_page_links_to_an_existing_section() {
         for feature in crate::features::FEATURES.iter() {
-            for page in feature.pages.iter().filter(|page| page.path != "/suggestions") {
+            for page in feature.all_pages().filter(|page| page.path != "/suggestions") {
                 let target = page.manual.unwrap_or(feature.manual);
                 let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
                 assert_ne!(name, INDEX, "set `manual` in the feature of {}", page.path);

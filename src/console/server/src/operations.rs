@@ -1,6 +1,6 @@
 //! The API operations of all features. The CLI generates its options from them.
 
-pub use elpis_console_core::http::operation::{Field, Operation, ParamLocation};
+pub use elpis_console_core::http::operation::{Cli, CliOutput, Field, Operation, ParamLocation};
 
 use crate::features::FEATURES;
 use std::sync::LazyLock;

@@ -20,9 +20,10 @@ const ADDRESS_SCHEMES: [&str; 2] = ["mailto", "tel"];
 const TEAMVIEWER_URL: &str = "https://start.teamviewer.com/";
 
 /// The type of a custom field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CustomFieldType {
     /// Any text. It is never a link.
+    #[default]
     Text,
     /// A URL with a safe scheme.
     Link,
@@ -65,7 +66,7 @@ impl CustomFieldType {
 }
 
 /// The type that an operator has given to the fields with one name, on all agents.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldDefinition {
     /// The field's name. Case is ignored when it is matched.
     pub name: String,

@@ -3,9 +3,11 @@
 
 mod agent;
 pub mod compat;
+mod invalid;
 mod module;
 
 pub use agent::{AGENT_SETTINGS, AgentOverrides, AgentSettings, REPORTED_SETTINGS};
+pub use invalid::{FieldError, Invalid};
 pub use module::module_settings;
 
 use std::collections::BTreeMap;
@@ -96,24 +98,24 @@ pub struct SettingChange {
 /// Applies the given values to `target` and returns the settings that changed.
 ///
 /// # Errors
-/// If a setting is unknown or does not apply, or its value is invalid. The message has one line for each invalid
-/// setting, which begins with its name. `target` may then be partly changed and must be discarded.
+/// If a setting is unknown or does not apply, or its value is invalid. `target` may then be partly changed and
+/// must be discarded.
 pub fn apply_changes<T>(
     settings: &'static [Setting<T>],
     target: &mut T,
     requested: &SettingValues,
-) -> Result<Vec<SettingChange>, String> {
+) -> Result<Vec<SettingChange>, Invalid> {
     if let Some(name) = requested.keys().find(|name| settings.iter().all(|one| one.name != **name)) {
         let known: Vec<&str> = settings.iter().map(|one| compat::current_name(one.name)).collect();
         let name = compat::current_name(name);
-        return Err(format!("unknown setting {name:?}; valid settings are {}", known.join(", ")));
+        return Err(format!("unknown setting {name:?}; valid settings are {}", known.join(", ")).into());
     }
-    let (mut changed, mut errors) = (Vec::new(), Vec::new());
+    let (mut changed, mut errors) = (Vec::new(), Invalid::default());
     // Apply in table order, because a threshold is parsed with the unit that precedes it.
     for setting in settings {
         let Some(input) = requested.get(setting.name) else { continue };
         if !(setting.applies_to)(target) {
-            errors.push(format!("{}: this setting does not apply to this type", setting.name));
+            errors.add(setting.name, "this setting does not apply to this type");
             continue;
         }
         let before = (setting.get)(target);
@@ -123,7 +125,7 @@ pub fn apply_changes<T>(
             continue;
         }
         if let Err(why) = (setting.set)(target, input) {
-            errors.push(format!("{}: {why}", setting.name));
+            errors.add(setting.name, why);
             continue;
         }
         let after = (setting.get)(target);
@@ -133,7 +135,7 @@ pub fn apply_changes<T>(
             changed.push(SettingChange { name: setting.name, values });
         }
     }
-    if errors.is_empty() { Ok(changed) } else { Err(errors.join("\n")) }
+    errors.into_result().map(|()| changed)
 }
 
 /// Parses `yes`, `no` and their synonyms.
@@ -247,7 +249,7 @@ mod tests {
     #[test]
     fn reports_every_invalid_setting() {
         let values = setting_values(&[("interval", "soon"), ("unit", "ms"), ("critical", "90")]);
-        let why = apply_changes(module_settings(), &mut ping(), &values).unwrap_err();
+        let why = apply_changes(module_settings(), &mut ping(), &values).unwrap_err().to_string();
         let names: Vec<&str> = why.lines().filter_map(|line| line.split(':').next()).collect();
         assert_eq!(names, ["interval", "critical"]);
     }
@@ -262,8 +264,9 @@ mod tests {
             ("name", "", "name: "),
             ("critical", "90", "critical: \"90\" is ambiguous"),
         ] {
-            let why =
-                apply_changes(module_settings(), &mut ping(), &setting_values(&[(name, value)])).unwrap_err();
+            let why = apply_changes(module_settings(), &mut ping(), &setting_values(&[(name, value)]))
+                .unwrap_err()
+                .to_string();
             assert!(why.starts_with(part), "{why}");
         }
     }

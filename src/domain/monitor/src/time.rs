@@ -38,3 +38,17 @@ fn normalize(text: &str) -> Result<String, String> {
 fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
+
+/// Formats Unix seconds as the value of a time setting, which means the same in every zone. 0 is `never`.
+pub fn format_optional_instant(at: i64) -> String {
+    let time = jiff::Timestamp::from_second(at).ok().filter(|_| at != 0);
+    time.map_or_else(|| "never".to_owned(), |time| time.to_string())
+}
+
+/// Reverses [`format_optional_instant`]. Blank input also means never.
+pub fn parse_optional_instant(input: &str) -> Result<i64, String> {
+    match input.trim() {
+        text if text.is_empty() || text.eq_ignore_ascii_case("never") => Ok(0),
+        text => text.parse().map(jiff::Timestamp::as_second).map_err(|error: jiff::Error| error.to_string()),
+    }
+}

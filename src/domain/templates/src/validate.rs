@@ -61,7 +61,7 @@ fn check_setting_names(settings: &Values) -> Result<(), String> {
     unknown.retain(|name, _| module_settings().iter().all(|setting| setting.name != name));
     // The error lists the valid names.
     let mut module = Module::with_defaults(AgentId(0), "", ModuleType::GENERIC_DATA);
-    apply_changes(module_settings(), &mut module, &unknown).map(drop)
+    apply_changes(module_settings(), &mut module, &unknown).map(drop).map_err(String::from)
 }
 
 /// The values with which items are tried.
@@ -120,7 +120,7 @@ impl Examples {
             || ModuleType::from_name("generic_data_string").is_some_and(|text| try_type(text).is_ok());
         try_type(ModuleType::GENERIC_DATA)
             .map(drop)
-            .or_else(|why| if is_valid_for_text() { Ok(()) } else { Err(why) })
+            .or_else(|why| if is_valid_for_text() { Ok(()) } else { Err(why.into()) })
     }
 
     fn check_table(&self, table: &Table) -> Result<(), String> {

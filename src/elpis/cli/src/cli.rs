@@ -12,7 +12,6 @@ mod compat;
 #[cfg(test)]
 mod compat_tests;
 mod credentials;
-mod custom_fields;
 mod daemons;
 mod dashboards;
 mod derived;
@@ -21,16 +20,15 @@ mod discovery;
 mod encryption;
 pub(crate) mod enrollment;
 mod export;
+pub(crate) mod generated;
 mod help;
 mod history;
 mod housekeeping;
 mod identity_providers;
 mod incidents;
 mod maps;
-mod menu_links;
 mod mibs;
 mod monitor;
-mod news;
 mod on_call;
 mod paging;
 mod plugins;
@@ -65,7 +63,6 @@ pub(crate) use cluster::{
     NodeCommand, Purge, Recover, Retention, Update,
 };
 pub(crate) use credentials::CredentialCommand;
-pub(crate) use custom_fields::CustomFieldCommand;
 pub(crate) use daemons::{
     AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
     NetworkServerOptions, NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions,
@@ -82,12 +79,10 @@ pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
 pub(crate) use identity_providers::ProviderCommand;
 pub(crate) use incidents::{IncidentCommand, IncidentFields, IncidentLinks, IncidentSourceCommand};
 pub(crate) use maps::{MapCommand, MapItemOptions, MapOptions};
-pub(crate) use menu_links::MenuLinkCommand;
 pub(crate) use mibs::MibCommand;
 pub(crate) use monitor::{
     Agent, Audit, Check, CheckAdd, CheckFiles, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
 };
-pub(crate) use news::NewsCommand;
 pub(crate) use on_call::{OnCall, OnCallOverride};
 pub(crate) use paging::PageOptions;
 pub(crate) use plugins::PluginCommand;
@@ -252,9 +247,6 @@ pub(crate) enum Command {
     /// Upload MIB files, and look up the names of SNMP OIDs
     #[command(subcommand)]
     Mib(MibCommand),
-    /// Define custom fields, such as links and TeamViewer IDs, and set them on agents
-    #[command(subcommand)]
-    CustomField(CustomFieldCommand),
     /// Combine modules, agents and other services into one status
     ///
     /// Example: `elpis service add Shop --member web-1/HTTP --member web-2/HTTP --rule "at least 1"`
@@ -282,12 +274,6 @@ pub(crate) enum Command {
     /// Manage links that show a dashboard or map without a sign-in
     #[command(subcommand)]
     Share(ShareCommand),
-    /// Post news on the start page of the console
-    #[command(subcommand)]
-    News(NewsCommand),
-    /// Add links to the console's menu
-    #[command(subcommand)]
-    MenuLink(MenuLinkCommand),
     /// Fetch reports from collection points in isolated networks
     #[command(subcommand)]
     Sync(SyncCommand),
@@ -376,6 +362,8 @@ pub(crate) enum Command {
     Dev(Dev),
     /// Print a shell completion script
     Completion { shell: Shell },
+    #[command(skip)]
+    Generated(generated::Call),
 }
 
 #[derive(Debug, Subcommand)]
@@ -430,7 +418,9 @@ pub(crate) struct TentacleTarget {
 
 /// Returns the complete command-line definition, with the grouped help and the names of earlier releases.
 fn command() -> clap::Command {
-    help::group_commands(remote::resolve_clashes(compat::add_aliases(Cli::command())))
+    help::group_commands(remote::resolve_clashes(compat::add_aliases(
+        generated::add_commands(Cli::command()),
+    )))
 }
 
 /// Parses a command line whose first word is the program's name.
@@ -439,7 +429,13 @@ pub(crate) fn try_parse<T: Into<OsString> + Clone>(
 ) -> Result<Cli, clap::Error> {
     let mut command = command();
     let mut matches = command.try_get_matches_from_mut(words)?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    let parsed = match generated::parse(&matches) {
+        Ok(Some(call)) => GlobalOptions::from_arg_matches(&matches)
+            .map(|globals| Cli { globals, command: Command::Generated(call) }),
+        Ok(None) => Cli::from_arg_matches_mut(&mut matches),
+        Err(error) => Err(error),
+    };
+    parsed.map_err(|error| error.format(&mut command))
 }
 
 /// Writes a completion script to standard output.

@@ -1,4 +1,4 @@
-//! Administration commands, which query and change a running cluster through its local sockets.
+//! Runs the parsed command. The administration commands here query and change a running cluster through its local sockets.
 
 mod admission;
 mod agent_config;
@@ -12,7 +12,6 @@ mod check_test;
 pub(crate) mod cluster;
 mod config;
 mod credentials;
-mod custom_fields;
 mod custom_reports;
 mod dashboards;
 mod database;
@@ -24,15 +23,14 @@ mod encryption;
 mod enrollment;
 mod export;
 pub(crate) mod external_database;
+mod generated;
 mod history;
 mod housekeeping;
 mod identity_providers;
 mod incidents;
 mod maps;
-mod menu_links;
 mod mibs;
 pub(crate) mod monitor;
-mod news;
 mod on_call;
 mod overview;
 mod paging;
@@ -63,83 +61,13 @@ mod update;
 mod upload;
 mod users;
 
-use crate::cli::{self, GlobalOptions};
+use crate::cli::{self, Command, GlobalOptions};
 use crate::locate::ClusterClient;
+use crate::{appliance, dev, run};
 use anyhow::Result;
 use elpis_monitor::setting::compat::current_name;
-use std::process::ExitCode;
-
-/// A parsed administration command.
-pub(crate) enum AdminCommand {
-    Status,
-    Node(cli::NodeAction),
-    Cluster(cli::Cluster),
-    Join(cli::Join),
-    Agent(cli::Agent),
-    Module(cli::Module),
-    Check(cli::Check),
-    Event(cli::Event),
-    Trap(cli::TrapCommand),
-    Remote(cli::remote_access::RemoteCommand),
-    Problem(cli::Problem),
-    Alert(cli::Alert),
-    Downtime(cli::Downtime),
-    OnCall(cli::OnCall),
-    Credential(cli::CredentialCommand),
-    Discovery(cli::DiscoveryCommand),
-    Snmp(cli::SnmpCommand),
-    Template(cli::TemplateCommand),
-    Policy(cli::PolicyCommand),
-    Plugin(cli::PluginCommand),
-    Incident(cli::IncidentCommand),
-    Mib(cli::MibCommand),
-    CustomField(cli::CustomFieldCommand),
-    Service(cli::DerivedCommand<cli::ServiceOptions>),
-    Synthetic(cli::DerivedCommand<cli::SyntheticOptions>),
-    Prediction(cli::DerivedCommand<cli::PredictionOptions>),
-    Graph(cli::GraphCommand),
-    Dashboard(cli::DashboardCommand),
-    Map(cli::MapCommand),
-    Share(cli::ShareCommand),
-    News(cli::NewsCommand),
-    MenuLink(cli::MenuLinkCommand),
-    IdentityProvider(cli::ProviderCommand),
-    Sync(cli::SyncCommand),
-    Export(cli::ExportCommand),
-    History(cli::History),
-    Group(cli::Group),
-    Settings(Option<cli::SettingsAction>),
-    Config(cli::Config),
-    Audit(cli::Audit),
-    Job(cli::Job),
-    Housekeeping(cli::HousekeepingOptions),
-    User(cli::User),
-    Role(cli::RoleCommand),
-    Token(cli::TokenCommand),
-    Report(cli::ReportCommand),
-    Session(cli::SessionCommand),
-    SignIn(Option<cli::SignInCommand>),
-    Update(Option<cli::Update>),
-    Certificate(Option<cli::Certificate>),
-    Secret(cli::SecretCommand),
-    RunHistory(cli::RunHistory),
-    Database(cli::Database),
-    Backup(cli::Backup),
-    TentacleClient(cli::TentacleClient),
-    SupportBundle(cli::SupportBundle),
-}
-
-/// Runs a command, and prints any error to standard error.
-pub(crate) fn main(scope: &GlobalOptions, command: AdminCommand) -> ExitCode {
-    let work = || crate::run::single_thread_runtime()?.block_on(run(scope, command));
-    match work() {
-        Ok(code) => code,
-        Err(e) => {
-            crate::output::print_error(&format!("elpis: {}", with_current_setting_name(&format!("{e:#}"))));
-            ExitCode::FAILURE
-        }
-    }
-}
+use std::pin::Pin;
+use std::process::{ExitCode, Termination};
 
 /// Replaces the setting key in a validation error, such as "rule Disks: tell: …", with the name of the
 /// setting's option.
@@ -152,153 +80,121 @@ fn with_current_setting_name(message: &str) -> String {
     }
 }
 
-async fn run(scope: &GlobalOptions, command: AdminCommand) -> Result<ExitCode> {
-    match command {
-        AdminCommand::Status => return overview::run(&ClusterClient::locate(scope)?, scope).await,
-        AdminCommand::Node(command) => cluster::node(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Cluster(command) => {
-            cluster::cluster(&ClusterClient::locate(scope)?, scope, command).await?;
+/// Runs a command, and prints any error to standard error.
+pub(crate) fn main(scope: &GlobalOptions, command: Command) -> ExitCode {
+    dispatch(scope, command).unwrap_or_else(|error| {
+        crate::output::print_error(&format!("elpis: {}", with_current_setting_name(&format!("{error:#}"))));
+        ExitCode::FAILURE
+    })
+}
+
+fn block_on<'a, T: Termination>(work: impl Future<Output = Result<T>> + 'a) -> Result<ExitCode> {
+    // With one type of future, the runtime's code is generated once.
+    let work: Pin<Box<dyn Future<Output = Result<T>> + 'a>> = Box::pin(work);
+    Ok(run::single_thread_runtime()?.block_on(work)?.report())
+}
+
+fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
+    let locate = || ClusterClient::locate(scope);
+    Ok(match command {
+        Command::Generated(call) => block_on(generated::run(&locate()?, scope, call))?,
+        Command::Status => block_on(overview::run(&locate()?, scope))?,
+        Command::Node(cli::NodeCommand { command: Some(command), .. }) => {
+            block_on(cluster::node(&locate()?, scope, command))?
         }
-        AdminCommand::Join(join) => cluster::join(&ClusterClient::locate(scope)?, scope, join).await?,
-        AdminCommand::Agent(command) => {
-            monitor::agent(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Cluster(command) => block_on(cluster::cluster(&locate()?, scope, command))?,
+        Command::Join(join) => block_on(cluster::join(&locate()?, scope, join))?,
+        Command::Agent(command) => block_on(monitor::agent(&locate()?, scope, command))?,
+        Command::Module(command) => block_on(monitor::module(&locate()?, scope, command))?,
+        Command::Check(command) => block_on(monitor::check(&locate()?, scope, command))?,
+        Command::Update { subcommand: command } => block_on(update::run(&locate()?, scope, command))?,
+        Command::Certificate { subcommand: command } => {
+            block_on(certificate::run(&locate()?, scope, command))?
         }
-        AdminCommand::Module(command) => {
-            monitor::module(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Secret(command) => block_on(encryption::run(&locate()?, scope, command))?,
+        Command::Group(command) => block_on(edit::group(&locate()?, scope, command))?,
+        Command::Settings { subcommand: command } => {
+            block_on(edit::global_settings(&locate()?, scope, command))?
         }
-        AdminCommand::Check(command) => {
-            monitor::check(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Config(command) => block_on(config::run(&locate()?, scope, command))?,
+        Command::Audit(command) => block_on(edit::audit(&locate()?, scope, command))?,
+        Command::Job(command) => block_on(monitor::job(&locate()?, scope, command))?,
+        Command::Housekeeping(cli::Housekeeping::Run(command)) => {
+            block_on(housekeeping::run(&locate()?, scope, command))?
         }
-        AdminCommand::Update(command) => update::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Certificate(command) => {
-            certificate::run(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Role(command) => block_on(roles::run(&locate()?, scope, command))?,
+        Command::User(command) => block_on(users::user(&locate()?, scope, command))?,
+        Command::Report(command) => block_on(reports::run(&locate()?, scope, command))?,
+        Command::Session(command) => block_on(sign_in::session(&locate()?, scope, command))?,
+        Command::SignIn { subcommand: command } => block_on(sign_in::settings(&locate()?, scope, command))?,
+        Command::Token(command) => block_on(api_tokens::run(&locate()?, scope, command))?,
+        Command::Problem(command) => block_on(alerts::problem(&locate()?, scope, command))?,
+        Command::Alert(command) => block_on(alerts::alert(&locate()?, scope, command))?,
+        Command::Downtime(command) => block_on(alerts::downtime(&locate()?, scope, command))?,
+        Command::OnCall(command) => block_on(on_call::run(&locate()?, scope, command))?,
+        Command::IdentityProvider(command) => block_on(identity_providers::run(&locate()?, scope, command))?,
+        Command::Discovery(command) => block_on(discovery::run(&locate()?, scope, command))?,
+        Command::Snmp(command) => block_on(snmp::run(&locate()?, scope, command))?,
+        Command::Template(command) => block_on(templates::run(&locate()?, scope, command))?,
+        Command::Policy(command) => block_on(policies::run(&locate()?, scope, command))?,
+        Command::Credential(command) => block_on(credentials::run(&locate()?, scope, command))?,
+        Command::Dashboard(command) => block_on(dashboards::run(&locate()?, scope, command))?,
+        Command::Service(command) => block_on(derived::run(&locate()?, scope, command))?,
+        Command::Synthetic(command) => block_on(derived::run(&locate()?, scope, command))?,
+        Command::Prediction(command) => block_on(derived::run(&locate()?, scope, command))?,
+        Command::Graph(command) => block_on(saved_graphs::run(&locate()?, scope, command))?,
+        Command::Share(command) => block_on(share_links::run(&locate()?, scope, command))?,
+        Command::Map(command) => block_on(maps::run(&locate()?, scope, command))?,
+        Command::Incident(command) => block_on(incidents::run(&locate()?, scope, command))?,
+        Command::Mib(command) => block_on(mibs::run(&locate()?, scope, command))?,
+        Command::Plugin(command) => block_on(plugins::run(&locate()?, scope, command))?,
+        Command::Export(command) => block_on(export::run(&locate()?, scope, command))?,
+        Command::Sync(command) => block_on(sync::run(&locate()?, scope, command))?,
+        Command::History(command) => block_on(history::run(&locate()?, scope, command))?,
+        Command::Trap(command) => block_on(traps::run(&locate()?, scope, command))?,
+        Command::Remote(command) => block_on(remote_access::run(&locate()?, scope, command))?,
+        Command::Event(command) => block_on(monitor::event(&locate()?, scope, command))?,
+        Command::RunHistory(command) => block_on(monitor::run_history(&locate()?, scope, command))?,
+        Command::Database(cli::Database::Migrate(database_args)) => {
+            block_on(database::run_migrate(&database_args, scope.json))?
         }
-        AdminCommand::Secret(command) => {
-            encryption::run(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Database(cli::Database::Show { modules }) => {
+            block_on(database::show(&locate()?, scope, modules))?
         }
-        AdminCommand::Group(command) => edit::group(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Settings(command) => {
-            edit::global_settings(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Database(cli::Database::Switchover { node }) => {
+            block_on(cluster::switchover(&locate()?, scope, &node))?
         }
-        AdminCommand::Config(command) => config::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Audit(command) => edit::audit(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Job(command) => monitor::job(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Housekeeping(command) => {
-            housekeeping::run(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Database(cli::Database::Adopt(adopt)) => block_on(recover::adopt(&locate()?, scope, adopt))?,
+        Command::Database(cli::Database::Retention(retention)) => {
+            block_on(monitor::retention(&locate()?, scope, &retention))?
         }
-        AdminCommand::Role(command) => roles::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::User(command) => users::user(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Report(command) => {
-            Box::pin(reports::run(&ClusterClient::locate(scope)?, scope, command)).await?;
+        Command::Database(cli::Database::Sql(options)) => {
+            block_on(sql::session(&locate()?, scope, &options))?
         }
-        AdminCommand::Session(command) => {
-            sign_in::session(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Database(cli::Database::SqlAccess { command }) => {
+            block_on(sql::access(&locate()?, scope, command))?
         }
-        AdminCommand::SignIn(command) => {
-            sign_in::settings(&ClusterClient::locate(scope)?, scope, command).await?;
+        Command::Database(cli::Database::Purge(purge)) => {
+            block_on(database::purge(&locate()?, scope, &purge))?
         }
-        AdminCommand::Token(command) => {
-            api_tokens::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Problem(command) => {
-            alerts::problem(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Alert(command) => alerts::alert(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Downtime(command) => {
-            alerts::downtime(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::OnCall(command) => on_call::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::IdentityProvider(command) => {
-            identity_providers::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Discovery(command) => {
-            Box::pin(discovery::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Snmp(command) => snmp::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Template(command) => {
-            Box::pin(templates::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Policy(command) => {
-            Box::pin(policies::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Credential(command) => {
-            credentials::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::CustomField(command) => {
-            custom_fields::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Dashboard(command) => {
-            Box::pin(dashboards::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Service(command) => {
-            Box::pin(derived::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Synthetic(command) => {
-            Box::pin(derived::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Prediction(command) => {
-            Box::pin(derived::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Graph(command) => {
-            saved_graphs::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Share(command) => {
-            share_links::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Map(command) => {
-            Box::pin(maps::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::News(command) => news::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::MenuLink(command) => {
-            menu_links::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Incident(command) => {
-            Box::pin(incidents::run(&ClusterClient::locate(scope)?, scope, command)).await?;
-        }
-        AdminCommand::Mib(command) => mibs::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Plugin(command) => plugins::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Export(command) => export::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Sync(command) => sync::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::History(command) => {
-            history::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Trap(command) => traps::run(&ClusterClient::locate(scope)?, scope, command).await?,
-        AdminCommand::Remote(command) => {
-            remote_access::run(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Event(command) => {
-            monitor::event(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::RunHistory(command) => {
-            return monitor::run_history(&ClusterClient::locate(scope)?, scope, command).await;
-        }
-        AdminCommand::Database(cli::Database::Migrate(database_args)) => {
-            database::run_migrate(&database_args, scope.json).await?;
-        }
-        AdminCommand::Database(cli::Database::Show { modules }) => {
-            database::show(&ClusterClient::locate(scope)?, scope, modules).await?;
-        }
-        AdminCommand::Database(cli::Database::Switchover { node }) => {
-            cluster::switchover(&ClusterClient::locate(scope)?, scope, &node).await?;
-        }
-        AdminCommand::Database(cli::Database::Adopt(adopt)) => {
-            recover::adopt(&ClusterClient::locate(scope)?, scope, adopt).await?;
-        }
-        AdminCommand::Database(cli::Database::Retention(retention)) => {
-            monitor::retention(&ClusterClient::locate(scope)?, scope, &retention).await?;
-        }
-        AdminCommand::Database(cli::Database::Sql(options)) => {
-            sql::session(&ClusterClient::locate(scope)?, scope, &options).await?;
-        }
-        AdminCommand::Database(cli::Database::SqlAccess { command }) => {
-            sql::access(&ClusterClient::locate(scope)?, scope, command).await?;
-        }
-        AdminCommand::Database(cli::Database::Purge(purge)) => {
-            database::purge(&ClusterClient::locate(scope)?, scope, &purge).await?;
-        }
-        AdminCommand::Backup(command) => backup::run(scope, command).await?,
-        AdminCommand::TentacleClient(command) => tentacle::run(scope, command).await?,
-        AdminCommand::SupportBundle(options) => crate::bundle::create(scope, &options).await?,
-    }
-    Ok(ExitCode::SUCCESS)
+        Command::Backup(command) => block_on(backup::run(scope, command))?,
+        Command::TentacleClient(command) => block_on(tentacle::run(scope, command))?,
+        Command::SupportBundle(options) => block_on(crate::bundle::create(scope, &options))?,
+        Command::Node(node) => run::node(node.daemon),
+        Command::AddressKeeper(options) => run::vip_manager(options),
+        Command::LogForwarder(options) => run::log_forwarder(options),
+        Command::DbGate(options) => run::db_proxy(options),
+        Command::TentacleServer(options) => run::tentacle_server(options),
+        Command::DataServer(options) => run::data_server(options),
+        Command::NetworkServer(options) => run::network_server(options),
+        Command::TrapServer(options) => run::trap_server(options),
+        Command::RemoteGateway(options) => run::remote_gateway(options),
+        Command::Worker(options) => run::worker(options),
+        Command::PluginServer(options) => run::plugin_server(&options),
+        Command::Runner(options) => run::run_command(options),
+        Command::Console(options) => run::console(options),
+        Command::Appliance(subcommand) => appliance::main(&subcommand),
+        Command::Dev(subcommand) => dev::main(scope, subcommand),
+        Command::Completion { shell } => cli::completion(shell),
+    })
 }

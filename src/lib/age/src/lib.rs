@@ -425,6 +425,28 @@ mod tests {
         drop(packed);
     }
 
+    #[test]
+    fn the_age_program_decrypts_our_files() {
+        let key = SecretKey::parse(include_str!("testdata/key.txt")).unwrap();
+        let recipients = [SecretKey::from_bytes([7; 32]), key].map(|key| key.recipient().unwrap());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for length in [0, 1, CHUNK_SIZE, CHUNK_SIZE + 1, 3 * CHUNK_SIZE] {
+            let plain: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+            std::fs::write(&file, encrypt(&plain, &recipients)).unwrap();
+            let mut age = std::process::Command::new("../../../target/tools/age/usr/bin/age");
+            let output = age
+                .args(["-d", "-i", "src/testdata/key.txt"])
+                .arg(file.path())
+                .output()
+                .expect("run `make setup`");
+            assert!(
+                output.status.success() && output.stdout == plain,
+                "{length}: {}",
+                String::from_utf8_lossy(&output.stderr)
+            );
+        }
+    }
+
     /// The key and file fixtures were created by age 1.1.1.
     #[test]
     fn reads_keys_and_files_created_by_age() {

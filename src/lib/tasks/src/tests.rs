@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 
 const INTERVAL: Duration = Duration::from_millis(5);
 /// Well below the time after which an idle task runs anyway.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn tasks() -> (Tasks, watch::Receiver<String>) {
     let (sender, health) = watch::channel(String::new());
@@ -33,7 +33,7 @@ async fn an_idle_task_runs_once_for_the_changes_during_its_step() {
     tasks.announce_change();
     tasks.announce_change();
     let started = Instant::now();
-    timeout(PATIENCE, task.wait(Next::OnChange)).await.unwrap();
+    timeout(TIMEOUT, task.wait(Next::OnChange)).await.unwrap();
     assert!(started.elapsed() >= INTERVAL);
     timeout(INTERVAL * 10, task.wait(Next::OnChange)).await.unwrap_err();
 }
@@ -49,7 +49,7 @@ async fn only_repeated_failures_are_published_until_the_task_recovers_or_ends() 
         task.finish_step(result).await;
         assert_eq!(*health.borrow(), expected);
     }
-    assert_eq!(task.finish_step_or_give_up(failure, PATIENCE).await, Ok(()));
+    assert_eq!(task.finish_step_or_give_up(failure, TIMEOUT).await, Ok(()));
     assert_eq!(task.finish_step_or_give_up(failure, INTERVAL).await, Err("the disk is full"));
     drop(task);
     assert_eq!(*health.borrow(), "");

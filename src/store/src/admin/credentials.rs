@@ -8,7 +8,7 @@ mod targets;
 pub(crate) mod usage;
 
 pub(crate) use commands::in_use;
-pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential, SaveMode};
+pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential};
 pub use private_key::is_private_key;
 #[cfg(feature = "testdb")]
 pub(crate) use read::SHARE_CREDENTIALS;

@@ -202,7 +202,7 @@ impl Command for AddGroup {
     fn check(&self) -> Result<(), StoreError> {
         let name = parse_line(&self.name, 100).ok().filter(|name| !name.is_empty());
         name.map(|_| ()).ok_or_else(|| {
-            StoreError::Invalid(format!("{:?} is not a valid group name: use 1 to 100 characters", self.name))
+            StoreError::invalid(format!("{:?} is not a valid group name: use 1 to 100 characters", self.name))
         })
     }
 
@@ -262,13 +262,17 @@ pub(crate) async fn update_group(
     let mut after = before.clone();
     let subject = format!("group {}", before.group.name);
     let changed = apply_changes(GROUP_SETTINGS, &mut after, values)
-        .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+        .map_err(|why| StoreError::invalid_in(&subject, why))?;
     if after == before {
         return Ok(None);
     }
     if after.require_password && after.group.password.expose().is_empty() {
         let why = "the group has no password; set one, or turn this setting off";
-        return Err(StoreError::Invalid(format!("{subject}: require_password: {why}")).into());
+        return Err(StoreError::invalid_in(
+            &subject,
+            elpis_monitor::setting::Invalid::field("require_password", why),
+        )
+        .into());
     }
     if after.require_password != before.require_password {
         let sql = if after.require_password { REQUIRE_PASSWORD } else { WAIVE_PASSWORD };

@@ -153,7 +153,7 @@ impl Store {
         let Some(saved) = saved else { return Ok(T::default()) };
         serde_json::from_str(&saved).map_err(|error| {
             let job = w.job();
-            CommitError::NotCommitted(StoreError::Invalid(format!(
+            CommitError::NotCommitted(StoreError::invalid(format!(
                 "the job {job} cannot run because its saved state is unreadable ({error}); check the \
                  table tjob_memory"
             )))

@@ -1,20 +1,14 @@
 //! News: short announcements that all users see on the start page.
 
 use crate::DbRole::Console;
+use crate::db::command::setting;
 use crate::db::entity::Entity;
-use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
-use crate::db::pool::read;
-use crate::db::schema_state::or_default_before_migration;
-use crate::db::scoped::ungrouped_reads;
+use crate::db::named_object::parse_label;
+use crate::db::record::{Query, Record, Table};
 use crate::db::statements::{by_role, statements};
-use crate::db::transaction::TxAbort;
-use crate::{Applied, AuditAction, Command, ScopedStore, Store, StoreError, boxed};
-use async_trait::async_trait;
-use elpis_monitor::setting::check_length;
-use sqlx::mysql::MySqlConnection;
+use elpis_monitor::setting::{FieldType, Setting, check_length};
+use elpis_monitor::time::{format_optional_instant, parse_optional_instant};
 
-/// Maximum number of news items, including expired ones.
-const MAX_ITEMS: usize = 50;
 const MAX_TITLE_CHARS: usize = 100;
 const MAX_TEXT_CHARS: usize = 1000;
 const MAX_TEXT_LINES: usize = 10;
@@ -23,7 +17,7 @@ statements! {
     LIST = "SELECT id_news, subject, text, utimestamp, expires FROM tnews ORDER BY id_news DESC";
     LOCK = "SELECT id_news, subject, text, utimestamp, expires FROM tnews ORDER BY id_news FOR UPDATE";
     INSERT = "INSERT INTO tnews (subject, text, utimestamp, expires) VALUES (?,?,?,?)";
-    UPDATE = "UPDATE tnews SET subject=?, text=?, expires=? WHERE id_news=?";
+    UPDATE = "UPDATE tnews SET subject=?, text=?, utimestamp=?, expires=? WHERE id_news=?";
     DELETE = "DELETE FROM tnews WHERE id_news=?";
 }
 
@@ -49,46 +43,49 @@ pub struct NewsItem {
 }
 
 impl NewsItem {
-    /// Returns the value for [`SaveNews::expected_version`].
-    pub fn version(&self) -> String {
-        self.settings_digest()
-    }
-
     /// Returns whether the item is no longer shown at `now`.
     pub fn is_expired(&self, now: i64) -> bool {
         self.expires_at != 0 && self.expires_at <= now
     }
 }
 
-impl Audited for NewsItem {
-    const KIND: &'static str = "news item";
+impl Record for NewsItem {
+    type Columns = (u32, String, String, i64, i64);
+    const TABLE: Table = Table {
+        noun: "news item",
+        list_command: "news list",
+        name_field: "title",
+        max_rows: 50,
+        statements: [LIST, LOCK, INSERT, UPDATE, DELETE],
+    };
+    const SETTINGS: &'static [Setting<Self>] = &[
+        setting! { "title", "Title", FieldType::Text, "Up to 100 characters, which identify the item",
+        |item| item.title.clone(), |item, input| item.title = parse_label(input, MAX_TITLE_CHARS)? },
+        setting! { "text", "Text", FieldType::Multiline, "Optional plain text of up to 1,000 characters and 10 lines",
+        |item| item.text.clone(), |item, input| item.text = parse_text(input)? },
+        setting! { "expires", "Expires", FieldType::Time, "The date and time at which the item leaves the start page, if ever",
+        |item| format_optional_instant(item.expires_at), |item, input| item.expires_at = parse_optional_instant(input)? },
+    ];
 
-    fn identity(&self) -> (u32, &str) {
+    fn new(title: &str, now: i64) -> Result<Self, String> {
+        Ok(NewsItem { title: parse_label(title, MAX_TITLE_CHARS)?, posted_at: now, ..NewsItem::default() })
+    }
+
+    fn from_columns((id, title, text, posted_at, expires_at): Self::Columns) -> Self {
+        NewsItem { id, title, text, posted_at, expires_at }
+    }
+
+    fn bind(&self, query: Query) -> Query {
+        query.bind(&self.title).bind(&self.text).bind(self.posted_at).bind(self.expires_at)
+    }
+
+    fn id_and_name(&self) -> (u32, &str) {
         (self.id, &self.title)
     }
 
-    fn settings(&self) -> Vec<(&'static str, String)> {
-        let expires = match jiff::Timestamp::from_second(self.expires_at) {
-            Ok(time) if self.expires_at != 0 => time.to_string(),
-            _ => "never".to_owned(),
-        };
-        vec![("title", self.title.clone()), ("text", self.text.clone()), ("expires", expires)]
+    fn has_key(&self, key: &str) -> bool {
+        key.parse() == Ok(self.id)
     }
-}
-
-async fn read(c: &mut MySqlConnection, sql: &'static str) -> Result<Vec<NewsItem>, sqlx::Error> {
-    let rows: Vec<(u32, String, String, i64, i64)> = sqlx::query_as(sql).fetch_all(c).await?;
-    let item = |(id, title, text, posted_at, expires_at)| NewsItem { id, title, text, posted_at, expires_at };
-    Ok(rows.into_iter().map(item).collect())
-}
-
-/// Returns the error for an ID that no item has.
-pub fn not_found(id: &str) -> StoreError {
-    StoreError::NotFound(format!("news item {id}; `elpis news list` lists all items"))
-}
-
-fn find(items: Vec<NewsItem>, id: u32) -> Result<NewsItem, StoreError> {
-    items.into_iter().find(|item| item.id == id).ok_or_else(|| not_found(&id.to_string()))
 }
 
 fn parse_text(input: &str) -> Result<String, String> {
@@ -101,92 +98,5 @@ fn parse_text(input: &str) -> Result<String, String> {
             Err(format!("the text has {lines} lines; the maximum is {MAX_TEXT_LINES}"))
         }
         _ => Ok(text),
-    }
-}
-
-/// Posts or changes a news item. A setting that is `None` keeps its value.
-#[derive(Clone, Debug, Default)]
-pub struct SaveNews {
-    /// The item to change; `None` = post a new one.
-    pub id: Option<u32>,
-    /// The title, which a new item needs.
-    pub title: Option<String>,
-    /// The text.
-    pub text: Option<String>,
-    /// When the item leaves the start page, in Unix seconds; 0 = never.
-    pub expires_at: Option<i64>,
-    /// The version that the change is based on. It is refused if the item has changed since.
-    pub expected_version: Option<String>,
-}
-
-impl SaveNews {
-    fn applied_to(&self, item: &NewsItem) -> Result<NewsItem, StoreError> {
-        let text = self.text.as_ref().unwrap_or(&item.text);
-        Ok(NewsItem {
-            title: parse_name("title", self.title.as_ref().unwrap_or(&item.title), MAX_TITLE_CHARS)?,
-            text: parse_text(text).map_err(|why| invalid("text", &why))?,
-            expires_at: self.expires_at.unwrap_or(item.expires_at),
-            ..*item
-        })
-    }
-}
-
-#[async_trait]
-impl Command for SaveNews {
-    type Output = ();
-    const DESCRIPTION: &'static str = "saving a news item";
-
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
-        let stored = require_table(read(c, LOCK).await)?;
-        let Some(id) = self.id else {
-            if stored.len() >= MAX_ITEMS {
-                let text = format!("at most {MAX_ITEMS} news items can be stored; delete an old one first");
-                return Err(StoreError::Invalid(text).into());
-            }
-            let mut item = self.applied_to(&NewsItem::default())?;
-            let query =
-                sqlx::query(INSERT).bind(&item.title).bind(&item.text).bind(now).bind(item.expires_at);
-            let inserted =
-                query.execute(c).await.map_err(|error| explain_duplicate(error, "title", &item.title))?;
-            item.id = u32::try_from(inserted.last_insert_id()).unwrap_or(0);
-            return Ok(Applied::single((), item.audit(AuditAction::Added)));
-        };
-        let before = find(stored, id)?;
-        before.ensure_unchanged(self.expected_version.as_deref())?;
-        let after = self.applied_to(&before)?;
-        let query = sqlx::query(UPDATE).bind(&after.title).bind(&after.text).bind(after.expires_at).bind(id);
-        query.execute(c).await.map_err(|error| explain_duplicate(error, "title", &after.title))?;
-        Ok(Applied { output: (), affected: before.audit_change(&after).into_iter().collect() })
-    }
-}
-
-/// Deletes the news item with this ID.
-#[derive(Clone, Copy, Debug)]
-pub struct DeleteNews(pub u32);
-
-#[async_trait]
-impl Command for DeleteNews {
-    type Output = ();
-    const DESCRIPTION: &'static str = "deleting a news item";
-
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let item = find(or_default_before_migration(read(c, LOCK).await)?, self.0)?;
-        sqlx::query(DELETE).bind(item.id).execute(c).await?;
-        Ok(Applied::single((), item.audit(AuditAction::Deleted)))
-    }
-}
-
-impl Store {
-    /// Lists the news items, including expired ones, newest first.
-    #[boxed]
-    pub async fn news(&self) -> Result<Vec<NewsItem>, StoreError> {
-        read!(self, "listing the news", |c| Ok(or_default_before_migration(read(c, LIST).await)?))
-    }
-}
-
-impl ScopedStore {
-    ungrouped_reads! {
-        Store, |store| store;
-        news() -> Result<Vec<NewsItem>, StoreError>;
     }
 }

@@ -114,9 +114,9 @@ pub(crate) async fn load_for_agents(
 /// Fails if the running command may not change the pin of `subject` from `before` to `after`.
 pub(crate) fn validate_change(subject: &str, before: &[String], after: &[String]) -> Result<(), StoreError> {
     let Some(cluster) = CommandScope::current().cluster else { return Ok(()) };
-    cluster
-        .validate(before, after)
-        .map_err(|why| StoreError::Invalid(format!("{subject}: pinned_nodes: {why}")))
+    cluster.validate(before, after).map_err(|why| {
+        StoreError::invalid_in(subject, elpis_monitor::setting::Invalid::field("pinned_nodes", why))
+    })
 }
 
 /// Replaces a group's own pin. An empty list removes it.
@@ -132,7 +132,7 @@ pub(crate) async fn write_group_nodes(
     match sqlx::query(INSERT_PIN).bind(group.0).bind(nodes.join(",")).execute(&mut *c).await {
         Ok(_) => Ok(()),
         Err(error) if is_schema_outdated(&error) => {
-            Err(StoreError::Invalid(UPDATE_IN_PROGRESS.to_owned()).into())
+            Err(StoreError::invalid(UPDATE_IN_PROGRESS.to_owned()).into())
         }
         Err(error) => Err(error.into()),
     }

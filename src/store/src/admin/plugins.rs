@@ -85,7 +85,7 @@ fn parse_output(input: &str) -> Result<OutputFormat, String> {
 /// Returns the error for a name that no uploaded plugin has.
 fn not_uploaded(name: &str) -> StoreError {
     match builtin_plugin(name) {
-        Some(_) => StoreError::Invalid(format!(
+        Some(_) => StoreError::invalid(format!(
             "the plugin {name} is built in, so it cannot be changed, downloaded or deleted; to use another version, \
              add a plugin with this name"
         )),

@@ -75,7 +75,7 @@ impl Command for SetRetention {
     fn check(&self) -> Result<(), StoreError> {
         let Retention { samples, texts, events, statuses } = self.0;
         match [samples, texts, events, statuses].into_iter().find(|days| *days > MAX_RETENTION_DAYS) {
-            Some(days) => Err(StoreError::Invalid(format!(
+            Some(days) => Err(StoreError::invalid(format!(
                 "{days} days exceeds the maximum of {MAX_RETENTION_DAYS}; use 0 to keep data forever"
             ))),
             None => Ok(()),

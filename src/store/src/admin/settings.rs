@@ -615,7 +615,7 @@ impl Command for SetGeneral {
         self.0.ensure_unchanged("the general settings", value)?;
         let mut after = before.clone();
         let changed =
-            apply_changes(GENERAL_SETTINGS, &mut after, &self.0.values).map_err(StoreError::Invalid)?;
+            apply_changes(GENERAL_SETTINGS, &mut after, &self.0.values).map_err(StoreError::invalid)?;
         if changed.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }

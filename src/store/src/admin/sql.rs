@@ -35,7 +35,7 @@ pub fn schema_name(endpoint: &Endpoint) -> Result<String, StoreError> {
     let name = format!("{}_reporting", endpoint.server_options()?.1);
     match name.len() <= MAX_SCHEMA_NAME_LEN {
         true => Ok(name),
-        false => Err(StoreError::Invalid(format!(
+        false => Err(StoreError::invalid(format!(
             "the reporting schema's name {name} is longer than {MAX_SCHEMA_NAME_LEN} characters; use a shorter database name"
         ))),
     }

@@ -53,14 +53,14 @@ impl Command for AddChecks<'_> {
             let name = check.agent.as_deref().unwrap_or(target);
             let is_check = check.module.module_type.is_network() && check.module.is_check();
             if !is_check || name.is_empty() || name.len() > 255 {
-                return Err(StoreError::Invalid(format!(
+                return Err(StoreError::invalid(format!(
                     "the check {:?} requires a network module type, and an agent name or a target of \
                      at most 255 bytes",
                     check.module.name
                 )));
             }
             if check.module.name.is_empty() || check.module.name.chars().count() > 600 {
-                return Err(StoreError::Invalid("a check name must have 1 to 600 characters".to_owned()));
+                return Err(StoreError::invalid("a check name must have 1 to 600 characters"));
             }
         }
         Ok(())
@@ -170,7 +170,7 @@ impl Command for CopyChecks {
             }
         }
         if checks.is_empty() {
-            return Err(StoreError::Invalid(format!("agent {} has no checks to copy", from.alias)).into());
+            return Err(StoreError::invalid(format!("agent {} has no checks to copy", from.alias)).into());
         }
         let stored = add_modules(c, to.id, &checks, now).await?;
         let new = stored.iter().filter(|(_, new)| *new);
@@ -203,7 +203,7 @@ impl Command for RunCheck {
         if existing.kind != u16::from(ServerKind::Network.number()) {
             let text =
                 format!("module {module} is not a network check: its agent reports it on its own schedule");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         // Every writer locks the agent's row before the rows of its modules.
         let alias = touch_agent(c, existing.agent).await?;

@@ -96,7 +96,7 @@ fn check_fits(stored: &[MibFileRow], new: &[(String, Vec<u8>)]) -> Result<(), St
         stored.chain(new.iter().map(|(name, content)| (name, content.len()))).collect();
     if sizes.len() > MAX_FILES || sizes.values().sum::<usize>() > MAX_TOTAL_BYTES {
         let mib = MAX_TOTAL_BYTES >> 20;
-        return Err(StoreError::Invalid(format!(
+        return Err(StoreError::invalid(format!(
             "the cluster stores at most {MAX_FILES} MIB files and {mib} MiB; delete files that you do not need"
         )));
     }
@@ -124,7 +124,7 @@ impl Command for SaveMibFiles {
     const DESCRIPTION: &'static str = "storing MIB files";
 
     fn check(&self) -> Result<(), StoreError> {
-        self.0.iter().try_for_each(|(name, _)| check_file_name(name)).map_err(StoreError::Invalid)
+        self.0.iter().try_for_each(|(name, _)| check_file_name(name)).map_err(StoreError::invalid)
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {

@@ -88,7 +88,7 @@ impl Store {
             last = (end.0.clone(), end.1, end.2);
             for (writer, incarnation, number, packed) in rows {
                 let list = pack::unpack(&packed).ok_or_else(|| {
-                    StoreError::Invalid(format!(
+                    StoreError::invalid(format!(
                         "cannot read run history row {writer} {incarnation} {number}: it is corrupt or \
                          was written by a newer version"
                     ))
@@ -98,7 +98,7 @@ impl Store {
                 if runs.len() > MAX_RUNS {
                     let text =
                         format!("the time range has more than {MAX_RUNS} check runs; choose a shorter one");
-                    return Err(StoreError::Invalid(text));
+                    return Err(StoreError::invalid(text));
                 }
                 let node = writer.split_once('/').map_or(writer.as_str(), |(node, _)| node);
                 let n = (runs.len() - before) as u64;

@@ -1,53 +1,27 @@
 //! Applies the commands of a configuration file in one transaction.
 
 use crate::StoreError;
-use crate::db::command::{Applied, AuditAction, AuditChange, Command};
+use crate::db::command::{AnyCommand, Applied, AuditAction, AuditChange, Command, DynCommand};
 use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::fmt;
-use std::pin::Pin;
 
 /// Maximum number of errors to report for one file.
 const MAX_ERRORS: usize = 20;
 
-type StepFuture<'a> = Pin<Box<dyn Future<Output = Result<Vec<AuditChange>, TxAbort>> + Send + 'a>>;
-
-/// A [`Command`] without its output, so that different commands fit in one list.
-trait AnyCommand: Send + Sync {
-    fn validate(&self) -> Result<(), StoreError>;
-    fn run<'a>(&'a self, c: &'a mut MySqlConnection, now: i64) -> StepFuture<'a>;
-}
-
-impl<C: Command + Send> AnyCommand for C {
-    fn validate(&self) -> Result<(), StoreError> {
-        self.check()
-    }
-
-    fn run<'a>(&'a self, c: &'a mut MySqlConnection, now: i64) -> StepFuture<'a> {
-        Box::pin(async move { Ok(self.apply(c, now).await?.affected) })
-    }
-}
-
 /// One command of a configuration file.
+#[derive(Debug)]
 pub struct ConfigStep {
     subject: String,
-    command: Box<dyn AnyCommand>,
-}
-
-impl fmt::Debug for ConfigStep {
-    /// Omits the command, whose values may be secret.
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "ConfigStep({})", self.subject)
-    }
+    command: AnyCommand,
 }
 
 impl ConfigStep {
     /// Creates a step. Errors begin with the `subject`, such as `rule Disks`, unless it is empty.
-    pub fn new(subject: &str, command: impl Command + Send + 'static) -> ConfigStep {
-        ConfigStep { subject: subject.to_owned(), command: Box::new(command) }
+    pub fn new(subject: &str, command: impl Into<AnyCommand>) -> ConfigStep {
+        ConfigStep { subject: subject.to_owned(), command: command.into() }
     }
 
     /// Says where in the file an error is. A missing object is then an error in the file.
@@ -56,9 +30,9 @@ impl ConfigStep {
         let locate =
             |text: String| if text.starts_with(subject) { text } else { format!("{subject}: {text}") };
         match error {
-            StoreError::Invalid(text) => StoreError::Invalid(locate(text)),
+            StoreError::Invalid(text) => StoreError::invalid(locate(text.to_string())),
             StoreError::Conflict(text) => StoreError::Conflict(locate(text)),
-            StoreError::NotFound(_) if !subject.is_empty() => StoreError::Invalid(locate(error.to_string())),
+            StoreError::NotFound(_) if !subject.is_empty() => StoreError::invalid(locate(error.to_string())),
             other => other,
         }
     }
@@ -81,7 +55,7 @@ impl Command for ApplySteps<'_> {
         let (mut affected, mut errors) = (Vec::new(), Vec::new());
         for step in self.0 {
             match step.command.run(c, now).await {
-                Ok(changes) => affected.extend(changes),
+                Ok(applied) => affected.extend(applied.affected),
                 // The transaction will be rolled back, so the remaining steps run only to find their errors too.
                 Err(TxAbort::Error(error)) => match step.locate(error) {
                     error @ (StoreError::Invalid(_) | StoreError::Conflict(_)) => errors.push(error),
@@ -104,7 +78,7 @@ fn combine(mut errors: Vec<StoreError>) -> Result<(), StoreError> {
         return errors.pop().map_or(Ok(()), Err);
     }
     let lines: Vec<String> = errors.iter().take(MAX_ERRORS).map(StoreError::to_string).collect();
-    Err(StoreError::Invalid(lines.join("\n")))
+    Err(StoreError::invalid(lines.join("\n")))
 }
 
 /// Lists each object once, although several steps may have changed it.

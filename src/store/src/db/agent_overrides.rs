@@ -94,7 +94,7 @@ pub(crate) async fn write(
         }
         let why = "this setting cannot be saved while the cluster is being updated; try again when all nodes run \
             the new version";
-        StoreError::Invalid(why.to_owned())
+        StoreError::invalid(why.to_owned())
     })
 }
 

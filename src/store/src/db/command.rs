@@ -46,10 +46,12 @@ macro_rules! setting {
 pub(crate) use setting;
 
 pub(crate) mod agent_scope;
+mod any;
 mod execute;
 pub(crate) mod lookup;
 pub(crate) mod scope;
 
+pub use any::AnyCommand;
 pub use execute::DynCommand;
 pub(crate) use lookup::{
     DEFAULT_GROUP, agent as writable_agent, group as find_group, top_group, with_default_group,
@@ -210,7 +212,7 @@ impl<T> CommandResult<T> {
 
     /// Returns the ID of the audit log entry with which the command can be undone, if it can be.
     pub fn undo_id(&self) -> Option<u64> {
-        self.audit_id.filter(|_| crate::monitoring::undo::can_undo(&self.affected))
+        self.audit_id.filter(|_| can_undo(&self.affected))
     }
 }
 
@@ -276,4 +278,25 @@ pub(crate) fn json_ids(ids: impl Iterator<Item = u32>) -> String {
     ids.sort_unstable();
     ids.dedup();
     serde_json::Value::from(ids).to_string()
+}
+
+/// Returns whether a command changed only module and agent settings, and not just secrets.
+pub(crate) fn can_undo(affected: &[AuditChange]) -> bool {
+    let is_setting = |one: &AuditChange| {
+        one.action == AuditAction::Changed
+            && matches!(one.kind.as_str(), "module" | "agent")
+            && one.changes.iter().any(|(_, before, after)| before != after)
+    };
+    !affected.is_empty() && affected.iter().all(is_setting)
+}
+
+/// Whether a command may add an object, change one, or both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaveMode {
+    /// Fail if the object exists.
+    Add,
+    /// Fail if it does not exist.
+    Change,
+    /// Accept both.
+    AddOrChange,
 }

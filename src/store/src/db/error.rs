@@ -4,6 +4,7 @@ mod connection;
 
 pub(crate) use connection::connection_problem;
 
+use elpis_monitor::setting::Invalid;
 use sqlx::mysql::MySqlDatabaseError;
 
 /// A failed read, or a failed write that stored nothing.
@@ -46,7 +47,7 @@ pub enum StoreError {
     History(String),
     /// The request contains a value that cannot be stored.
     #[error("{0}")]
-    Invalid(String),
+    Invalid(Invalid),
     /// The agent, module, event or other object does not exist.
     #[error("there is no {0}")]
     NotFound(String),
@@ -92,6 +93,21 @@ impl From<sqlx::Error> for StoreError {
 }
 
 impl StoreError {
+    /// Returns the error for invalid input.
+    pub fn invalid(errors: impl Into<Invalid>) -> StoreError {
+        StoreError::Invalid(errors.into())
+    }
+
+    /// Returns the error for invalid input about an object, such as `rule Disks`.
+    pub fn invalid_in(subject: &str, errors: impl Into<Invalid>) -> StoreError {
+        StoreError::Invalid(errors.into().within(subject))
+    }
+
+    /// Returns the error for a field's invalid value. Forms show it at that field.
+    pub fn field(field: &str, why: impl Into<String>) -> StoreError {
+        StoreError::Invalid(Invalid::field(field, why))
+    }
+
     /// Returns the error for a request that concerns all groups, from a caller who is limited to some.
     pub fn needs_all_groups() -> StoreError {
         StoreError::Forbidden(

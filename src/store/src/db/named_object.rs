@@ -1,4 +1,4 @@
-//! Validation, errors and audit records that the commands for news, menu links and saved graphs share.
+//! Validation, errors and audit records that the commands for named objects share.
 
 use crate::db::audit::values::Values;
 use crate::db::error::{DUPLICATE, number};
@@ -10,16 +10,22 @@ use elpis_monitor::setting::parse_line;
 
 /// Returns the error for a field's invalid value. Forms show it at that field.
 pub(crate) fn invalid(field: &str, why: &str) -> StoreError {
-    StoreError::Invalid(format!("{field}: {why}"))
+    StoreError::field(field, why)
 }
 
 /// Trims and validates a name of at most `max_chars` characters.
 pub(crate) fn parse_name(field: &str, input: &str, max_chars: usize) -> Result<String, StoreError> {
-    let name = parse_line(input, max_chars).map_err(|why| invalid(field, &why))?;
-    if !name.contains(char::is_alphanumeric) {
-        return Err(invalid(field, "enter at least one letter or digit"));
+    parse_label(input, max_chars).map_err(|why| StoreError::field(field, why))
+}
+
+/// Like [`parse_name`], for a setting.
+pub(crate) fn parse_label(input: &str, max_chars: usize) -> Result<String, String> {
+    let name = parse_line(input, max_chars)?;
+    if name.contains(char::is_alphanumeric) {
+        Ok(name)
+    } else {
+        Err("enter at least one letter or digit".to_owned())
     }
-    Ok(name)
 }
 
 /// Returns a query's result, or fails with an explanation if its table has not been created yet.

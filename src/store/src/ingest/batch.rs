@@ -226,10 +226,9 @@ impl Store {
         let is_idempotent =
             b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty() && b.admission.is_empty();
         if !(keyed || is_idempotent && b.exports.is_empty()) {
-            return Err(CommitError::NotCommitted(StoreError::Invalid(
+            return Err(CommitError::NotCommitted(StoreError::invalid(
                 "a batch with counts or events needs report keys or a flush, so that it is applied \
-                 only once"
-                    .to_owned(),
+                 only once",
             )));
         }
         let prepared = write::Prepared::new(

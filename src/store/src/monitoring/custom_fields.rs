@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use elpis_monitor::custom_field::{
     CustomFieldType, FieldDefinition, is_same_name, new_errors, parse_list, parse_name,
 };
+use elpis_monitor::setting::Invalid;
 use sqlx::mysql::MySqlConnection;
 
 const MAX_DEFINITIONS: usize = 200;
@@ -55,10 +56,14 @@ pub(crate) async fn validate_values(c: &mut MySqlConnection, agents: &[AuditChan
     }
     let definitions = read_definitions(c).await?.unwrap_or_default();
     for (agent, before, after) in changes {
-        let parse = |list: &str| parse_list(list).map_err(StoreError::Invalid);
+        let parse = |list: &str| parse_list(list).map_err(StoreError::invalid);
         let errors = new_errors(&definitions, &parse(before)?, &parse(after)?);
         if !errors.is_empty() {
-            return Err(StoreError::Invalid(format!("agent {agent}: fields: {}", errors.join("; "))).into());
+            return Err(StoreError::invalid_in(
+                &format!("agent {agent}"),
+                Invalid::field("fields", errors.join("; ")),
+            )
+            .into());
         }
     }
     Ok(())
@@ -77,12 +82,11 @@ impl DefineCustomField {
     /// Parses a field's name and type.
     ///
     /// # Errors
-    /// If one of them is invalid. The message starts with `name: ` or `type: `.
+    /// If one of them is invalid.
     pub fn parse(name: &str, field_type: &str) -> Result<DefineCustomField, StoreError> {
-        let invalid = |key: &str, why: String| StoreError::Invalid(format!("{key}: {why}"));
         Ok(DefineCustomField(FieldDefinition {
-            name: parse_name(name).map_err(|why| invalid("name", why))?,
-            field_type: CustomFieldType::parse(field_type).map_err(|why| invalid("type", why))?,
+            name: parse_name(name).map_err(|why| StoreError::field("name", why))?,
+            field_type: CustomFieldType::parse(field_type).map_err(|why| StoreError::field("type", why))?,
         }))
     }
 }
@@ -104,7 +108,7 @@ impl Command for DefineCustomField {
             None if stored.len() >= MAX_DEFINITIONS => {
                 let text =
                     format!("at most {MAX_DEFINITIONS} custom fields can be defined; delete one first");
-                return Err(StoreError::Invalid(text).into());
+                return Err(StoreError::invalid(text).into());
             }
             None => audit(AuditAction::Added, &self.0.name, "", new_type),
         };

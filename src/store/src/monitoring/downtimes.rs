@@ -63,14 +63,12 @@ impl AddDowntime {
     pub fn preview(&self, now: i64, zone: &TimeZone) -> Result<Downtime, StoreError> {
         let from = if self.from == 0 { now } else { self.from };
         if !(0..=now + MAX_LEAD_S).contains(&from) {
-            return Err(StoreError::Invalid(
-                "from: the start must be between 1970 and 100 years from now".to_owned(),
-            ));
+            return Err(StoreError::invalid("from: the start must be between 1970 and 100 years from now"));
         }
         let to = if self.cron.is_empty() { from + self.duration_s } else { 0 };
         if to != 0 && to <= now {
             let range = format_time_range(from, to, now, zone);
-            return Err(StoreError::Invalid(format!("from: that time is in the past: {range}")));
+            return Err(StoreError::invalid(format!("from: that time is in the past: {range}")));
         }
         let [name, modules, agents] =
             [&self.reason, &self.modules, &self.agents].map(|text| text.trim().to_owned());
@@ -101,7 +99,7 @@ impl Command for AddDowntime {
     }
 
     fn check(&self) -> Result<(), StoreError> {
-        let invalid = |text: String| Err(StoreError::Invalid(text));
+        let invalid = |text: String| Err(StoreError::invalid(text));
         for (field, text, max_len) in
             [("reason", &self.reason, 500), ("modules", &self.modules, 600), ("agents", &self.agents, 255)]
         {

@@ -194,7 +194,7 @@ fn stored_values(
     match known.iter().find(|(known, _)| *known == input) {
         None if !input.is_empty() => {
             let names: Vec<&str> = known.iter().map(|(input, _)| *input).collect();
-            Err(StoreError::Invalid(format!(
+            Err(StoreError::invalid(format!(
                 "unknown {field} {input:?}; valid values are {}",
                 names.join(", ")
             )))
@@ -352,7 +352,7 @@ impl Store {
         // The offset applies to the merged list, so both databases are read from the start.
         let merged = (row_limit(f).saturating_add(f.offset), 0);
         if merged.0 > MAX_MERGED_EVENTS {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "cannot page beyond {MAX_MERGED_EVENTS} events when some are archived; set a time range instead"
             )));
         }

@@ -182,7 +182,7 @@ impl Store {
                 "several agents have the alias {key:?}; use one of these names: {}",
                 names.join(", ")
             );
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         Ok(rows.into_iter().next())
     }

@@ -123,7 +123,7 @@ impl Store {
         servers: &[ServerRow],
     ) -> Result<(), CommitError> {
         let invalid =
-            |error: serde_json::Error| CommitError::NotCommitted(StoreError::Invalid(error.to_string()));
+            |error: serde_json::Error| CommitError::NotCommitted(StoreError::invalid(error.to_string()));
         let state = serde_json::to_string(state).map_err(invalid)?;
         Ok(fenced!(self, w, "recording the cluster's health", |c| {
             if let Some((period, event)) = outage {

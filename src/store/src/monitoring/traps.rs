@@ -85,7 +85,7 @@ fn json_list(ids: impl IntoIterator<Item = u64>) -> String {
 }
 
 fn to_json(value: &impl serde::Serialize) -> Result<String, StoreError> {
-    serde_json::to_string(value).map_err(|error| StoreError::Invalid(error.to_string()))
+    serde_json::to_string(value).map_err(|error| StoreError::invalid(error.to_string()))
 }
 
 fn from_json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, sqlx::Error> {

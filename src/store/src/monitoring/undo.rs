@@ -3,7 +3,7 @@
 use crate::StoreError;
 use crate::db::audit;
 use crate::db::command::{
-    Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, json_ids,
+    Applied, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, can_undo, json_ids,
 };
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
@@ -62,7 +62,7 @@ impl Undo {
         if !can_undo(affected) {
             let text =
                 "this action cannot be undone: only changes to module and agent settings can be undone";
-            return Err(StoreError::Invalid(text.to_owned()).into());
+            return Err(StoreError::invalid(text).into());
         }
         let mut reverted = crate::monitoring::modules::commands::update_modules(
             c,
@@ -82,16 +82,6 @@ impl Undo {
             affected.iter().flat_map(|one| &one.changes).all(|(_, before, after)| before != after);
         Ok(Applied { output: is_complete, affected: reverted })
     }
-}
-
-/// Returns whether a command changed only module and agent settings, and not just secrets.
-pub(crate) fn can_undo(affected: &[AuditChange]) -> bool {
-    let is_setting = |one: &AuditChange| {
-        one.action == AuditAction::Changed
-            && matches!(one.kind.as_str(), "module" | "agent")
-            && one.changes.iter().any(|(_, before, after)| before != after)
-    };
-    !affected.is_empty() && affected.iter().all(is_setting)
 }
 
 fn inverse_updates<Id>(affected: &[AuditChange], kind: &str, id: fn(u32) -> Id) -> Vec<SettingsUpdate<Id>> {

@@ -50,7 +50,7 @@ impl Store {
         };
         if !is_valid(&key.algorithm) || !is_valid(&key.fingerprint) {
             let text = "the device presented a host key with an invalid type or fingerprint".to_owned();
-            return Err(CommitError::NotCommitted(StoreError::Invalid(text)));
+            return Err(CommitError::NotCommitted(StoreError::invalid(text)));
         }
         Ok(fenced!(self, w, "verifying a host key", |c| verify(c, w, session, key, now).await)?)
     }

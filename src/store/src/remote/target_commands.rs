@@ -102,7 +102,7 @@ impl Command for SaveTarget {
             true => RemoteTarget { port: defaults.port, repeater_port: defaults.repeater_port, ..stored },
             false => stored,
         };
-        let (mut after, mut changes) = before.with_values(&self.values).map_err(StoreError::Invalid)?;
+        let (mut after, mut changes) = before.with_values(&self.values).map_err(StoreError::invalid)?;
         if changes.is_empty() {
             return Ok(Applied { output: after, affected: Vec::new() });
         }
@@ -134,7 +134,7 @@ fn check_node(node: &str) -> Result<(), StoreError> {
     match CommandScope::current().cluster {
         Some(cluster) if !node.is_empty() && !cluster.names.iter().any(|name| name == node) => {
             let names = cluster.names.join(", ");
-            Err(StoreError::Invalid(format!("node: the cluster has no node {node:?}; use {names}")))
+            Err(StoreError::invalid(format!("node: the cluster has no node {node:?}; use {names}")))
         }
         _ => Ok(()),
     }
@@ -145,7 +145,7 @@ async fn use_credential(c: &mut MySqlConnection, target: &mut RemoteTarget) -> R
     if target.credential.is_empty() {
         return Ok(0);
     }
-    let invalid = |why: String| StoreError::Invalid(format!("credential: {why}"));
+    let invalid = |why: String| StoreError::field("credential", why);
     let credential = credentials::lock_for_use(c, &target.credential).await?.ok_or_else(|| {
         invalid(format!(
             "there is no credential {} in your groups; `elpis credential list` shows them",

@@ -3,12 +3,14 @@
 use elpis_access::{Access, Grant, Permission, Preset};
 use elpis_agent_protocol::{EncryptionKey, PublicKey, SigningKey};
 use elpis_monitor::*;
+use elpis_store::SaveMode;
 use elpis_store::access::{ChangeGrants, GrantChange, NamedGrant};
 use elpis_store::agent_config::{EnableAgentConfig, SaveAgentConfig};
 use elpis_store::api_tokens::{CreateApiToken, TokenActor};
-use elpis_store::credentials::{DeleteCredential, SaveCredential, SaveMode};
-use elpis_store::enrollment::{Authority, CreateToken, EnrollAgent};
-use elpis_store::enrollment::{DeleteIdentity, IdentityFilter, RevokeIdentity, RevokeToken};
+use elpis_store::credentials::{DeleteCredential, SaveCredential};
+use elpis_store::enrollment::{
+    Authority, CreateToken, DeleteIdentity, EnrollAgent, IdentityFilter, RevokeIdentity, RevokeToken,
+};
 use elpis_store::testdb::TestDb;
 use elpis_store::*;
 use std::fmt::Debug;

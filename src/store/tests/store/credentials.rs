@@ -1,7 +1,8 @@
 //! Tests of named credentials: their storage, the checks that refer to them, and the changes that reach services.
 
 use elpis_monitor::*;
-use elpis_store::credentials::{DeleteCredential, SaveCredential, SaveMode};
+use elpis_store::SaveMode;
+use elpis_store::credentials::{DeleteCredential, SaveCredential};
 use elpis_store::secrets::RotateDataKey;
 use elpis_store::testdb::TestDb;
 use elpis_store::*;

@@ -2,10 +2,11 @@
 
 use elpis_monitor::check::definition;
 use elpis_monitor::{Module, SettingValues};
-use elpis_store::credentials::SaveMode;
 use elpis_store::plugins::{DeletePlugin, Program, SavePlugin, find_plugin};
 use elpis_store::testdb::TestDb;
-use elpis_store::{Command, CommitError, DeleteAgent, NewCheck, SetModules, SettingsUpdate, Store, Writer};
+use elpis_store::{
+    Command, CommitError, DeleteAgent, NewCheck, SaveMode, SetModules, SettingsUpdate, Store, Writer,
+};
 
 const NOW: i64 = 1_795_000_000;
 

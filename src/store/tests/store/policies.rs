@@ -3,7 +3,8 @@
 use super::db_accounts::{account, store};
 use elpis_access::{Access, Grant, Permission};
 use elpis_monitor::*;
-use elpis_store::credentials::{DeleteCredential, SaveCredential, SaveMode};
+use elpis_store::SaveMode;
+use elpis_store::credentials::{DeleteCredential, SaveCredential};
 use elpis_store::policies::*;
 use elpis_store::templates::{DeleteTemplate, SaveTemplate};
 use elpis_store::testdb::TestDb;

@@ -1,5 +1,6 @@
 //! Tests of the connection pool.
 
+use elpis_store::news::NewsItem;
 use elpis_store::testdb::TestDb;
 use elpis_store::{AddGroup, DbRole, Store, Writer};
 use futures_util::future::try_join_all;
@@ -16,7 +17,7 @@ async fn full_pool(db: &TestDb, size: u32) -> Store {
         wait_for_connections(db, size as usize).await;
         drop(lock);
     };
-    tokio::join!(try_join_all((0..size).map(|_| store.news())), unlock).0.unwrap();
+    tokio::join!(try_join_all((0..size).map(|_| store.records::<NewsItem>())), unlock).0.unwrap();
     store
 }
 
@@ -57,14 +58,14 @@ async fn losing_all_connections_fails_one_read_at_most_and_none_after_a_second()
     let db = TestDb::fresh().await.unwrap();
     let store = full_pool(&db, 3).await;
     kill_connections(&db).await;
-    if let Err(error) = store.news().await {
+    if let Err(error) = store.records::<NewsItem>().await {
         assert!(error.is_transient(), "{error}");
     }
-    try_join_all((0..3).map(|_| store.news())).await.unwrap();
+    try_join_all((0..3).map(|_| store.records::<NewsItem>())).await.unwrap();
 
     kill_connections(&db).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(store.news().await.unwrap(), []);
+    assert_eq!(store.records::<NewsItem>().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -83,6 +84,6 @@ async fn a_cancelled_read_frees_its_place_and_its_response_reaches_nobody() {
     let db = TestDb::fresh().await.unwrap();
     let store = full_pool(&db, 1).await;
     let _lock = db.lock_table("tnews").await.unwrap();
-    tokio::time::timeout(Duration::from_millis(100), store.news()).await.unwrap_err();
+    tokio::time::timeout(Duration::from_millis(100), store.records::<NewsItem>()).await.unwrap_err();
     assert!(store.config_revision().await.unwrap().is_some());
 }

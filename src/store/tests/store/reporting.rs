@@ -13,7 +13,7 @@ async fn render_reference(db: &TestDb, schema: &str) -> String {
     );
     let columns = db.rows(&columns).await.unwrap();
     let mut text = format!(
-        "# SQL views\n\n<!-- Generated from src/store/src/reporting/views.sql. To update: {UPDATE} -->\n\n\
+        "# SQL views\n\n<!-- Generated from src/store/src/admin/sql/views.sql. To update: {UPDATE} -->\n\n\
          The views of the schema `elpis_reporting`, for [SQL queries](../how-to/sql.md). `utimestamp` and other numeric times are\n\
          Unix seconds. Columns that come from a table of the same name are explained in the [database schema](schema.md). The\n\
          schema's only table, `template_item`, is internal.\n"

@@ -1,5 +1,6 @@
 //! Tests that a missing table, column or privilege is tolerated only while a migration is pending.
 
+use elpis_store::news::NewsItem;
 use elpis_store::testdb::TestDb;
 use elpis_store::{CommitError, DbRole, DeleteGroup, Store, StoreError, Writer, record_schema_complete};
 use sqlx::Executor;
@@ -16,12 +17,12 @@ async fn a_read_is_empty_before_the_migration_and_fails_after_it() {
         let db = TestDb::fresh().await.unwrap();
         let store = Store::connect(&db.endpoint_for(DbRole::Console), 1, Arc::new(|| Some(1))).await.unwrap();
         db.undo_migration(damage).await.unwrap();
-        assert_eq!(store.news().await.unwrap(), [], "{damage}");
+        assert_eq!(store.records::<NewsItem>().await.unwrap(), [], "{damage}");
         record_schema_complete(&db.endpoint()).await.unwrap();
         // The server's and the client's clocks are read a round trip apart, so the first read may count as earlier.
         let first_error = async {
             loop {
-                if let Err(error) = store.news().await {
+                if let Err(error) = store.records::<NewsItem>().await {
                     break error;
                 }
             }
@@ -39,7 +40,7 @@ async fn a_read_that_began_before_the_migration_ended_reports_no_damage() {
     db.execute("DROP TABLE tnews").await.unwrap();
     // The read fails, and then waits to learn the schema's state.
     let mut lock = db.lock_table("tconfig").await.unwrap();
-    let read = tokio::spawn(async move { store.news().await });
+    let read = tokio::spawn(async move { store.records::<NewsItem>().await });
     let waiting = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
     while db.rows(waiting).await.unwrap() == ["0"] {
         assert!(!read.is_finished(), "the read did not wait");
@@ -58,7 +59,7 @@ async fn a_clock_that_was_set_back_hides_no_damage() {
     let future = "UPDATE tconfig SET value=CONCAT(SUBSTRING_INDEX(value, '@', 1), '@', NOW(6) + INTERVAL 1 YEAR) \
         WHERE token='schema_complete'; DROP TABLE tnews";
     db.execute(future).await.unwrap();
-    let error = db.store().await.unwrap().news().await.unwrap_err();
+    let error = db.store().await.unwrap().records::<NewsItem>().await.unwrap_err();
     assert!(matches!(error, StoreError::SchemaDamaged(_)), "{error}");
 }
 
@@ -81,5 +82,5 @@ async fn a_schema_that_an_older_version_completed_is_still_pending() {
         DELETE FROM _sqlx_migrations WHERE version>36; DROP TABLE tnews";
     db.execute(older).await.unwrap();
     record_schema_complete(&db.endpoint()).await.unwrap();
-    assert_eq!(db.store().await.unwrap().news().await.unwrap(), []);
+    assert_eq!(db.store().await.unwrap().records::<NewsItem>().await.unwrap(), []);
 }

@@ -97,8 +97,7 @@ pub(super) async fn submit(
     match service::create(&view.caller, &app, request).await {
         Ok(created) => Ok(render_created(&view, &created)),
         Err(error) => {
-            Ok((error.status, render_form(&view, &app, form.with_errors(&error.message)).await?)
-                .into_response())
+            Ok((error.status, render_form(&view, &app, form.with_errors(&error)).await?).into_response())
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The `audit_stream` section of configuration files.
 
 use super::stream::validate;
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::{AUDIT_STREAM_SETTINGS, SetAuditStream, SettingsUpdate};
@@ -12,6 +13,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: KEY,
     help: "The syslog server to which the audit log is streamed",
     position: 78,
+    permissions: (ViewSystem, ManageSecurity),
     schema: || schema::object(schema::keys(AUDIT_STREAM_SETTINGS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_stream(plan, value)),

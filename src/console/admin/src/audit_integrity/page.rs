@@ -30,9 +30,7 @@ pub(super) async fn accept(
         Ok(count) => {
             flash::redirect_with_text(&view, PATH, &format!("{}.", verification::describe_acceptance(count)))
         }
-        Err(error) => {
-            (error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response()
-        }
+        Err(error) => (error.status, render(&view, &app, &form.with_errors(&error)).await?).into_response(),
     })
 }
 

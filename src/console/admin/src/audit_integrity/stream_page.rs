@@ -32,7 +32,7 @@ pub(super) async fn submit(
     Ok(match stream::save(&view.caller, &app, &command).await {
         Ok(result) => flash::redirect_after_save(PATH, &result),
         Err(error) => {
-            let mut form = FormState::new(values).with_errors(&error.message);
+            let mut form = FormState::new(values).with_errors(&error);
             form.discard_secrets(&["key"]);
             (error.status, render(&view, &app, &form, None).await?).into_response()
         }

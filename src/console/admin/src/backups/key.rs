@@ -99,7 +99,7 @@ pub(super) async fn activate(
             }
         }
     };
-    render_error(&view, &app, error.status, FormState::default(), submitted.with_errors(&error.message)).await
+    render_error(&view, &app, error.status, FormState::default(), submitted.with_errors(&error)).await
 }
 
 pub(super) fn panel(view: &View, current: &str, form: &FormState) -> Markup {

@@ -245,7 +245,7 @@ pub(crate) async fn submit(
         Ok(result) => Ok(flash::redirect_after_save(PAGE_PATH, &result)),
         Err(error) => {
             values.extend(destination::submitted_parts(&form));
-            let form = FormState::new(values).with_errors(&destination::relabel_errors(&error.message));
+            let form = FormState::new(values).with_errors(destination::relabel_errors(&error.message));
             render_error(&view, &app, error.status, form, FormState::default()).await
         }
     }

@@ -80,7 +80,7 @@ pub(crate) async fn submit(
                 status = error.status;
                 match action {
                     ClusterAction::AddAddress => form.add_error("node", &error.message),
-                    _ => form.add_errors(&error.message),
+                    _ => form.add_errors(&error),
                 }
             }
         }

@@ -1,17 +1,18 @@
 //! The `credentials` section of configuration files.
 
-use super::service;
+use super::ensure_supported;
+use elpis_access::Permission::{ManageCredentials, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_store::credentials::{
-    CREDENTIAL_SETTINGS, CredentialRow, SaveCredential, SaveMode, find_credential,
-};
+use elpis_store::SaveMode;
+use elpis_store::credentials::{CREDENTIAL_SETTINGS, CredentialRow, SaveCredential, find_credential};
 use serde_json::Value;
 
 pub(super) static SECTIONS: &[Section] = &[Section {
     key: "credentials",
     help: "Named credentials that checks refer to",
     position: 25,
+    permissions: (View, ManageCredentials),
     schema: || schema::named_list(schema::keys(CREDENTIAL_SETTINGS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_credentials(plan, value)),
@@ -34,7 +35,7 @@ async fn plan_credentials(plan: &mut Plan, value: Value) -> Result<(), ApiError>
     for (name, mut object) in Plan::named_items(value)? {
         let (subject, is_stored) = (format!("credential {name}"), find_credential(&rows, &name).is_ok());
         if !is_stored {
-            service::ensure_supported(&plan.app)?;
+            ensure_supported(&plan.app)?;
         }
         let error_count = plan.errors.len();
         plan.resolve(&subject, &mut object, "secret", is_stored);

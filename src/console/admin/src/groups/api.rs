@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::common::PageQuery;
 use elpis_api::groups::AddedGroup;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -12,7 +12,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body, parse_settings};
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
-use elpis_store::{AddGroup, DeleteGroup, Group, SetGroup};
+use elpis_store::{AddGroup, Group, SetGroup};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -50,13 +50,4 @@ pub(crate) async fn set(
 ) -> ApiResult {
     let command = SetGroup { group, values: parse_settings(&parse_body(&body)?)? };
     Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
-}
-
-pub(crate) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(group): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteGroup(group.clone())).await?;
-    Ok(json_response(&Deleted { deleted: group }))
 }

@@ -1,5 +1,6 @@
 //! The `groups` section of configuration files.
 
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
@@ -10,6 +11,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "groups",
     help: "Agent groups",
     position: 20,
+    permissions: (View, EditChecks),
     schema: || schema::named_list(schema::keys(GROUP_SETTINGS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_groups(plan, value)),

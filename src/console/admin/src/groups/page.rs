@@ -269,7 +269,7 @@ pub(crate) async fn submit(
     };
     match error.message.ends_with("already exists") {
         true => form.add_error("name", &error.message),
-        false => form.add_errors(&error.message),
+        false => form.add_errors(&error),
     }
     let groups = Groups::load(&view, &app).await?;
     let group =

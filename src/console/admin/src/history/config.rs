@@ -2,6 +2,7 @@
 //! the file but applied after the commit.
 
 use super::service::{COMMAND_INSPECT_TIMEOUT, Confirmations, configure, stop_archiving};
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_console_core::config::{Exporter, FollowUp, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::SettingValues;
@@ -23,6 +24,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "history",
     help: "The history database",
     position: 90,
+    permissions: (ViewSystem, ManageCluster),
     schema: || {
         schema::object(
             schema::keys(HISTORY_SETTINGS).chain(schema::keys(HISTORY_RETENTION_SETTINGS)).chain(FLAGS),

@@ -1,6 +1,7 @@
 //! The `identity_providers` section of configuration files.
 
 use super::{LIST, SET, service, settings};
+use elpis_access::Permission::ManageSecurity;
 use elpis_console_core::auth::providers::Provider;
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema, take_text};
 use elpis_console_core::http::error::ApiError;
@@ -12,6 +13,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "identity_providers",
     help: "Directories and single sign-on services, with the roles that their groups grant",
     position: 75,
+    permissions: (ManageSecurity, ManageSecurity),
     schema: || {
         let mut schema = schema::named_list(settings::keys().chain([settings::TYPE]));
         let mappings = &mut schema["items"]["properties"]["mappings"];

@@ -266,7 +266,7 @@ async fn submit(
             "Saved. Now test it.",
         ),
         Err(error) => {
-            form.add_errors(&error.message);
+            form.add_errors(&error);
             form.discard_secrets(&[SECRET_SETTING]);
             (error.status, render(view, provider, catalog, &form)).into_response()
         }

@@ -23,7 +23,7 @@ fn content(view: &View, item: &NewsItem) -> Markup {
 
 /// Renders the items that have not expired and that the user has not dismissed, newest first.
 pub async fn render(view: &View, store: &ScopedStore) -> Result<Markup, ApiError> {
-    let mut items = store.news().await?;
+    let mut items = store.records::<NewsItem>().await?;
     items.retain(|item| !item.is_expired(view.now) && !view.is_dismissed(&dismissal_key(item)));
     let (unfolded, folded) = items.split_at(items.len().min(MAX_UNFOLDED));
     Ok(html! { @if !items.is_empty() { section.note.info.news aria-label="News" {

@@ -1,6 +1,7 @@
 //! The `password_policy` section of configuration files.
 
 use super::SET;
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::SettingsUpdate;
@@ -13,6 +14,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: KEY,
     help: "Rules for the passwords of local users",
     position: 67,
+    permissions: (ViewSystem, ManageSecurity),
     schema: || schema::object(schema::keys(PASSWORD_POLICY_SETTINGS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_policy(plan, value)),

@@ -44,7 +44,7 @@ pub(crate) async fn submit(
     Ok(match view.caller.execute(&app, &SetPasswordPolicy(update)).await {
         Ok(result) => flash::redirect_after_save(PAGE_PATH, &result),
         Err(error) => {
-            let form = FormState::new(values).with_errors(&error.message);
+            let form = FormState::new(values).with_errors(&error);
             (error.status, render_page(&view, &app, &form).await?).into_response()
         }
     })

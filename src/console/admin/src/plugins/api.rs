@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use elpis_api::common::{ChangesWithNotice, Deleted, PageQuery};
+use elpis_api::common::{ChangesWithNotice, PageQuery};
 use elpis_api::plugins::PluginContent;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -16,9 +16,8 @@ use elpis_console_core::http::json::{ApiResult, command_changes, json_response, 
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_monitor::SettingValues;
-use elpis_store::SettingsUpdate;
-use elpis_store::credentials::SaveMode;
-use elpis_store::plugins::{DeletePlugin, SavePlugin};
+use elpis_store::plugins::SavePlugin;
+use elpis_store::{SaveMode, SettingsUpdate};
 use std::sync::Arc;
 
 pub(super) async fn list(
@@ -78,13 +77,4 @@ pub(super) async fn download(
 ) -> ApiResult {
     let (sha256, content) = service::download(&caller, &app, &name).await?;
     Ok(json_response(&PluginContent { sha256, content: STANDARD.encode(content) }))
-}
-
-pub(super) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeletePlugin(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }

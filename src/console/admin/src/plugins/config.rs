@@ -2,13 +2,13 @@
 
 use super::service;
 use axum::http::StatusCode;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema, take_text};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, apply_changes};
-use elpis_store::SettingsUpdate;
-use elpis_store::credentials::SaveMode;
 use elpis_store::plugins::{PLUGIN_SETTINGS, Plugin, PluginFile, Program, SavePlugin};
+use elpis_store::{SaveMode, SettingsUpdate};
 use serde_json::Value;
 
 /// Maximum size of an exported script, and of all of them, in bytes.
@@ -24,6 +24,8 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "plugins",
     help: "Uploaded plugins that checks run",
     position: 27,
+    // Each change checks its own permission too, so that an administrator can apply an export.
+    permissions: (View, EditChecks),
     schema: || schema::named_list(schema::keys(PLUGIN_SETTINGS).chain(FILE_KEYS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_plugins(plan, value)),

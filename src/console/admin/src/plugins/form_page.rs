@@ -13,9 +13,8 @@ use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_monitor::plugin::MAX_FILE_BYTES;
-use elpis_store::SettingsUpdate;
-use elpis_store::credentials::SaveMode;
 use elpis_store::plugins::{PLUGIN_SETTINGS, Plugin, PluginRow, SavePlugin};
+use elpis_store::{SaveMode, SettingsUpdate};
 use maud::html;
 use std::sync::Arc;
 
@@ -142,7 +141,7 @@ async fn submit(
     match save(view, app, update, file.map(|(_, content)| content), mode).await {
         Ok(confirmation) => Ok(flash::redirect_with_text(view, PAGE, &confirmation)),
         Err(error) => {
-            let mut form = FormState::new(values).with_errors(&error.message);
+            let mut form = FormState::new(values).with_errors(&error);
             form.set("name", text("name"));
             Ok((error.status, render(view, stored, &form)).into_response())
         }

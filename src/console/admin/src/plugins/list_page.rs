@@ -6,14 +6,11 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_api::plugins::Plugin;
 use elpis_console_core::app::App;
-use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_console_core::ui::{ErrorPage, count_of};
 use elpis_monitor::format::{ellipsize, format_size};
 use elpis_monitor::plugin::builtin_plugin;
-use elpis_store::plugins::DeletePlugin;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -137,14 +134,4 @@ pub(super) async fn confirm_deletion(
         }
     };
     Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeletePlugin(name)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
 }

@@ -1,6 +1,7 @@
 //! The `retention` section of configuration files, which includes downsampling.
 
 use super::service::MAX_DAYS;
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::setting::FieldType;
@@ -25,6 +26,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "retention",
     help: "Data retention and downsampling",
     position: 80,
+    permissions: (ViewSystem, ManageCluster),
     schema: || schema::object(KEYS),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_retention(plan, value)),

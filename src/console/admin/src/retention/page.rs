@@ -104,8 +104,7 @@ pub(crate) async fn submit(
         Ok(()) => render_page(&view, &app, &FormState::default(), &FormState::default(), true).await,
         Err(error) => {
             let page =
-                render_page(&view, &app, &form.with_errors(&error.message), &FormState::default(), false)
-                    .await?;
+                render_page(&view, &app, &form.with_errors(&error), &FormState::default(), false).await?;
             Ok((error.status, page).into_response())
         }
     }

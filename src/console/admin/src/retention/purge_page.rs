@@ -56,8 +56,7 @@ pub(crate) async fn submit(
         Ok(command) => command,
         Err(error) => {
             let page =
-                render_page(&view, &app, &FormState::default(), &form.with_errors(&error.message), false)
-                    .await?;
+                render_page(&view, &app, &FormState::default(), &form.with_errors(&error), false).await?;
             return Ok((error.status, page).into_response());
         }
     };

@@ -1,6 +1,7 @@
 //! The `roles` section of configuration files.
 
 use elpis_access::Permission;
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::access::SetRoleRequest;
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
@@ -17,6 +18,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "roles",
     help: "Custom roles, and the presets that require a second factor",
     position: 68,
+    permissions: (ViewSystem, ManageSecurity),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_roles(plan, value)),

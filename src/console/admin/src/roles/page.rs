@@ -120,8 +120,7 @@ pub(crate) async fn add(
         return Ok(flash::redirect_with(PAGE_PATH, "added"));
     };
     let query = ListQuery::new(PAGE_PATH, SettingValues::new())?;
-    Ok((error.status, render_list(&view, &app, &query, &form.with_errors(&error.message)).await?)
-        .into_response())
+    Ok((error.status, render_list(&view, &app, &query, &form.with_errors(&error)).await?).into_response())
 }
 
 async fn render_role(view: &View, app: &App, name: &str, form: &FormState) -> Result<Response, ErrorPage> {
@@ -181,7 +180,7 @@ pub(crate) async fn submit(
     match result {
         Ok(response) => Ok(response),
         Err(error) => {
-            Ok((error.status, render_role(&view, &app, &name, &form.with_errors(&error.message)).await?)
+            Ok((error.status, render_role(&view, &app, &name, &form.with_errors(&error)).await?)
                 .into_response())
         }
     }

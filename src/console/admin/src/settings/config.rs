@@ -1,5 +1,6 @@
 //! The `settings` section of configuration files.
 
+use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::{GENERAL_SETTINGS, SetGeneral, SettingsUpdate};
@@ -9,6 +10,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "settings",
     help: "General settings",
     position: 10,
+    permissions: (ViewSystem, ManageCluster),
     schema: || settings_schema(false),
     export: |exporter| Box::pin(export(exporter, false)),
     plan: |plan, value| Box::pin(plan_settings(plan, "settings", value)),

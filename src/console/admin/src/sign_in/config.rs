@@ -1,5 +1,6 @@
 //! The `sign_in` section of configuration files.
 
+use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::SettingsUpdate;
@@ -12,6 +13,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: KEY,
     help: "Session timeouts, lockout thresholds and the sign-in notice",
     position: 93,
+    permissions: (ViewSystem, ManageSecurity),
     schema: || schema::object(schema::keys(SIGN_IN_SETTINGS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_settings(plan, value)),

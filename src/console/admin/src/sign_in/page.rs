@@ -51,7 +51,7 @@ pub(super) async fn submit(
     match view.caller.execute(&app, &command).await {
         Ok(result) => Ok(flash::redirect_after_save("/settings/sign-in", &result)),
         Err(error) => {
-            let form = FormState::new(values).with_errors(&error.message);
+            let form = FormState::new(values).with_errors(&error);
             Ok((error.status, render(&view, &app, &form).await?).into_response())
         }
     }

@@ -1,6 +1,7 @@
 //! The `sql_access` section of configuration files. The password is not part of it.
 
 use super::SET;
+use elpis_access::Permission::ManageSecurity;
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::SettingsUpdate;
@@ -13,6 +14,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: KEY,
     help: "The read-only SQL account and the limits of its statements",
     position: 69,
+    permissions: (ManageSecurity, ManageSecurity),
     schema: || schema::object(schema::keys(SQL_ACCESS_SETTINGS)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_access(plan, value)),

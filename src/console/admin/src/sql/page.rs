@@ -130,8 +130,7 @@ pub(super) async fn submit(
     Ok(match view.caller.execute(&app, &SetSqlAccess(update)).await {
         Ok(result) => flash::redirect_after_save(PAGE_PATH, &result),
         Err(error) => {
-            let input =
-                Input { settings: FormState::new(values).with_errors(&error.message), ..Input::default() };
+            let input = Input { settings: FormState::new(values).with_errors(&error), ..Input::default() };
             (error.status, render_page(&view, &app, &input).await?).into_response()
         }
     })

@@ -189,7 +189,7 @@ pub(crate) async fn submit(
     };
     let page = match view.caller.performs(&REVOKE) {
         true => render_page(&view, &app, &name, &FormState::default(), &error.message).await?,
-        false => render_page(&view, &app, &name, &form.with_errors(&error.message), "").await?,
+        false => render_page(&view, &app, &name, &form.with_errors(&error), "").await?,
     };
     Ok((error.status, page).into_response())
 }

@@ -3,6 +3,7 @@
 
 use super::report::visible_time_zone;
 use super::service::grants_of;
+use elpis_access::Permission::{ManageUsers, ViewSystem};
 use elpis_access::{PasswordPolicy, Preset};
 use elpis_console_core::auth::password::given_or_generated;
 use elpis_console_core::auth::sign_in::hash_password;
@@ -38,6 +39,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "users",
     help: "Console users",
     position: 70,
+    permissions: (ViewSystem, ManageUsers),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_users(plan, value)),

@@ -210,8 +210,7 @@ pub(crate) async fn submit(
                 render_page(&view, &app, &query, &FormState::default(), &notice).await
             }
             Err(error) => {
-                let page =
-                    render_page(&view, &app, &query, &form.with_errors(&error.message), &html! {}).await?;
+                let page = render_page(&view, &app, &query, &form.with_errors(&error), &html! {}).await?;
                 Ok((error.status, page).into_response())
             }
         };

@@ -77,7 +77,7 @@ pub(crate) async fn submit(
         let request = TestCheckRequest { check, agent, script, ca };
         return match test_run::run(&view.caller, &app, request).await {
             Ok(test) => respond(StatusCode::OK, &form, test_result(&test)),
-            Err(error) => respond(error.status, &form.with_errors(&error.message), html! {}),
+            Err(error) => respond(error.status, &form.with_errors(&error), html! {}),
         };
     }
     let is_unannounced =
@@ -97,7 +97,7 @@ pub(crate) async fn submit(
             form.add_error("name", &format!("{} already has this check, which was not changed", added.agent));
             respond(StatusCode::CONFLICT, &form, html! {})
         }
-        Err(error) => respond(error.status, &form.with_errors(&error.message), html! {}),
+        Err(error) => respond(error.status, &form.with_errors(&error), html! {}),
     }
 }
 

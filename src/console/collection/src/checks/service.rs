@@ -9,7 +9,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ParseDuration;
 use elpis_monitor::check::definition;
-use elpis_monitor::setting::{apply_changes, module_settings};
+use elpis_monitor::setting::{Invalid, apply_changes, module_settings};
 use elpis_monitor::time::Unit;
 use elpis_monitor::{Module, SettingValues, normalize_name};
 use elpis_store::{AddChecks, ModuleRow, NewCheck, ScopedStore};
@@ -53,7 +53,8 @@ pub(super) async fn parse_requests(
         let resolved = oids.resolve_definition(&mut request.check).await?;
         let module =
             resolved.and_then(|()| parse_request(&request, interval_s.unwrap_or(0))).map_err(|why| {
-                ApiError::bad_request(if is_bulk { format!("check {number}: {why}") } else { why })
+                let invalid = Invalid::from(why);
+                ApiError::from(if is_bulk { invalid.within(&format!("check {number}")) } else { invalid })
             })?;
         let is_named = request.agent.is_some();
         let agent = agents.resolve_for(request.agent, &module)?;

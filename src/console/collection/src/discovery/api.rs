@@ -3,14 +3,14 @@
 use super::{review, service};
 use axum::extract::{Path, State};
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::common::PageQuery;
 use elpis_api::discovery::{DiscoveredHostQuery, HostSelection};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body, parse_settings};
 use elpis_console_core::http::paging::{page_response, with_total};
 use elpis_console_core::http::query::Query;
-use elpis_store::discovery::{CancelScan, DeleteTask};
+use elpis_store::discovery::CancelScan;
 use std::sync::Arc;
 
 pub(super) async fn list(
@@ -42,15 +42,6 @@ pub(super) async fn set(
     }
     let command = service::save_command(&app, Some(name), values);
     Ok(json_response(&command_changes(&Box::pin(caller.execute(&app, &command)).await?)))
-}
-
-pub(super) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteTask(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }
 
 pub(super) async fn run(caller: Caller, State(app): State<Arc<App>>, Path(name): Path<String>) -> ApiResult {

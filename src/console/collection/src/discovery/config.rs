@@ -1,6 +1,7 @@
 //! The `discovery` section of configuration files. It holds the tasks, but not their results.
 
 use super::service;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
@@ -12,6 +13,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     help: "Discovery tasks, which scan networks for hosts",
     // After the credentials and the groups.
     position: 73,
+    permissions: (View, EditChecks),
     schema: || schema::list(schema::object(schema::keys(TASK_SETTINGS)), &["name"]),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_tasks(plan, value)),

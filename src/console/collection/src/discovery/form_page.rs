@@ -13,9 +13,9 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_discovery::Targets;
 use elpis_monitor::SettingValues;
-use elpis_store::StoreError;
-use elpis_store::credentials::{AllowedTargets, SaveCredential, SaveMode, find_credential};
+use elpis_store::credentials::{AllowedTargets, SaveCredential, find_credential};
 use elpis_store::discovery::{SaveTask, TASK_SETTINGS, TaskSettings};
+use elpis_store::{SaveMode, StoreError};
 use maud::{Markup, html};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -165,7 +165,7 @@ async fn save(
     match result.await {
         Ok(saved) => Ok(flash::redirect_after_save(&page_url(&saved.output), &saved)),
         Err(error) => {
-            form.add_errors(&error.message);
+            form.add_errors(&error);
             form.discard_secrets(&[COMMUNITY]);
             Ok((error.status, render(view, stored, &form)).into_response())
         }

@@ -13,8 +13,8 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
-use elpis_console_core::ui::{ErrorPage, count_of, flash};
-use elpis_store::discovery::{CancelScan, DeleteTask, ScanState, TASK_SETTINGS, Task};
+use elpis_console_core::ui::{ErrorPage, count_of};
+use elpis_store::discovery::{CancelScan, ScanState, TASK_SETTINGS, Task};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -154,14 +154,4 @@ pub(super) async fn confirm_deletion(
         back: &url,
     };
     Ok(dialog.render(&view, NAV_ENTRY))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteTask(name)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
 }

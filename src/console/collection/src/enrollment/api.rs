@@ -5,14 +5,14 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::common::PageQuery;
 use elpis_api::enrollment::IdentityQuery;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body};
 use elpis_console_core::http::paging::{page_response, with_total};
 use elpis_console_core::http::query::Query;
-use elpis_store::enrollment::{DeleteIdentity, IdentityFilter, RevokeIdentity, RevokeToken};
+use elpis_store::enrollment::{IdentityFilter, RevokeIdentity, RevokeToken};
 use std::sync::Arc;
 
 pub(super) async fn list_tokens(
@@ -57,13 +57,4 @@ pub(super) async fn revoke_identity(
     Path(name): Path<String>,
 ) -> ApiResult {
     Ok(json_response(&command_changes(&caller.execute(&app, &RevokeIdentity(name)).await?)))
-}
-
-pub(super) async fn delete_identity(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteIdentity(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }

@@ -12,7 +12,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
 use elpis_reports::labels::group_label;
-use elpis_store::enrollment::{DeleteIdentity, IdentityFilter, RevokeIdentity};
+use elpis_store::enrollment::{IdentityFilter, RevokeIdentity};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -174,14 +174,4 @@ pub(super) async fn revoke(
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &RevokeIdentity(name)).await?;
     Ok(flash::redirect_with_text(&view, PATH, "Identity revoked."))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteIdentity(name)).await?;
-    Ok(flash::redirect_with(PATH, "deleted"))
 }

@@ -106,7 +106,7 @@ pub(super) async fn submit(
             Ok(redirect(&page))
         }
         Err(error) => {
-            Ok((error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response())
+            Ok((error.status, render(&view, &app, &form.with_errors(&error)).await?).into_response())
         }
     }
 }

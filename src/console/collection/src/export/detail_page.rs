@@ -1,6 +1,7 @@
-//! The page of an export target, with the actions that test, pause and delete it.
+//! The page of an export target, with the actions that test and pause it.
 
 use super::list_page::{REFRESH_S, format_lag, state_badge, target_path};
+use super::resource::Targets;
 use super::service;
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -8,17 +9,17 @@ use elpis_api::export::ExportTarget;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::resource::find;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
 use elpis_monitor::format::format_size;
 use elpis_monitor::time::format_duration;
-use elpis_store::DeleteExportTarget;
 use elpis_store::export::ExportTarget as Settings;
 use maud::{Markup, html};
 use std::sync::Arc;
 
-pub(super) fn breadcrumbs() -> Markup {
+fn breadcrumbs() -> Markup {
     html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href="/export" { "Export" } } }
 }
 
@@ -66,7 +67,7 @@ pub(super) async fn show(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find(&view.caller, &app, &name).await?;
+    let row = find::<Targets>(&view.caller, &app, &name).await?;
     let target = service::describe(&row, &app);
     let body = html! {
         (breadcrumbs())
@@ -122,41 +123,4 @@ pub(super) async fn set_paused<const PAUSED: bool>(
         "Resumed. The queue is being sent."
     };
     Ok(flash::redirect_with_text(&view, &target_path(&name), text))
-}
-
-pub(super) async fn confirm_deletion(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> Result<Response, ErrorPage> {
-    let row = service::find(&view.caller, &app, &name).await?;
-    let (title, path) =
-        (format!("Delete the export target {}?", row.target.name), target_path(&row.target.name));
-    let body = html! {
-        form.panel.sheet method="post" action={(path) "/delete"} aria-labelledby="sheet-title" {
-            header { h1 #sheet-title { (title) } }
-            div.pad {
-                (view.csrf())
-                p {
-                    "Samples will no longer be sent to " (row.target.destination.address) "."
-                    @if row.status.queued > 0 { " Its queue of " (count_of(row.status.queued, "sample")) " will be deleted." }
-                }
-                div.tools {
-                    button.button.danger disabled[!view.writable] { "Delete target" }
-                    a.button.quiet href=(path) data-close { "Cancel" }
-                }
-            }
-        }
-    };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteExportTarget(name)).await?;
-    Ok(flash::redirect_with("/export", "deleted"))
 }

@@ -1,23 +1,11 @@
 //! The form that adds or edits an export target. It shows only the settings of the target's protocol.
 
-use super::detail_page::breadcrumbs;
-use super::list_page::target_path;
-use super::service;
-use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Response};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::http::error::ApiError;
+use elpis_console_core::resource::FormContent;
 use elpis_console_core::ui::form::{self, FormState, Picker};
-use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_console_core::ui::list::ListQuery;
-use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_monitor::SettingValues;
 use elpis_monitor::export::Protocol;
+use elpis_store::EXPORT_SETTINGS;
 use elpis_store::export::ExportTarget;
-use elpis_store::{EXPORT_SETTINGS, SaveExportTarget};
 use maud::{Markup, html};
-use std::sync::Arc;
 
 /// Each protocol with its label, an example address, and what the target needs.
 const PROTOCOLS: [(Protocol, &str, &str, &str); 4] = [
@@ -72,95 +60,23 @@ fn fields(form: &FormState, target: &ExportTarget, example: &'static str, names:
     } }
 }
 
-fn render(view: &View, target: &ExportTarget, form: &FormState) -> Response {
+pub(super) fn content(form: &FormState, target: &ExportTarget) -> FormContent {
     let (is_new, protocol) = (target.id == 0, target.destination.protocol);
     let (_, label, example, requirement) =
         PROTOCOLS.into_iter().find(|(one, ..)| *one == protocol).unwrap_or(PROTOCOLS[0]);
-    let (title, action, back) = match (is_new, target_path(&target.name)) {
-        (true, _) => ("Add an export target".to_owned(), "/export/new".to_owned(), "/export".to_owned()),
-        (false, path) => (format!("Export target {}", target.name), format!("{path}/edit"), path),
-    };
     let fields = |names: &[&str]| fields(form, target, example, names);
-    let body = html! {
-        (breadcrumbs())
-        div.head { h1 { (title) } span.sub { (label) } }
-        @if is_new { nav.tabs.wrapping aria-label="Protocol" { @for (one, label, ..) in PROTOCOLS {
+    FormContent {
+        above: html! { @if is_new { nav.tabs.wrapping aria-label="Protocol" { @for (one, label, ..) in PROTOCOLS {
             a href={"/export/new?protocol=" (one.name())} aria-current=[(one == protocol).then_some("page")] { (label) }
-        } } }
-        section.panel { form.pad method="post" action=(action) {
-            (view.csrf())
+        } } } },
+        intro: html! {
             @if is_new { input type="hidden" name="protocol" value=(protocol.name()); p { (requirement) } }
-            (form.with_summary(&html! {
-                @if is_new { (form.field("name", "Name").hint("Identifies the target in lists and alerts.").required().text()) }
-                (fields(&["address", "database", "organization", "user", "secret", "prefix", "time_zone", "groups", "agents", "modules"]))
-                (form::advanced("Connection", &fields(&["header", "tls", "ca", "timeout"])))
-                (form::advanced("Queue", &fields(&["max_size", "max_age"])))
-            }))
-            div.tools {
-                button.button.main disabled[!view.writable] { (if is_new { "Add target" } else { "Save target" }) }
-                a.button.quiet href=(back) { "Cancel" }
-            }
-        } }
-    };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
-}
-
-fn new_target(name: &str, protocol_name: &str) -> Result<ExportTarget, ApiError> {
-    let mut target = ExportTarget { name: name.to_owned(), ..ExportTarget::default() };
-    if !protocol_name.is_empty() {
-        target.destination.protocol = Protocol::from_name(protocol_name)
-            .ok_or_else(|| ApiError::bad_request(service::PROTOCOL_REQUIRED))?;
-    }
-    Ok(target)
-}
-
-pub(super) async fn show_new(view: View, query: ListQuery) -> Result<Response, ErrorPage> {
-    Ok(render(&view, &new_target("", query.get("protocol"))?, &FormState::default()))
-}
-
-pub(super) async fn show_existing(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> Result<Response, ErrorPage> {
-    Ok(render(&view, &service::find(&view.caller, &app, &name).await?.target, &FormState::default()))
-}
-
-pub(super) async fn submit_new(
-    view: View,
-    State(app): State<Arc<App>>,
-    CsrfForm(input): CsrfForm<SettingValues>,
-) -> Result<Response, ErrorPage> {
-    let field = |name: &str| input.get(name).cloned().unwrap_or_default();
-    let target = new_target(field("name").trim(), &field("protocol"))?;
-    Ok(submit(&view, &app, &target, &input).await)
-}
-
-pub(super) async fn submit_existing(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    CsrfForm(input): CsrfForm<SettingValues>,
-) -> Result<Response, ErrorPage> {
-    Ok(submit(&view, &app, &service::find(&view.caller, &app, &name).await?.target, &input).await)
-}
-
-async fn submit(view: &View, app: &App, target: &ExportTarget, input: &SettingValues) -> Response {
-    let (mut values, expected) = form::changed_values(input);
-    values.insert("protocol".to_owned(), target.destination.protocol.name().to_owned());
-    let mut command = SaveExportTarget::new(&target.name, values.clone(), target.id == 0);
-    command.update.expected = expected;
-    match service::save(&view.caller, app, &command).await {
-        Ok(_) => flash::redirect_with_text(
-            view,
-            &target_path(&target.name),
-            "Saved. The status follows within seconds.",
-        ),
-        Err(error) => {
-            let mut form = FormState::new(values).with_errors(&error.message);
-            form.set("name", &target.name);
-            form.discard_secrets(&["secret"]);
-            (error.status, render(view, target, &form)).into_response()
-        }
+            @else { p { "Protocol: " (label) } }
+        },
+        fields: html! {
+            (fields(&["address", "database", "organization", "user", "secret", "prefix", "time_zone", "groups", "agents", "modules"]))
+            (form::advanced("Connection", &fields(&["header", "tls", "ca", "timeout"])))
+            (form::advanced("Queue", &fields(&["max_size", "max_age"])))
+        },
     }
 }

@@ -1,17 +1,11 @@
-//! The list of export targets.
+//! The columns of the list of export targets.
 
-use super::service;
-use axum::extract::State;
-use axum::response::Response;
 use elpis_api::export::ExportTarget;
-use elpis_console_core::app::App;
 use elpis_console_core::ui::format::with_code;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
-use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
+use elpis_console_core::ui::list::Column;
+use elpis_console_core::ui::{labelled_badge, url_encode};
 use elpis_monitor::time::format_duration;
 use maud::{Markup, html};
-use std::sync::Arc;
 
 pub(super) const REFRESH_S: u32 = 3;
 
@@ -47,7 +41,7 @@ fn count_column<'a>(
         .markup(move |target| html! { span.phone-label { (label) " " } (count(target)) })
 }
 
-fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
+pub(super) fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
     vec![
         Column::new("state", "Status", |target: &ExportTarget| target.state.clone()).markup(state_badge),
         Column::new("name", "Target", |target: &ExportTarget| target.name.clone()).primary().markup(|target| {
@@ -64,29 +58,4 @@ fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
             .class("reason")
             .markup(|target| with_code(&target.problem)),
     ]
-}
-
-pub(super) async fn show(
-    view: View,
-    State(app): State<Arc<App>>,
-    query: ListQuery,
-) -> Result<Response, ErrorPage> {
-    let targets = service::list(&view.caller, &app).await?;
-    let list = List::new("target", columns()).empty(html! {
-        strong { "No export targets" }
-        "An export target gets every sample of the modules that you select: Prometheus, InfluxDB, or another Elpis or Pandora FMS server."
-    });
-    let page = list.paginate(&query, targets);
-    if query.wants_csv() {
-        return Ok(list.csv(&page)?);
-    }
-    let body = html! {
-        (breadcrumbs())
-        div.head {
-            h1 { "Export" } span.sub { "samples sent to other servers" }
-            @if view.caller.may(&super::ADD) { div.tools.end { a.button.main href="/export/new" { "Add target" } } }
-        }
-        section.panel.stacked-list { (list.render(&view, &query, &page)) }
-    };
-    Ok(view.render("Export", "Settings", &LiveUpdate::Refresh(REFRESH_S), &body))
 }

@@ -1,22 +1,21 @@
-//! Logic for export targets that the API, the pages and configuration files share.
+//! Logic for export targets that the API and the pages share.
 
+use super::resource::Targets;
 use elpis_api::export::{self as api, ExportTest};
 use elpis_console_admin::update::service::outbound_settings;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::resource::find;
 use elpis_export::Sender;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, format_bool};
 use elpis_store::export::{ExportHealth, ExportTargetRow};
-use elpis_store::{CommandResult, EXPORT_SETTINGS, SaveExportTarget, StoreError, find_export_target};
-use elpis_tls::outbound::OutboundSettings;
+use elpis_store::{EXPORT_SETTINGS, SaveExportTarget, StoreError};
 use std::time::Duration;
 
 /// Maximum duration of a test. It is below the command line's timeout.
 const TEST_TIMEOUT: Duration = Duration::from_secs(25);
-
-pub(super) const PROTOCOL_REQUIRED: &str = "protocol: specify prometheus, influxdb1, influxdb2 or tentacle";
 
 pub(super) fn describe(row: &ExportTargetRow, app: &App) -> api::ExportTarget {
     let (ExportTargetRow { target, status }, now) = (row, app.now());
@@ -61,37 +60,13 @@ pub(super) fn describe(row: &ExportTargetRow, app: &App) -> api::ExportTarget {
     }
 }
 
-pub(super) async fn list(caller: &Caller, app: &App) -> Result<Vec<api::ExportTarget>, ApiError> {
-    Ok(caller.store(app)?.export_targets().await?.iter().map(|row| describe(row, app)).collect())
-}
-
-pub(super) async fn find(caller: &Caller, app: &App, name: &str) -> Result<ExportTargetRow, ApiError> {
-    Ok(find_export_target(&caller.store(app)?.export_targets().await?, name)?.clone())
-}
-
-/// Fails unless the command is valid and a sender can use its URL and certificates, which the store cannot check.
-pub(super) async fn validate(command: &SaveExportTarget, rows: &[ExportTargetRow]) -> Result<(), ApiError> {
-    let destination = command.preview(rows)?.0.destination;
-    Sender::new(destination, OutboundSettings::default()).await.map(drop).map_err(ApiError::bad_request)
-}
-
-pub(super) async fn save(
-    caller: &Caller,
-    app: &App,
-    command: &SaveExportTarget,
-) -> Result<CommandResult<()>, ApiError> {
-    let rows = caller.store(app)?.export_targets().await?;
-    validate(command, &rows).await?;
-    Box::pin(caller.execute(app, command)).await
-}
-
 pub(super) fn pause_command(name: &str, paused: bool) -> SaveExportTarget {
     SaveExportTarget::new(name, SettingValues::from([("paused".to_owned(), format_bool(paused))]), false)
 }
 
 /// Connects to a target from this node.
 pub(super) async fn test(caller: &Caller, app: &App, name: &str) -> Result<ExportTest, ApiError> {
-    let target = find(caller, app, name).await?.target;
+    let target = find::<Targets>(caller, app, name).await?.target;
     let destination = target.readable_destination().map_err(StoreError::Conflict)?;
     let outbound = outbound_settings(Box::pin(caller.delivery(app)).await?);
     let sender = Sender::new(destination, outbound).await.map_err(StoreError::Conflict)?;

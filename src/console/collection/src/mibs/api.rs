@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::common::PageQuery;
 use elpis_api::mibs::{MibContent, OidQuery};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -13,7 +13,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body};
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
-use elpis_store::mibs::{DeleteMibFile, SaveMibFiles};
+use elpis_store::mibs::SaveMibFiles;
 use std::sync::Arc;
 
 pub(super) async fn list(
@@ -47,15 +47,6 @@ pub(super) async fn download(
     Path(name): Path<String>,
 ) -> ApiResult {
     Ok(json_response(&MibContent { content: STANDARD.encode(caller.store(&app)?.mib_content(&name).await?) }))
-}
-
-pub(super) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteMibFile(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }
 
 pub(super) async fn lookup(

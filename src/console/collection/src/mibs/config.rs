@@ -2,6 +2,7 @@
 
 use super::cache::run_blocking;
 use super::service::{self, Upload};
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema, take_text};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::MAX_BODY_BYTES;
@@ -19,6 +20,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "mibs",
     help: "MIB files, whose names the checks may use",
     position: 27,
+    permissions: (View, EditChecks),
     schema: || schema::named_list([schema::NAME, ("content", FieldType::Text, "The text of the file")]),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_files(plan, value)),

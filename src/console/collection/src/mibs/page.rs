@@ -9,8 +9,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_api::mibs::MibFile;
 use elpis_console_core::app::App;
-use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::sign_in::{EmptyForm, check_csrf};
+use elpis_console_core::auth::sign_in::check_csrf;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::FormState;
@@ -19,7 +18,7 @@ use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
 use elpis_mib::MAX_FILE_BYTES;
 use elpis_monitor::format::format_size;
-use elpis_store::mibs::{DeleteMibFile, SaveMibFiles};
+use elpis_store::mibs::SaveMibFiles;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -219,14 +218,4 @@ pub(super) async fn confirm_deletion(
         back: PAGE,
     };
     Ok(dialog.render(&view, "Settings"))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteMibFile(name)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
 }

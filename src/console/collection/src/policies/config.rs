@@ -1,6 +1,7 @@
 //! The `policies` section of configuration files.
 
 use super::spec;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_api::policies::{PolicyMember, PolicyTemplate, SavePolicyRequest, Variables};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
@@ -50,6 +51,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     help: "Policies, which apply templates to agents",
     // After the channels and the templates.
     position: 53,
+    permissions: (View, EditChecks),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_policies(plan, value)),

@@ -246,7 +246,7 @@ async fn submit(
             Ok(flash::redirect_with(&url, if result.changes.changed == 0 { "same" } else { "saved" }))
         }
         Err(error) => {
-            let page = render(view, app, stored, &form.with_errors(&error.message), None).await?;
+            let page = render(view, app, stored, &form.with_errors(&error), None).await?;
             Ok((error.status, page).into_response())
         }
     }

@@ -93,7 +93,7 @@ fn with_request_field(error: ApiError) -> ApiError {
         Some(("members", why)) => format!("agents: {why}"),
         _ => return error,
     };
-    ApiError { message, ..error }
+    ApiError { message, invalid: None, ..error }
 }
 
 /// Adds a policy or changes `stored`.

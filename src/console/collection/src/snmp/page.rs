@@ -68,7 +68,7 @@ pub(super) async fn browse(
         Ok(template) => template,
         Err(why) => {
             return Ok(
-                (StatusCode::BAD_REQUEST, render_form(&view, &form.with_errors(&why), "")).into_response()
+                (StatusCode::BAD_REQUEST, render_form(&view, &form.with_errors(why), "")).into_response()
             );
         }
     };
@@ -121,7 +121,7 @@ pub(super) async fn add(
             )
         }
         Err(error) => {
-            (error.status, render_offers(&view, &form.with_errors(&error.message), &device)).into_response()
+            (error.status, render_offers(&view, &form.with_errors(&error), &device)).into_response()
         }
     })
 }

@@ -3,14 +3,13 @@
 use super::service;
 use axum::extract::{Path, State};
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::common::PageQuery;
 use elpis_api::templates::{CopyTemplateRequest, SaveTemplateRequest};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::json::{ApiResult, json_response, parse_body};
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
-use elpis_store::templates::DeleteTemplate;
 use std::sync::Arc;
 
 pub(super) async fn list(
@@ -54,13 +53,4 @@ pub(super) async fn copy(
         ..SaveTemplateRequest::default()
     };
     Ok(json_response(&service::save(&app, &caller, None, request).await?.1.changes))
-}
-
-pub(super) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteTemplate(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }

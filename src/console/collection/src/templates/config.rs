@@ -1,6 +1,7 @@
 //! The `templates` section of configuration files.
 
 use super::service;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
@@ -17,6 +18,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "templates",
     help: "Custom templates",
     position: 52,
+    permissions: (View, EditChecks),
     schema: || schema::named_list(KEYS),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_templates(plan, value)),

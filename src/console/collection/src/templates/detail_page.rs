@@ -3,18 +3,15 @@
 use super::list_page::origin_label;
 use super::{ADD, ADD_PAGE, NAV_ENTRY, SET, breadcrumbs, service};
 use crate::policies;
-use crate::policies::template_links::{PAGE, page_url};
+use crate::policies::template_links::page_url;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_core::app::App;
-use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_console_core::ui::{ErrorPage, url_encode};
 use elpis_monitor::setting::compat::current_name;
-use elpis_store::templates::DeleteTemplate;
 use elpis_templates::{CheckItem, Table, Template, Values};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -164,14 +161,4 @@ pub(super) async fn confirm_deletion(
         back: &url,
     };
     Ok(dialog.render(&view, NAV_ENTRY))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteTemplate(name)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
 }

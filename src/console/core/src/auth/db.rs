@@ -30,7 +30,7 @@ pub struct Db {
 }
 
 /// Database access without a caller or a scope, for background tasks. Handlers cannot obtain one.
-pub struct SystemDb {
+pub(crate) struct SystemDb {
     pub(crate) store: Store,
     db: Db,
 }
@@ -56,7 +56,7 @@ struct DbState {
 
 impl Db {
     /// Also returns a future that yields the tasks' access once the database is connected.
-    pub fn new(gate: LeaseGuard) -> (Db, impl Future<Output = SystemDb>) {
+    pub(crate) fn new(gate: LeaseGuard) -> (Db, impl Future<Output = SystemDb>) {
         let unavailable_reason = "the database is not set up yet".to_owned();
         let state = Arc::new(RwLock::new(DbState { unavailable_reason, ..DbState::default() }));
         let db = Db { state, gate, connected: Arc::default() };

@@ -2,7 +2,7 @@
 
 use crate::app::App;
 use crate::http::error::ApiError;
-use elpis_store::menu_links::MenuLink;
+use elpis_store::menu_links::{MenuLink, parse_url};
 use elpis_tasks::Next;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ impl MenuLinkCache {
 /// While the database is unavailable, the previous links remain.
 async fn read(app: &App) -> Result<Next, ApiError> {
     let _refreshing = app.menu_links.refreshing.lock().await;
-    let links = app.db.store()?.menu_links().await?;
-    *app.menu_links.links.lock() = links.into_iter().filter(MenuLink::is_valid).collect();
+    let links = app.db.store()?.records::<MenuLink>().await?;
+    *app.menu_links.links.lock() = links.into_iter().filter(|link| parse_url(&link.url).is_ok()).collect();
     Ok(Next::OnChange)
 }
 

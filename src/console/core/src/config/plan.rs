@@ -10,7 +10,7 @@ use elpis_monitor::setting::Setting;
 use elpis_monitor::setting::compat::released_key;
 use elpis_monitor::time::{Direction, parse_time};
 use elpis_monitor::{SettingValues, normalize_name};
-use elpis_store::{AuditChange, Command, Config, ConfigStep, ScopedStore};
+use elpis_store::{AnyCommand, AuditChange, Config, ConfigStep, ScopedStore};
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
@@ -78,7 +78,7 @@ impl Plan {
     }
 
     /// Adds a command. `subject` locates its errors in the file, such as `rule Disks`.
-    pub fn step(&mut self, subject: &str, command: impl Command + Send + 'static) {
+    pub fn step(&mut self, subject: &str, command: impl Into<AnyCommand>) {
         self.steps.push(ConfigStep::new(subject, command));
     }
 
@@ -141,10 +141,15 @@ impl Plan {
 
     /// Returns the items of a section with their names, which must be unique.
     pub fn named_items(value: Value) -> Result<Vec<(String, Object)>, ApiError> {
+        Plan::items_named_by("name", value)
+    }
+
+    /// Like [`Plan::named_items`], with the name under another key.
+    pub(crate) fn items_named_by(key: &str, value: Value) -> Result<Vec<(String, Object)>, ApiError> {
         let (mut seen, mut items) = (HashSet::new(), Vec::new());
         for (number, mut object) in (1..).zip(Plan::items(value)?) {
-            let name = take_text(&mut object, "name").filter(|name| !name.trim().is_empty());
-            let name = name.ok_or_else(|| ApiError::bad_request(format!("item {number} needs a name")))?;
+            let name = take_text(&mut object, key).filter(|name| !name.trim().is_empty());
+            let name = name.ok_or_else(|| ApiError::bad_request(format!("item {number} needs a {key}")))?;
             if !seen.insert(normalize_name(&name)) {
                 return Err(ApiError::bad_request(format!("{name} appears twice in the file")));
             }

@@ -4,6 +4,7 @@ use super::retry::TransientFailure;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
+use elpis_monitor::setting::Invalid;
 use elpis_node_api::{ErrorResponse, NodeApiError, VERSION};
 use elpis_reports::availability::input::CalculationError;
 use elpis_store::StoreError;
@@ -37,6 +38,8 @@ fn shorten(message: String) -> String {
 pub struct ApiError {
     pub status: StatusCode,
     pub message: String,
+    /// The errors of a failed validation, which forms show at their fields.
+    pub invalid: Option<Invalid>,
     /// Whether the same request may succeed if it is retried shortly.
     pub is_transient: bool,
     /// The seconds for the `Retry-After` header of an API response.
@@ -45,7 +48,13 @@ pub struct ApiError {
 
 impl ApiError {
     pub fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
-        ApiError { status, message: shorten(message.into()), is_transient: false, retry_after_s: None }
+        ApiError {
+            status,
+            message: shorten(message.into()),
+            invalid: None,
+            is_transient: false,
+            retry_after_s: None,
+        }
     }
     /// Creates the error for an exceeded rate limit. The time to wait is appended to `reason`.
     pub fn too_many_requests(reason: &str, delay: Duration) -> ApiError {
@@ -83,11 +92,30 @@ impl From<CalculationError> for ApiError {
     }
 }
 
+impl From<Invalid> for ApiError {
+    fn from(mut invalid: Invalid) -> ApiError {
+        let error = ApiError::bad_request(invalid.to_string());
+        invalid.0.truncate(MAX_LINES);
+        for one in &mut invalid.0 {
+            for text in [&mut one.subject, &mut one.field, &mut one.message] {
+                *text = shorten(std::mem::take(text));
+            }
+        }
+        ApiError { invalid: Some(invalid), ..error }
+    }
+}
+
+impl From<&ApiError> for Invalid {
+    fn from(error: &ApiError) -> Invalid {
+        error.invalid.clone().unwrap_or_else(|| error.message.as_str().into())
+    }
+}
+
 impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> ApiError {
         match &error {
             StoreError::NotFound(_) => ApiError::not_found(error.to_string()),
-            StoreError::Invalid(_) => ApiError::bad_request(error.to_string()),
+            StoreError::Invalid(invalid) => invalid.clone().into(),
             StoreError::Forbidden(_) => ApiError::new(StatusCode::FORBIDDEN, error.to_string()),
             StoreError::Conflict(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
             error if error.is_transient() => {

@@ -1,6 +1,10 @@
 //! Operations and their parameters. API routes, the OpenAPI document, permission checks, audit names and the
 //! CLI options are derived from them.
 
+mod cli;
+
+pub use cli::{Cli, CliOutput};
+
 use crate::app::App;
 use axum::routing::MethodRouter;
 use elpis_access::Permission;
@@ -55,6 +59,8 @@ pub struct Operation {
     pub permission: Permission,
     /// Whether the operation is available only on the local socket.
     pub local: bool,
+    /// The command that is generated from the operation, if the command line does not define its own.
+    pub cli: Option<Cli>,
     /// The parameters that no request type describes: those in the path, and settings.
     pub fields: fn() -> Vec<Field>,
     pub types: Types,
@@ -108,6 +114,12 @@ impl Operation {
             query.into_iter().chain(body).flatten().collect()
         }));
         fields
+    }
+
+    /// Generates a command from the operation.
+    pub const fn cli(mut self, cli: Cli) -> Operation {
+        self.cli = Some(cli);
+        self
     }
 
     /// Sets the type of the query string.
@@ -178,6 +190,7 @@ impl Operation {
             path: "",
             permission,
             local: false,
+            cli: None,
             fields: NO_PARAMS,
             types: Types::NONE,
             handler: MethodRouter::new,
@@ -261,10 +274,10 @@ macro_rules! operations {
 /// [`Operation::body`] and [`Operation::response`].
 #[macro_export]
 macro_rules! op {
-    ($name:literal, $method:ident $path:literal, $needs:expr, $handler:path, $takes:expr, $help:literal) => {
+    ($name:literal, $method:ident $path:literal, $needs:expr, $handler:expr, $takes:expr, $help:literal) => {
         $crate::http::operation::op!($name, $method $path, $needs, $handler, $takes, $help, false, |route| route)
     };
-    ($name:literal, $method:ident $path:literal, $needs:expr, $handler:path, $takes:expr, $help:literal, $local:literal,
+    ($name:literal, $method:ident $path:literal, $needs:expr, $handler:expr, $takes:expr, $help:literal, $local:literal,
      |$route:ident| $more:expr) => {
         $crate::http::operation::Operation {
             name: $name,
@@ -273,6 +286,7 @@ macro_rules! op {
             path: $path,
             permission: $needs,
             local: $local,
+            cli: None,
             fields: $takes,
             types: $crate::http::operation::Types::NONE,
             handler: || {
@@ -284,19 +298,19 @@ macro_rules! op {
 }
 #[macro_export]
 macro_rules! method {
-    (GET, $handler:path) => {
+    (GET, $handler:expr) => {
         $crate::http::routing::get($handler)
     };
-    (POST, $handler:path) => {
+    (POST, $handler:expr) => {
         $crate::http::routing::post($handler)
     };
-    (PUT, $handler:path) => {
+    (PUT, $handler:expr) => {
         $crate::http::routing::put($handler)
     };
-    (PATCH, $handler:path) => {
+    (PATCH, $handler:expr) => {
         $crate::http::routing::patch($handler)
     };
-    (DELETE, $handler:path) => {
+    (DELETE, $handler:expr) => {
         $crate::http::routing::delete($handler)
     };
 }

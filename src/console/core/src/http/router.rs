@@ -61,7 +61,7 @@ pub(crate) fn local(app: Arc<App>) -> Router {
 
 /// Builds the router for browsers and API clients over TLS.
 pub(crate) fn web(app: Arc<App>) -> Router {
-    let pages = app.features.iter().flat_map(|feature| feature.pages.iter().chain(feature.forms));
+    let pages = app.features.iter().flat_map(|feature| feature.all_pages().chain(feature.all_forms()));
     let pages = app
         .features
         .iter()

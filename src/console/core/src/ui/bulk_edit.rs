@@ -133,8 +133,7 @@ impl<T> BulkEdit<T> {
             Ok(affected) => self.render(view, ids, &form, &self.preview(&affected, ids.len())),
             Err(error) => {
                 let preview = html! { @if form.is_preview() { p.note { (error.message) } } };
-                (error.status, self.render(view, ids, &form.with_errors(&error.message), &preview))
-                    .into_response()
+                (error.status, self.render(view, ids, &form.with_errors(&error), &preview)).into_response()
             }
         })
     }

@@ -2,14 +2,14 @@
 
 use super::layout::{LiveUpdate, View};
 use axum::response::Response;
-use maud::html;
+use maud::{Render, html};
 
 /// The texts and addresses of the dialog.
-pub struct DeletionDialog<'a> {
+pub struct DeletionDialog<'a, C> {
     pub title: &'a str,
     /// What the deletion causes.
-    pub consequence: &'a str,
-    /// The label of the button that deletes.
+    pub consequence: C,
+    /// The label of the button that deletes; empty if the object cannot be deleted.
     pub button: &'a str,
     /// The address that the form is submitted to.
     pub action: &'a str,
@@ -17,7 +17,7 @@ pub struct DeletionDialog<'a> {
     pub back: &'a str,
 }
 
-impl DeletionDialog<'_> {
+impl<C: Render> DeletionDialog<'_, C> {
     /// Renders the dialog as a page below the menu entry `nav_entry`.
     pub fn render(&self, view: &View, nav_entry: &str) -> Response {
         let body = html! {
@@ -27,7 +27,7 @@ impl DeletionDialog<'_> {
                     (view.csrf())
                     p { (self.consequence) }
                     div.tools {
-                        button.button.danger disabled[!view.writable] { (self.button) }
+                        @if !self.button.is_empty() { button.button.danger disabled[!view.writable] { (self.button) } }
                         a.button.quiet href=(self.back) data-close { "Cancel" }
                     }
                 }

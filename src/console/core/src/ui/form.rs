@@ -8,7 +8,7 @@
 //! ```ignore
 //! let mut form = FormState::new(input);
 //! let length = form.duration("for", 60..=86_400);
-//! if form.is_valid() && !form.is_preview() { /* execute; on failure, form.add_errors(&error.message) */ }
+//! if form.is_valid() && !form.is_preview() { /* execute; on failure, form.add_errors(&error) */ }
 //! form.with_summary(&html! {
 //!     (form.field("agent", "Agents").hint("Use * as a wildcard.").picker(Picker::Agent))
 //!     (form.field("for", "Duration").duration())
@@ -20,9 +20,11 @@ mod settings;
 mod time;
 
 pub use field::{Field, Picker};
-pub use settings::{changed_values, default_input};
+pub(crate) use settings::ORIGINAL_PREFIX;
+pub use settings::{SECRET_DISCARDED, changed_values, default_input};
 
 use elpis_monitor::SettingValues;
+use elpis_monitor::setting::{FieldError, Invalid};
 use maud::{Markup, html};
 use parking_lot::Mutex;
 
@@ -37,8 +39,7 @@ const PREVIEW_ACTION: &str = "preview";
 #[derive(Debug, Default)]
 pub struct FormState {
     values: SettingValues,
-    /// Error messages. One that belongs to a field starts with `FIELD: ` or contains `: FIELD: `.
-    errors: Vec<String>,
+    errors: Vec<FieldError>,
     /// The name and label of each field rendered so far, so that the summary can link to it.
     rendered: Mutex<Vec<(String, String)>>,
 }
@@ -48,9 +49,9 @@ impl FormState {
         FormState { values, ..FormState::default() }
     }
 
-    /// Returns the form with the errors in `message`, one per line.
-    pub fn with_errors(mut self, message: &str) -> FormState {
-        self.add_errors(message);
+    /// Returns the form with these errors.
+    pub fn with_errors(mut self, errors: impl Into<Invalid>) -> FormState {
+        self.add_errors(errors);
         self
     }
 
@@ -82,14 +83,14 @@ impl FormState {
     }
 
     pub fn add_error(&mut self, name: &str, message: &str) {
-        self.add_errors(&format!("{name}: {message}"));
+        self.add_errors(Invalid::field(name, message));
     }
 
-    /// Adds the errors in `message`, one per line, such as the message of a failed command.
-    pub fn add_errors(&mut self, message: &str) {
-        for line in message.lines().filter(|line| !line.is_empty()) {
-            if !self.errors.iter().any(|known| known == line) {
-                self.errors.push(line.to_owned());
+    /// Adds errors, such as those of a failed command.
+    pub fn add_errors(&mut self, errors: impl Into<Invalid>) {
+        for error in errors.into().0 {
+            if !self.errors.contains(&error) {
+                self.errors.push(error);
             }
         }
     }
@@ -136,11 +137,9 @@ impl FormState {
 
     fn summary(&self, heading: &str) -> Markup {
         let rendered = self.rendered.lock();
-        let item = |error: &str| {
-            let field =
-                rendered.iter().find_map(|(name, label)| Some((name, label, message_for(error, name)?)));
-            html! { @match field {
-                Some((name, label, message)) => { a href={"#f-" (name)} { (label) } ": " (message) }
+        let item = |error: &FieldError| {
+            html! { @match rendered.iter().find(|(name, _)| *name == error.field) {
+                Some((name, label)) => { a href={"#f-" (name)} { (label) } ": " (error.message) }
                 None => (error),
             } }
         };
@@ -158,15 +157,8 @@ impl FormState {
     }
 
     fn error_at(&self, name: &str) -> Option<&str> {
-        self.errors.iter().find_map(|error| message_for(error, name))
+        self.errors.iter().find(|error| error.field == name).map(|error| error.message.as_str())
     }
-}
-
-/// Returns the rest of an error that refers to the field `name`. The name either starts the error or follows the name
-/// of the field's object.
-fn message_for<'a>(error: &'a str, name: &str) -> Option<&'a str> {
-    let after_subject = || error.split_once(&format!(": {name}: ")).map(|(_, message)| message);
-    error.strip_prefix(&format!("{name}: ")).or_else(after_subject)
 }
 
 /// Folds away rarely needed fields. The section is open if one of them has an error.
@@ -199,8 +191,9 @@ mod tests {
 
     #[test]
     fn shows_all_errors_at_their_fields_and_in_the_summary() {
-        let form = FormState::new([("port".to_owned(), "<x>".to_owned())].into())
-            .with_errors("module 7: port: not a number\nunit: too long\nthe database is read-only");
+        let form = FormState::new([("port".to_owned(), "<x>".to_owned())].into()).with_errors(
+            Invalid::from("port: not a number\nunit: too long\nthe database is read-only").within("module 7"),
+        );
         let fields = html! {
             (form.field("port", "Port").text())
             (advanced("More", &form.field("unit", "Unit").text()))

@@ -47,7 +47,7 @@ pub struct View {
     /// The time zone in which to show and to read times.
     pub zone: TimeZone,
     /// The IDs of the notices that the user has dismissed.
-    pub dismissed: Vec<u64>,
+    pub(super) dismissed: Vec<u64>,
     /// Whether the request is a live update, which needs only the page's content.
     is_live_update: bool,
     url: String,
@@ -97,7 +97,7 @@ fn manual_url(features: &[&Feature], route: Option<&MatchedPath>) -> String {
         compat::all_paths(page.path).any(|path| route.is_some_and(|route| route.as_str() == path))
     };
     let section = features.iter().find_map(|feature| {
-        let page = feature.pages.iter().chain(feature.forms).find(is_current)?;
+        let page = feature.all_pages().chain(feature.all_forms()).find(is_current)?;
         Some(page.manual.unwrap_or(feature.manual))
     });
     section.map_or_else(|| "/manual".to_owned(), |section| format!("/manual/{section}"))
@@ -323,7 +323,7 @@ impl View {
     }
 
     fn page_operation(&self, route: &str) -> Option<&'static Operation> {
-        let mut pages = self.features.iter().flat_map(|feature| feature.pages);
+        let mut pages = self.features.iter().flat_map(|feature| feature.all_pages());
         pages.find(|page| page.path == route).map(|page| page.operation)
     }
 

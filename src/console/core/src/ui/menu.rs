@@ -114,9 +114,8 @@ impl MenuEntry {
 pub fn entries(features: &[&Feature], menu: Menu, access: &Access) -> Vec<&'static MenuEntry> {
     let mut entries = Vec::new();
     for feature in features {
-        let may_open = |path| {
-            feature.pages.iter().any(|page| page.path == path && access.has(page.operation.permission))
-        };
+        let may_open =
+            |path| feature.all_pages().any(|page| page.path == path && access.has(page.operation.permission));
         entries.extend(feature.menu.iter().filter(|entry| entry.menu == menu && may_open(entry.path)));
     }
     entries.sort_by_key(|entry| entry.position);

@@ -3,6 +3,7 @@
 mod export;
 mod plan;
 
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Section, schema};
 use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, module_settings};
 use serde_json::{Value, json};
@@ -11,6 +12,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "agents",
     help: "Agents with their checks and modules",
     position: 30,
+    permissions: (View, EditChecks),
     schema: agents_schema,
     export: |exporter| Box::pin(export::agents(exporter)),
     plan: |plan, value| Box::pin(plan::agents(plan, value)),

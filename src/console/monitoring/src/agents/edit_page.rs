@@ -31,13 +31,7 @@ static BULK_EDIT: BulkEdit<AgentSettings> = BulkEdit {
     basic: &["group", "parent", "interval", "disabled", "quiet"],
 };
 
-async fn render_page(
-    view: &View,
-    app: &App,
-    key: &str,
-    input: &SettingValues,
-    error: &str,
-) -> Result<Response, ErrorPage> {
+async fn render_page(view: &View, app: &App, key: &str, form: FormState) -> Result<Response, ErrorPage> {
     let store = view.caller.store(app)?;
     let row = lookup::find_agent(&store, key, view.now).await?;
     view.require_in(&SET, row.agent.group)?;
@@ -50,7 +44,6 @@ async fn render_page(
     );
     let delete =
         delete_form(view, &format!("/agents/id:{}/delete", row.agent.id), &row.agent.name, &consequences);
-    let form = FormState::new(input.clone()).with_errors(error);
     let body = html! { (agent_tabs::header(view, &row, "/settings")) (settings_form(view, (AGENT_SETTINGS, BASIC_SETTINGS), &settings, &form, &delete)) };
     // No auto-refresh: it would discard form input.
     Ok(view.render(&format!("{} settings", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
@@ -61,7 +54,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, &key, &SettingValues::new(), "").await
+    render_page(&view, &app, &key, FormState::default()).await
 }
 
 pub(crate) async fn submit(
@@ -80,7 +73,8 @@ pub(crate) async fn submit(
         }
         Err(error) => {
             // Fields that the user did not edit show their current values.
-            (error.status, render_page(&view, &app, &key, &values, &error.message).await?).into_response()
+            (error.status, render_page(&view, &app, &key, FormState::new(values).with_errors(&error)).await?)
+                .into_response()
         }
     })
 }

@@ -7,7 +7,7 @@ use elpis_api::alerts::{
     AlertSetup, Channel, DeliverySettings, QueuedTest, Recipient, Rule, SaveOptions, SavedRule,
     TestChannelRequest,
 };
-use elpis_api::common::{Changes, Deleted, PageQuery};
+use elpis_api::common::{Changes, PageQuery};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
@@ -23,8 +23,8 @@ use elpis_monitor::alert::Condition;
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::{
     AlertMode, CHANNEL_SETTINGS, COMPOUND_SETTINGS, CompoundAlert, CreateOnly, DELIVERY_SETTINGS,
-    DeleteChannel, DeleteCompound, DeleteRule, NotificationChannel, OnCallShift, PutChannel, PutCompound,
-    PutRule, RULE_SETTINGS, SetDelivery, TestChannels, Upsert,
+    NotificationChannel, OnCallShift, PutChannel, PutCompound, PutRule, RULE_SETTINGS, SetDelivery,
+    TestChannels, Upsert,
 };
 use std::sync::Arc;
 
@@ -79,15 +79,6 @@ pub(crate) async fn put_channel(
     Ok(json_response(&save(&caller, &app, command, options).await?))
 }
 
-pub(crate) async fn delete_channel(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteChannel(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
-}
-
 pub(crate) async fn list_rules(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -127,15 +118,6 @@ pub(crate) async fn put_rule(
     }))
 }
 
-pub(crate) async fn delete_rule(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteRule(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
-}
-
 pub(crate) async fn list_compounds(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -159,15 +141,6 @@ pub(crate) async fn put_compound(
 ) -> ApiResult {
     let command = PutCompound { name, values: parse_settings(&parse_body(&body)?)? };
     Ok(json_response(&save(&caller, &app, command, options).await?))
-}
-
-pub(crate) async fn delete_compound(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteCompound(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }
 
 pub(crate) async fn delivery(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {

@@ -174,7 +174,7 @@ pub(super) async fn submit(
     let options = read_options(&mut form, kind);
     let mut values = editor::settings_to_save(&form, options);
     if let Err(errors) = apply_changes(CHANNEL_SETTINGS, &mut ChannelSettings::default(), &values) {
-        form.add_errors(&errors);
+        form.add_errors(errors);
     }
     values.extend(target);
     if form.is_valid() {
@@ -183,7 +183,7 @@ pub(super) async fn submit(
             Ok(result) if result.affected.is_empty() => return Ok(flash::redirect_with(LIST.0, "same")),
             Ok(result) => return Ok(flash::redirect_saved(&view, LIST.0, result.summary())),
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

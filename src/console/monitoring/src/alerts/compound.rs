@@ -119,7 +119,7 @@ pub(super) async fn submit(
         match editor::save(&view, &app, &form, PutCompound { name, values }).await {
             Ok(result) => return Ok(flash::redirect_after_save(LIST.0, &result)),
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

@@ -1,6 +1,7 @@
 //! The `delivery`, `channels`, `compounds` and `rules` sections of configuration files.
 
 use super::service::check_condition_support;
+use elpis_access::Permission::{EditAlerts, ManageCluster, View};
 use elpis_console_core::config::export::default_module;
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
@@ -19,6 +20,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "delivery",
         help: "Notification delivery settings",
         position: 40,
+        permissions: (View, ManageCluster),
         schema: || schema::object(schema::keys(DELIVERY_SETTINGS)),
         export: |exporter| Box::pin(export_delivery(exporter)),
         plan: |plan, value| Box::pin(plan_delivery(plan, value)),
@@ -27,6 +29,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "channels",
         help: "Notification channels and on-call rotations",
         position: 41,
+        permissions: (View, EditAlerts),
         schema: || schema::named_list(schema::keys(CHANNEL_SETTINGS)),
         export: |exporter| Box::pin(export_channels(exporter)),
         plan: |plan, value| Box::pin(plan_channels(plan, value)),
@@ -35,6 +38,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "compounds",
         help: "Compound alerts, with the settings of their modules",
         position: 45,
+        permissions: (View, EditAlerts),
         schema: || schema::named_list(schema::keys(module_settings()).chain(schema::keys(COMPOUND_SETTINGS))),
         export: |exporter| Box::pin(export_compounds(exporter)),
         plan: |plan, value| Box::pin(plan_compounds(plan, value)),
@@ -43,6 +47,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "rules",
         help: "Alert rules",
         position: 50,
+        permissions: (View, EditAlerts),
         schema: || schema::named_list(schema::keys(RULE_SETTINGS)),
         export: |exporter| Box::pin(export_rules(exporter)),
         plan: |plan, value| Box::pin(plan_rules(plan, value)),

@@ -66,14 +66,14 @@ pub(super) async fn submit(
         values.extend(secret.map(|secret| ((*name).to_owned(), secret)));
     }
     if let Err(errors) = apply_changes(DELIVERY_SETTINGS, &mut delivery.clone(), &values) {
-        form.add_errors(&errors);
+        form.add_errors(errors);
     }
     let mut status = StatusCode::BAD_REQUEST;
     if form.is_valid() {
         match view.caller.execute(&app, &SetDelivery(values)).await {
             Ok(result) => return Ok(flash::redirect_after_save(list_pages::DELIVERY.0, &result)),
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

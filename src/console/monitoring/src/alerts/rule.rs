@@ -137,7 +137,7 @@ pub(super) async fn submit(
     let values = editor::settings_to_save(&form, settings);
     let mut draft = stored.cloned().unwrap_or_default();
     if let Err(errors) = apply_changes(RULE_SETTINGS, &mut draft, &values) {
-        form.add_errors(&errors);
+        form.add_errors(errors);
     }
     if is_editing_steps || form.is_preview() {
         return render(&view, &app, &FormState::new(inputs), &draft).await;
@@ -172,7 +172,7 @@ pub(super) async fn submit(
                 return Ok(flash::redirect_saved(&view, LIST.0, &summary));
             }
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

@@ -61,7 +61,7 @@ pub(super) async fn show(
         ),
         Some(Err(error)) if error.status.is_server_error() => return Err(error.into()),
         Some(Err(error)) => {
-            form.add_errors(&error.message);
+            form.add_errors(&error);
             let lines = error.message.lines();
             (
                 error.status,

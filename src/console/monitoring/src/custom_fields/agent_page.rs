@@ -120,7 +120,8 @@ pub(super) async fn submit(
     let form = FormState::new(input);
     match service::set_value(&view.caller, &app, row.agent.id, form.get("name"), form.get("value")).await {
         Ok(result) => Ok(flash::redirect_with_undo(&view, &path(&row), &result)),
-        Err(error) => Ok((error.status, render(&view, &app, &row, form.with_errors(&error.message)).await?)
-            .into_response()),
+        Err(error) => {
+            Ok((error.status, render(&view, &app, &row, form.with_errors(&error)).await?).into_response())
+        }
     }
 }

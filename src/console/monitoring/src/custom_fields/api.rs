@@ -3,50 +3,16 @@
 use super::service;
 use axum::extract::{Path, State};
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
-use elpis_api::custom_fields::{
-    CustomField, CustomFieldValue, DefineCustomFieldRequest, SetCustomFieldRequest,
-};
+use elpis_api::common::PageQuery;
+use elpis_api::custom_fields::{CustomFieldValue, SetCustomFieldRequest};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body};
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::lookup::{find_agent, find_agent_for_change};
-use elpis_monitor::custom_field::{DisplayedField, FieldDefinition};
-use elpis_store::custom_fields::{DefineCustomField, DeleteCustomField};
+use elpis_monitor::custom_field::DisplayedField;
 use std::sync::Arc;
-
-pub(super) async fn list(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Query(page): Query<PageQuery>,
-) -> ApiResult {
-    let definitions = caller.store(&app)?.custom_field_definitions().await?;
-    let describe =
-        |one: FieldDefinition| CustomField { name: one.name, field_type: one.field_type.name().to_owned() };
-    Ok(page_response(&definitions.into_iter().map(describe).collect::<Vec<_>>(), page))
-}
-
-pub(super) async fn define(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> ApiResult {
-    let DefineCustomFieldRequest { field_type } = parse_body(&body)?;
-    let command = DefineCustomField::parse(&name, &field_type)?;
-    Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
-}
-
-pub(super) async fn delete(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteCustomField(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
-}
 
 pub(super) async fn show(
     caller: Caller,

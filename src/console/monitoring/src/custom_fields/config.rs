@@ -1,48 +1,13 @@
-//! The `custom_fields` section of configuration files. The values are in each agent's `fields` setting.
+//! Checks the values of custom fields in a configuration file, which are in each agent's `fields` setting.
 
-use elpis_console_core::config::{Exporter, Plan, Section, schema, take_text};
+use elpis_console_core::config::Plan;
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition, new_errors, parse_list};
-use elpis_monitor::setting::FieldType;
-use elpis_store::custom_fields::DefineCustomField;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-const KEY: &str = "custom_fields";
+pub(super) const KEY: &str = "custom_fields";
 /// Maximum number of invalid values that applying a file mentions.
 const MAX_NOTICES: usize = 20;
-
-pub(super) static SECTIONS: &[Section] = &[Section {
-    key: KEY,
-    help: "The types of the agents' custom fields",
-    position: 31,
-    schema: || {
-        schema::named_list([(
-            "type",
-            FieldType::Choice(&CustomFieldType::NAMES),
-            "Type of the field's values",
-        )])
-    },
-    export: |exporter| Box::pin(export(exporter)),
-    plan: |plan, value| Box::pin(std::future::ready(plan_definitions(plan, value))),
-}];
-
-async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
-    let definitions = exporter.store.custom_field_definitions().await?;
-    Ok(definitions.iter().map(|one| json!({ "name": one.name, "type": one.field_type.name() })).collect())
-}
-
-fn plan_definitions(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
-    for (name, mut object) in Plan::named_items(value)? {
-        let subject = format!("custom field {name}");
-        let field_type = take_text(&mut object, "type").unwrap_or_default();
-        let command = Plan::texts(object, &["name", "type"])
-            .and_then(|_| Ok(DefineCustomField::parse(&name, &field_type)?));
-        if let Some(command) = plan.check(&subject, command) {
-            plan.step(&subject, command);
-        }
-    }
-    Ok(())
-}
 
 /// Adds a notice for each invalid value among the planned agents. These are no errors, because an export contains
 /// values that were stored before their field had a type, and every export must be applicable.

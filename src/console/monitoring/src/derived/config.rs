@@ -2,6 +2,7 @@
 //! `agents` section has the modules' other settings.
 
 use super::service::{self, LIST_KEYS};
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_derived::{Formula, Kind};
@@ -43,6 +44,7 @@ macro_rules! section {
             key: $key,
             help: $help,
             position: $position,
+            permissions: (View, EditChecks),
             schema: || section_schema($kind),
             export: |exporter| Box::pin(export(exporter, $kind)),
             plan: |plan, value| Box::pin(plan_section(plan, value, $key, $kind)),

@@ -201,9 +201,7 @@ async fn submit(
         SaveDerived { kind, id, values: submitted_values(&form, kind), expected_version: form.version() };
     Ok(match view.caller.execute(app, &command).await {
         Ok(result) => flash::redirect_after_save(&path(kind, result.output), &result),
-        Err(error) => {
-            (error.status, render(view, kind, id, &form.with_errors(&error.message))).into_response()
-        }
+        Err(error) => (error.status, render(view, kind, id, &form.with_errors(&error))).into_response(),
     })
 }
 

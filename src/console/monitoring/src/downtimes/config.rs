@@ -1,6 +1,7 @@
 //! The `downtimes` section of configuration files. Downtimes have no name, so they are identified by what they
 //! apply to and by their start or, if they recur, their schedule.
 
+use elpis_access::Permission::{ScheduleDowntimes, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::alert::Downtime;
@@ -25,6 +26,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "downtimes",
     help: "Current, future and recurring downtimes",
     position: 60,
+    permissions: (View, ScheduleDowntimes),
     schema: || schema::list(schema::object(KEYS), &["for"]),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_downtimes(plan, value)),

@@ -180,7 +180,7 @@ impl<'a> Editor<'a> {
         let schedule = match missing.iter().find(|(is_missing, _)| *is_missing) {
             Some((_, field)) => Err(format!("complete or correct the {field}")),
             None => command.preview(self.view.now, &self.view.zone).map_err(|error| {
-                form.add_errors(&error.to_string());
+                form.add_errors(error.to_string());
                 error.to_string()
             }),
         };
@@ -229,7 +229,7 @@ impl<'a> Editor<'a> {
         if self.stored.is_none()
             && let Some(id) = self.find_duplicate(&draft).await?
         {
-            form.add_errors(&format!(
+            form.add_errors(format!(
                 "The same downtime is already scheduled as number {id}. Edit or extend that one instead."
             ));
         }
@@ -238,7 +238,7 @@ impl<'a> Editor<'a> {
             match Box::pin(self.save(&draft)).await {
                 Ok(text) => return Ok(flash::redirect_with_text(self.view, "/downtimes", &text)),
                 Err(error) => {
-                    form.add_errors(&error.message);
+                    form.add_errors(&error);
                     status = error.status;
                 }
             }

@@ -21,7 +21,7 @@ use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::incidents::{
     AddAttachment, AddLinks, AddSource, DeleteAttachment, DeleteIncident, DeleteLink, DeleteNote,
-    DeleteSource, IncidentFilter, SetIncident,
+    IncidentFilter, SetIncident,
 };
 use std::sync::Arc;
 
@@ -176,13 +176,4 @@ pub(super) async fn add_source(
     Path(name): Path<String>,
 ) -> ApiResult {
     Ok(json_response(&command_changes(&caller.execute(&app, &AddSource(name)).await?)))
-}
-
-pub(super) async fn delete_source(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &DeleteSource(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
 }

@@ -1,5 +1,6 @@
 //! The `incident_sources` section of configuration files.
 
+use elpis_access::Permission::{EditAlerts, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::StoreError;
@@ -10,6 +11,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "incident_sources",
     help: "The sources that incidents can have",
     position: 61,
+    permissions: (View, EditAlerts),
     schema: || schema::named_list([]),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(async move { plan_sources(plan, value) }),

@@ -199,7 +199,7 @@ pub(super) async fn submit_new(
     match result {
         Ok(id) => Ok(flash::redirect_with_text(&view, &page_url(id), &format!("Opened incident {id}."))),
         Err(error) if error.status.is_client_error() => {
-            let form = FormState::new(values).with_errors(&error.message);
+            let form = FormState::new(values).with_errors(&error);
             Ok((error.status, render_new(&view, &app, &links, form).await?).into_response())
         }
         Err(error) => Err(error.into()),
@@ -264,7 +264,7 @@ pub(super) async fn submit_existing(
     match Box::pin(view.caller.execute(&app, &command)).await {
         Ok(result) => Ok(flash::redirect_after_save(&page_url(id), &result)),
         Err(error) if error.status.is_client_error() => {
-            let form = FormState::new(values).with_errors(&error.message);
+            let form = FormState::new(values).with_errors(&error);
             Ok((error.status, render_existing(&view, &app, id, &form).await?).into_response())
         }
         Err(error) => Err(error.into()),

@@ -15,9 +15,7 @@ use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::upload::read_file;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
-use elpis_store::incidents::{
-    AddAttachment, DeleteAttachment, DeleteIncident, DeleteLink, DeleteNote, MAX_ATTACHMENT_BYTES,
-};
+use elpis_store::incidents::{AddAttachment, DeleteAttachment, DeleteLink, DeleteNote, MAX_ATTACHMENT_BYTES};
 use std::sync::Arc;
 
 type PageResult = Result<Response, ErrorPage>;
@@ -33,7 +31,7 @@ async fn finish(
     match result {
         Ok(_) => Ok(flash::redirect_with(&page_url(id), "added")),
         Err(error) if matches!(error.status, StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE) => {
-            let form = FormState::new(input).with_errors(&error.message);
+            let form = FormState::new(input).with_errors(&error);
             Ok((error.status, Box::pin(detail_page::render(view, app, id, &form)).await?).into_response())
         }
         Err(error) => Err(error.into()),
@@ -130,16 +128,6 @@ pub(super) async fn confirm_detach(
 ) -> PageResult {
     let consequence = "The file is deleted permanently. The timeline will show that you deleted it.";
     confirm(&view, &app, incident, ("attachment", &format!("/attachments/{id}")), consequence).await
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<u32>,
-    _: CsrfForm<EmptyForm>,
-) -> PageResult {
-    view.caller.execute_delete(&app, &DeleteIncident(id)).await?;
-    Ok(flash::redirect_with("/incidents", "deleted"))
 }
 
 pub(super) async fn delete_note(

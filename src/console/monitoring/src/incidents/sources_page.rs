@@ -1,17 +1,16 @@
 //! The page that lists, adds and deletes incident sources.
 
 use super::ADD_SOURCE;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
-use elpis_store::incidents::{AddSource, DeleteSource};
+use elpis_store::incidents::AddSource;
 use maud::html;
 use std::sync::Arc;
 
@@ -56,18 +55,8 @@ pub(super) async fn add(
     match view.caller.execute(&app, &command).await {
         Ok(result) => Ok(flash::redirect_after_save(PAGE, &result)),
         Err(error) if error.status == StatusCode::BAD_REQUEST => {
-            Ok((error.status, render(&view, &app, &form.with_errors(&error.message)).await?).into_response())
+            Ok((error.status, render(&view, &app, &form.with_errors(&error)).await?).into_response())
         }
         Err(error) => Err(error.into()),
     }
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteSource(name)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
 }

@@ -1,5 +1,6 @@
 //! The `module_alerts` section of configuration files: rules that are disabled or on standby for a module.
 
+use elpis_access::Permission::{EditAlerts, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
@@ -19,6 +20,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "module_alerts",
     help: "Rules that are disabled or on standby for single modules",
     position: 55,
+    permissions: (View, EditAlerts),
     schema: || schema::list(schema::object(KEYS), &KEYS.map(|key| key.0)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_modes(plan, value)),

@@ -51,13 +51,7 @@ static BULK_EDIT: LazyLock<BulkEdit<Module>> = LazyLock::new(|| BulkEdit {
     basic: &["module_group", "interval", "warning", "critical", "values_in_a_row", "disabled", "quiet"],
 });
 
-async fn render_page(
-    view: &View,
-    app: &App,
-    id: ModuleId,
-    input: &SettingValues,
-    error: &str,
-) -> Result<Response, ErrorPage> {
+async fn render_page(view: &View, app: &App, id: ModuleId, form: FormState) -> Result<Response, ErrorPage> {
     let row = lookup::find_module(&view.caller.store(app)?, id).await?;
     view.require_in(&SET, row.group)?;
     let consequences = match row.module.is_check() {
@@ -71,7 +65,6 @@ async fn render_page(
         }
     };
     let delete = delete_form(view, &format!("/modules/{id}/delete"), &row.module.name, consequences);
-    let form = FormState::new(input.clone()).with_errors(error);
     let body = html! { (page::page_header(view, &row, "settings")) (settings_form(view, (module_settings(), BASIC_SETTINGS), &row.module, &form, &delete)) };
     Ok(view.render(&format!("{} settings", row.module.name), "Agents", &LiveUpdate::Refresh(0), &body))
 }
@@ -81,7 +74,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, parse_module_path(&id)?, &SettingValues::new(), "").await
+    render_page(&view, &app, parse_module_path(&id)?, FormState::default()).await
 }
 
 pub(crate) async fn submit(
@@ -106,7 +99,8 @@ pub(crate) async fn submit(
     Ok(match Box::pin(save).await {
         Ok(result) => flash::redirect_with_undo(&view, back, &result),
         Err(error) => {
-            (error.status, render_page(&view, &app, id, &values, &error.message).await?).into_response()
+            (error.status, render_page(&view, &app, id, FormState::new(values).with_errors(&error)).await?)
+                .into_response()
         }
     })
 }

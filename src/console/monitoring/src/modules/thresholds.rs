@@ -32,7 +32,7 @@ fn entered_thresholds(form: &FormState) -> SettingValues {
 /// Returns the errors of the entered thresholds, one per line.
 fn validate(module: &Module, form: &FormState) -> String {
     let error = |setting| apply_changes(module_settings(), &mut module.clone(), &[setting].into()).err();
-    entered_thresholds(form).into_iter().filter_map(error).collect::<Vec<_>>().join("\n")
+    entered_thresholds(form).into_iter().filter_map(error).map(String::from).collect::<Vec<_>>().join("\n")
 }
 
 pub(crate) async fn submit(
@@ -44,7 +44,7 @@ pub(crate) async fn submit(
 ) -> Result<Response, ErrorPage> {
     let row = lookup::find_module(&view.caller.store(&app)?, parse_module_path(&id)?).await?;
     let mut form = FormState::new(input);
-    form.add_errors(&validate(&row.module, &form));
+    form.add_errors(validate(&row.module, &form));
     let status = if form.is_preview() {
         StatusCode::OK
     } else if !form.is_valid() {
@@ -65,7 +65,7 @@ pub(crate) async fn submit(
         match view.caller.execute(&app, &SetModules(vec![change])).await {
             Ok(result) => return Ok(flash::redirect_with_undo(&view, &back, &result)),
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 error.status
             }
         }
@@ -81,7 +81,7 @@ pub(super) async fn preview(
     now: i64,
 ) -> Result<Markup, ApiError> {
     let (entered, errors) = (entered_thresholds(form), validate(&row.module, form));
-    form.add_errors(&errors);
+    form.add_errors(errors.as_str());
     if entered.is_empty() || !errors.is_empty() {
         // A live preview replaces only this region, so the errors at the fields are not shown yet.
         return Ok(

@@ -1,5 +1,6 @@
 //! The `on_call_overrides` section of configuration files. The rotations themselves are channels.
 
+use elpis_access::Permission::{EditAlerts, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
@@ -19,6 +20,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "on_call_overrides",
     help: "Current and future overrides of on-call rotations; where they overlap, the later one applies",
     position: 42,
+    permissions: (View, EditAlerts),
     schema: || schema::list(schema::object(KEYS), &KEYS.map(|key| key.0)),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_overrides(plan, value)),

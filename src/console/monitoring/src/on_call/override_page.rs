@@ -8,7 +8,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, preview_button, preview_region};
@@ -16,7 +15,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_monitor::time::{format_time, zone_name};
-use elpis_store::{AddOverride, DeleteOverride, NotificationChannel};
+use elpis_store::{AddOverride, NotificationChannel};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -54,7 +53,7 @@ pub(super) async fn submit(
                 return Ok(flash::redirect_with_text(&view, "/on-call", &text));
             }
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }
@@ -168,14 +167,4 @@ pub(super) async fn confirm_deletion(
         }
     };
     Ok(view.render("Delete override", "Settings", &LiveUpdate::Refresh(0), &body))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<u32>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteOverride(id)).await?;
-    Ok(flash::redirect_with("/on-call", "deleted"))
 }

@@ -85,7 +85,7 @@ pub(super) async fn submit(
             }
             Ok(saved) => return Ok(flash::redirect_after_save("/on-call", &saved)),
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

@@ -1,5 +1,6 @@
 //! The `saved_graphs` section of configuration files, which refers to modules by name.
 
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::setting::FieldType;
@@ -21,6 +22,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "saved_graphs",
     help: "Saved graphs",
     position: 62,
+    permissions: (View, EditChecks),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_graphs(plan, value)),

@@ -175,7 +175,7 @@ async fn submit(
         match view.caller.execute(app, &command).await {
             Ok(result) => return Ok(flash::redirect_after_save(&path(result.output), &result)),
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

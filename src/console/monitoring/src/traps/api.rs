@@ -1,12 +1,13 @@
 //! API handlers for traps and their configuration.
 
-use super::object::{self, TrapObject};
+use super::object::TrapObject;
+use super::resource::Objects;
 use super::{servers, service};
 use crate::alerts::api::{readable_settings, save};
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::alerts::SaveOptions;
-use elpis_api::common::{ChangesWithNotice, Deleted, PageQuery};
+use elpis_api::common::{ChangesWithNotice, PageQuery};
 use elpis_api::traps::{self, ChangedTraps, TrapSettings};
 use elpis_console_collection::mibs;
 use elpis_console_core::app::App;
@@ -19,6 +20,7 @@ use elpis_console_core::http::paging::{page_response, with_total};
 use elpis_console_core::http::query::Query;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::lookup;
+use elpis_console_core::resource::find;
 use elpis_monitor::trap::TRAP_RECEIVER_SETTINGS;
 use elpis_store::traps::{DeleteTraps, SetTrapReceiver, TrapCount, TrapQuery};
 use std::sync::Arc;
@@ -82,22 +84,6 @@ pub(super) async fn delete(
     Ok(json_response(&ChangedTraps { changed: deleted.output }))
 }
 
-pub(super) async fn list_objects<T: TrapObject>(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Query(page): Query<PageQuery>,
-) -> ApiResult {
-    let entries = T::load(&caller.store(&app)?).await?;
-    let describe = |entry: object::Entry<T>| {
-        T::response(
-            entry.object.name().to_owned(),
-            readable_settings(&entry.object, T::settings()),
-            entry.warnings,
-        )
-    };
-    Ok(page_response(&entries.into_iter().map(describe).collect::<Vec<_>>(), page))
-}
-
 pub(super) async fn put_object<T: TrapObject>(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -107,17 +93,16 @@ pub(super) async fn put_object<T: TrapObject>(
 ) -> ApiResult {
     let (command, is_dry_run) = (T::put(name.clone(), parse_settings(&parse_body(&body)?)?), options.dry_run);
     let changes = Box::pin(save(&caller, &app, command, options)).await?;
-    let notice = if is_dry_run { None } else { object::notice_after_save::<T>(&caller, &app, &name).await };
+    let notice = if is_dry_run { None } else { notice_after_save::<T>(&caller, &app, &name).await };
     Ok(json_response(&ChangesWithNotice { changes, notice }))
 }
 
-pub(super) async fn delete_object<T: TrapObject>(
-    caller: Caller,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> ApiResult {
-    caller.execute_delete(&app, &T::delete(name.clone())).await?;
-    Ok(json_response(&Deleted { deleted: name }))
+/// Returns the warnings about an object that has just been saved. It cannot fail, because the change is committed.
+async fn notice_after_save<T: TrapObject>(caller: &Caller, app: &App, name: &str) -> Option<String> {
+    match find::<Objects<T>>(caller, app, name).await {
+        Ok(entry) => Some(entry.warnings.join("\n")).filter(|notice| !notice.is_empty()),
+        Err(error) => Some(format!("It was saved, but could not be checked for mistakes: {}", error.message)),
+    }
 }
 
 pub(super) async fn show_settings(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {

@@ -49,7 +49,7 @@ async fn parse_filters(
     let mut form = FormState::new(params);
     let (agent, from, to) = events::page::parse_agent_and_times(view, store, &mut form).await?;
     let parsed = service::parse_filters(index, query.get("source"), query.get("oid"), query.get("status"));
-    let parsed = parsed.map_err(|errors| form.add_errors(&errors)).unwrap_or_default();
+    let parsed = parsed.map_err(|errors| form.add_errors(errors)).unwrap_or_default();
     let (agent, search) = (agent.map(|agent| agent.id), query.search().to_owned());
     Ok(Filters { query, form, selection: TrapQuery { agent, search, from, to, ..parsed } })
 }

@@ -1,13 +1,11 @@
-//! What trap rules, filters and SNMPv3 users have in common, so that they share their handlers and pages.
+//! What distinguishes trap rules, filters and SNMPv3 users.
 
 use super::prefill;
 use crate::alerts::service::is_same_name;
-use elpis_api::traps::{self, Trap};
+use elpis_api::traps::Trap;
 use elpis_console_collection::mibs;
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::http::operation::Operation;
+use elpis_console_core::resource::{Description, Operations, Resource, Routes};
 use elpis_mib::{MibIndex, is_name};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
@@ -18,27 +16,7 @@ use elpis_monitor::trap::{
 use elpis_store::traps::{
     DeleteTrapFilter, DeleteTrapRule, DeleteTrapUser, PutTrapFilter, PutTrapRule, PutTrapUser, TrapRuleRow,
 };
-use elpis_store::{Command, ScopedStore, Upsert};
-use serde::Serialize;
-
-/// The operations and texts of one type of object.
-pub(super) struct ObjectType {
-    pub(super) noun: &'static str,
-    /// The path of its list.
-    pub(super) path: &'static str,
-    pub(super) title: &'static str,
-    pub(super) list: &'static Operation,
-    pub(super) set: &'static Operation,
-    /// What such an object does.
-    pub(super) purpose: &'static str,
-    pub(super) name_hint: &'static str,
-    /// What deleting one causes.
-    pub(super) deletion: &'static str,
-    /// The settings that its list shows.
-    pub(super) columns: &'static [&'static str],
-    /// The settings that its form folds away.
-    pub(super) advanced: &'static [&'static str],
-}
+use elpis_store::{AnyCommand, ScopedStore, Upsert};
 
 /// A stored object, with the reasons why it may not work as intended.
 pub(super) struct Entry<T> {
@@ -46,30 +24,29 @@ pub(super) struct Entry<T> {
     pub(super) warnings: Vec<String>,
 }
 
-/// A named part of the trap configuration.
+/// A named part of the trap configuration. Most items are those of [`Resource`](elpis_console_core::resource::Resource).
 pub(super) trait TrapObject: Clone + Default + Send + Sync + 'static {
-    type Put: Upsert<Output = u32> + Send + 'static;
-    type Delete: Command<Output = ()> + Send;
-    type Response: Serialize;
-
-    fn object_type() -> &'static ObjectType;
-
-    fn settings() -> &'static [Setting<Self>];
+    const DESCRIPTION: Description;
+    const OPERATIONS: Operations;
+    const ROUTES: Routes;
+    const SETTINGS: &'static [Setting<Self>];
+    /// The settings that its list shows.
+    const COLUMNS: &[&str];
+    /// The settings that its form folds away.
+    const ADVANCED: &[&str] = &[];
 
     fn name(&self) -> &str;
 
-    fn has_name(&self, name: &str) -> bool {
-        is_same_name(self.name(), name)
+    fn is_same(a: &str, b: &str) -> bool {
+        is_same_name(a, b)
     }
 
     /// Reads all objects, sorted by name.
     fn load(store: &ScopedStore) -> impl Future<Output = Result<Vec<Entry<Self>>, ApiError>> + Send;
 
-    fn put(name: String, values: SettingValues) -> Self::Put;
+    fn put(name: String, values: SettingValues) -> impl Upsert + Send + 'static;
 
-    fn delete(name: String) -> Self::Delete;
-
-    fn response(name: String, settings: SettingValues, warnings: Vec<String>) -> Self::Response;
+    fn delete(name: String) -> AnyCommand;
 
     /// Returns the name and settings of a new object for traps like this one.
     fn prefill(_: &Trap) -> SettingValues {
@@ -77,52 +54,45 @@ pub(super) trait TrapObject: Clone + Default + Send + Sync + 'static {
     }
 }
 
-/// Implements the items of [`TrapObject`] that differ only in their types.
+/// Implements the items of [`TrapObject`] that differ only in their names.
 macro_rules! common_items {
-    ($type:ident, $settings:ident, $put:ident, $delete:ident, $response:ident) => {
-        type Put = $put;
-        type Delete = $delete;
-        type Response = traps::$response;
-
-        fn object_type() -> &'static ObjectType {
-            &$type
-        }
-
-        fn settings() -> &'static [Setting<Self>] {
-            $settings
-        }
+    ($path:literal, $settings:ident, $list:ident, $set:ident, $remove:ident, $put:ident, $delete:ident) => {
+        const OPERATIONS: Operations =
+            Operations { list: &super::$list, add: &super::$set, set: &super::$set, delete: &super::$remove };
+        const ROUTES: Routes =
+            Routes::new($path, concat!($path, "/edit"), concat!($path, "/edit"), concat!($path, "/delete"));
+        const SETTINGS: &'static [Setting<Self>] = $settings;
 
         fn name(&self) -> &str {
             &self.name
         }
 
-        fn put(name: String, values: SettingValues) -> $put {
+        fn put(name: String, values: SettingValues) -> impl Upsert + Send + 'static {
             // Requests are parsed into the released keys, such as `tell`, which trap settings have never had.
             let values = values.into_iter().map(|(key, value)| (current_name(&key).to_owned(), value));
             $put { name, values: values.collect() }
         }
 
-        fn delete(name: String) -> $delete {
-            $delete(name)
-        }
-
-        fn response(name: String, settings: SettingValues, warnings: Vec<String>) -> Self::Response {
-            traps::$response { name, warnings, settings }
+        fn delete(name: String) -> AnyCommand {
+            $delete(name).into()
         }
     };
 }
 
-pub(super) static RULES: ObjectType = ObjectType {
-    noun: "trap rule",
-    path: "/trap-rules",
-    title: "Trap rules",
-    list: &super::LIST_RULES,
-    set: &super::SET_RULE,
-    purpose: "A trap rule raises an alert for matching traps, and clears it at another trap or after a time.",
-    name_hint: "The alert's module is named “Trap: NAME”. The name cannot be changed later.",
-    deletion: "Its open alerts will be cleared. The stored traps remain.",
-    columns: &["oid", "source", "severity", "clear_oid", "notify"],
-    advanced: &[
+const fn description(noun: &'static str, title: &'static str) -> Description {
+    let (saved, nav_entry) = ("Saved. It takes effect within seconds.", (super::tabs::NAV_ENTRY, "/traps"));
+    Description { saved, nav_entry, ..Description::new(noun, title) }
+}
+
+impl TrapObject for TrapRule {
+    const DESCRIPTION: Description = Description {
+        purpose: "A trap rule raises an alert for matching traps, and clears it at another trap or after a time.",
+        name_hint: "The alert's module is named “Trap: NAME”. The name cannot be changed later.",
+        deletion: "Its open alerts will be cleared. The stored traps remain.",
+        ..description("trap rule", "Trap rules")
+    };
+    const COLUMNS: &[&str] = &["oid", "source", "severity", "clear_oid", "notify"];
+    const ADVANCED: &[&str] = &[
         "trap_type",
         "clear_variables",
         "min_traps",
@@ -131,37 +101,9 @@ pub(super) static RULES: ObjectType = ObjectType {
         "position",
         "text",
         "description",
-    ],
-};
+    ];
 
-pub(super) static FILTERS: ObjectType = ObjectType {
-    noun: "trap filter",
-    path: "/trap-filters",
-    title: "Trap filters",
-    list: &super::LIST_FILTERS,
-    set: &super::SET_FILTER,
-    purpose: "A trap filter discards matching traps on arrival. They are not stored, and raise or clear no alert.",
-    name_hint: "It cannot be changed later.",
-    deletion: "Matching traps will be stored again. If it belongs to a filter set, the rest of the set will discard more.",
-    columns: &["pattern", "set", "description"],
-    advanced: &[],
-};
-
-pub(super) static USERS: ObjectType = ObjectType {
-    noun: "SNMPv3 user",
-    path: "/trap-users",
-    title: "SNMPv3 users",
-    list: &super::LIST_USERS,
-    set: &super::SET_USER,
-    purpose: "SNMPv3 traps and informs are accepted only from these users.",
-    name_hint: "The security name that the devices send. It is case-sensitive and cannot be changed later.",
-    deletion: "Traps from this user will be rejected. Its passwords will be deleted permanently.",
-    columns: &["auth_protocol", "priv_protocol"],
-    advanced: &[],
-};
-
-impl TrapObject for TrapRule {
-    common_items!(RULES, TRAP_RULE_SETTINGS, PutTrapRule, DeleteTrapRule, TrapRule);
+    common_items! { "/trap-rules", TRAP_RULE_SETTINGS, LIST_RULES, SET_RULE, DELETE_RULE, PutTrapRule, DeleteTrapRule }
 
     async fn load(store: &ScopedStore) -> Result<Vec<Entry<Self>>, ApiError> {
         let rows = store.trap_rules().await?;
@@ -194,7 +136,14 @@ fn rule_warnings(TrapRuleRow { rule, notified_by }: &TrapRuleRow, index: &MibInd
 }
 
 impl TrapObject for TrapFilter {
-    common_items!(FILTERS, TRAP_FILTER_SETTINGS, PutTrapFilter, DeleteTrapFilter, TrapFilter);
+    const DESCRIPTION: Description = Description {
+        purpose: "A trap filter discards matching traps on arrival. They are not stored, and raise or clear no alert.",
+        deletion: "Matching traps will be stored again. If it belongs to a filter set, the rest of the set will discard more.",
+        ..description("trap filter", "Trap filters")
+    };
+    const COLUMNS: &[&str] = &["pattern", "set", "description"];
+
+    common_items! { "/trap-filters", TRAP_FILTER_SETTINGS, LIST_FILTERS, SET_FILTER, DELETE_FILTER, PutTrapFilter, DeleteTrapFilter }
 
     async fn load(store: &ScopedStore) -> Result<Vec<Entry<Self>>, ApiError> {
         Ok(store
@@ -211,10 +160,18 @@ impl TrapObject for TrapFilter {
 }
 
 impl TrapObject for TrapUser {
-    common_items!(USERS, TRAP_USER_SETTINGS, PutTrapUser, DeleteTrapUser, TrapUser);
+    const DESCRIPTION: Description = Description {
+        purpose: "SNMPv3 traps and informs are accepted only from these users.",
+        name_hint: "The security name that the devices send. It is case-sensitive and cannot be changed later.",
+        deletion: "Traps from this user will be rejected. Its passwords will be deleted permanently.",
+        ..description("SNMPv3 user", "SNMPv3 users")
+    };
+    const COLUMNS: &[&str] = &["auth_protocol", "priv_protocol"];
 
-    fn has_name(&self, name: &str) -> bool {
-        self.name == name.trim()
+    common_items! { "/trap-users", TRAP_USER_SETTINGS, LIST_USERS, SET_USER, DELETE_USER, PutTrapUser, DeleteTrapUser }
+
+    fn is_same(a: &str, b: &str) -> bool {
+        a.trim() == b.trim()
     }
 
     async fn load(store: &ScopedStore) -> Result<Vec<Entry<Self>>, ApiError> {
@@ -227,27 +184,5 @@ impl TrapObject for TrapUser {
             }
         };
         Ok(store.trap_users().await?.into_iter().map(entry).collect())
-    }
-}
-
-pub(super) async fn find<T: TrapObject>(
-    caller: &Caller,
-    app: &App,
-    name: &str,
-) -> Result<Entry<T>, ApiError> {
-    let entries = T::load(&caller.store(app)?).await?;
-    let missing = || ApiError::not_found(format!("there is no {} {name:?}", T::object_type().noun));
-    entries.into_iter().find(|entry| entry.object.has_name(name)).ok_or_else(missing)
-}
-
-/// Returns the warnings about an object that has just been saved. It cannot fail, because the change is committed.
-pub(super) async fn notice_after_save<T: TrapObject>(
-    caller: &Caller,
-    app: &App,
-    name: &str,
-) -> Option<String> {
-    match find::<T>(caller, app, name).await {
-        Ok(entry) => Some(entry.warnings.join("\n")).filter(|notice| !notice.is_empty()),
-        Err(error) => Some(format!("It was saved, but could not be checked for mistakes: {}", error.message)),
     }
 }

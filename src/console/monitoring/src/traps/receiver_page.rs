@@ -13,6 +13,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
 use elpis_monitor::SettingValues;
 use elpis_monitor::trap::TRAP_RECEIVER_SETTINGS;
+use elpis_store::AnyCommand;
 use elpis_store::traps::SetTrapReceiver;
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -125,11 +126,12 @@ pub(super) async fn save_settings(
     State(app): State<Arc<App>>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let (values, _) = form::changed_values(&input);
-    Ok(match view.caller.execute(&app, &SetTrapReceiver(values.clone())).await {
+    let (values, expected) = form::changed_values(&input);
+    let command = AnyCommand::new(SetTrapReceiver(values.clone())).expecting(expected);
+    Ok(match view.caller.execute(&app, &command).await {
         Ok(result) => flash::redirect_after_save(SETTINGS_PATH, &result),
         Err(error) => {
-            let mut form = FormState::new(values).with_errors(&error.message);
+            let mut form = FormState::new(values).with_errors(&error);
             form.discard_secrets(&["communities"]);
             (error.status, render_settings(&view, &app, &form).await?).into_response()
         }

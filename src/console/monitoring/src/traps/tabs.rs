@@ -1,7 +1,6 @@
 //! The tabs that link the trap pages.
 
-use super::object::{FILTERS, RULES, USERS};
-use super::{LIST_SERVERS, SHOW_SETTINGS};
+use super::{LIST_FILTERS, LIST_RULES, LIST_SERVERS, LIST_USERS, SHOW_SETTINGS};
 use elpis_console_core::ui::layout::View;
 use maud::{Markup, html};
 
@@ -11,9 +10,9 @@ pub(super) const NAV_ENTRY: &str = "Traps";
 /// Renders the tabs that the user may open. `current` is the path of the selected one.
 pub(super) fn render(view: &View, current: &str) -> Markup {
     let others = [
-        (RULES.path, "Rules", RULES.list),
-        (FILTERS.path, "Filters", FILTERS.list),
-        (USERS.path, "SNMPv3 users", USERS.list),
+        ("/trap-rules", "Rules", &LIST_RULES),
+        ("/trap-filters", "Filters", &LIST_FILTERS),
+        ("/trap-users", "SNMPv3 users", &LIST_USERS),
         ("/trap-servers", "Servers", &LIST_SERVERS),
         ("/trap-settings", "Settings", &SHOW_SETTINGS),
     ];

@@ -1,6 +1,7 @@
 //! The `remote_targets` and `remote_recording` sections of configuration files. Pinned host keys are not part of them.
 
 use super::service;
+use elpis_access::Permission::ManageRemoteAccess;
 use elpis_console_core::config::schema::{self, Key};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, take_text};
 use elpis_console_core::http::error::ApiError;
@@ -29,6 +30,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "remote_targets",
         help: "The addresses to which remote sessions may connect",
         position: 35,
+        permissions: (ManageRemoteAccess, ManageRemoteAccess),
         schema: || {
             let keys = TARGET_KEYS.into_iter().chain(schema::keys(TARGET_SETTINGS));
             schema::list(schema::object(keys), &["agent", "protocol"])
@@ -40,6 +42,7 @@ pub(super) static SECTIONS: &[Section] = &[
         key: "remote_recording",
         help: "The groups whose terminal sessions are recorded",
         position: 36,
+        permissions: (ManageRemoteAccess, ManageRemoteAccess),
         schema: || schema::list(schema::object(RECORDING_KEYS), &["group", "enabled"]),
         export: |exporter| Box::pin(export_recording(exporter)),
         plan: |plan, value| Box::pin(std::future::ready(plan_recording(plan, value))),

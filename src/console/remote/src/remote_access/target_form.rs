@@ -251,7 +251,7 @@ pub(super) async fn submit(
             Ok(result) => return Ok(flash::redirect_after_save(&subject.connect_tab(), &result)),
             Err(error) => {
                 status = error.status;
-                form.add_errors(&error.message);
+                form.add_errors(&error);
             }
         }
     }

@@ -127,7 +127,7 @@ pub(super) async fn submit(
             &result,
         )),
         Err(error) => {
-            let form = form.with_errors(&error.message);
+            let form = form.with_errors(&error);
             let page = connect_page::render_with_teamviewer_form(&view, &app, &row, form).await?;
             Ok((error.status, page).into_response())
         }

@@ -1,6 +1,7 @@
 //! The `dashboards` section of configuration files.
 
 use super::service;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
@@ -26,6 +27,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "dashboards",
     help: "Dashboards",
     position: 66,
+    permissions: (View, EditChecks),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_dashboards(plan, value)),

@@ -142,8 +142,7 @@ async fn submit(
     match view.caller.execute(app, &command).await {
         Ok(result) => Ok(flash::redirect_after_save(&edit_path(result.output), &result)),
         Err(error) => {
-            let page =
-                Box::pin(render_settings(view, app, dashboard, form.with_errors(&error.message))).await?;
+            let page = Box::pin(render_settings(view, app, dashboard, form.with_errors(&error))).await?;
             Ok((error.status, page).into_response())
         }
     }

@@ -80,7 +80,7 @@ async fn submit(
     match result {
         Ok(result) => Ok(flash::redirect_after_save(&edit_path(id), &result)),
         Err(error) => {
-            let form = FormState::new(input).with_errors(&error.message);
+            let form = FormState::new(input).with_errors(&error);
             Ok((error.status, Box::pin(render(view, app, dashboard, widget, form)).await?).into_response())
         }
     }

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use elpis_api::common::{Deleted, PageQuery};
+use elpis_api::common::PageQuery;
 use elpis_api::maps::{Map, MapBackground, MapItem, MapItemRequest, NetworkMapAgent, SaveMapRequest};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -15,7 +15,7 @@ use elpis_console_core::http::json::{ApiResult, command_changes, json_response, 
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_monitor::SettingValues;
-use elpis_store::maps::{self, DeleteMap, Image, Item, ItemEdit, MapKey, SaveMap};
+use elpis_store::maps::{self, Image, Item, ItemEdit, MapKey, SaveMap};
 use std::sync::Arc;
 
 fn describe(map: &maps::Map, statuses: &Statuses) -> Map {
@@ -119,11 +119,6 @@ pub(super) async fn set(
     body: Bytes,
 ) -> ApiResult {
     save(&caller, &app, parse_map(MapKey::Id(id), &body)?).await
-}
-
-pub(super) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<u32>) -> ApiResult {
-    caller.execute_delete(&app, &DeleteMap(id)).await?;
-    Ok(json_response(&Deleted { deleted: id.to_string() }))
 }
 
 pub(super) async fn add_item(

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_api::config::ConfigExport;
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
@@ -38,6 +39,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "maps",
     help: "Custom maps",
     position: 66,
+    permissions: (View, EditChecks),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(async move { plan_maps(plan, value) }),

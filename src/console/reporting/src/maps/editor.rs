@@ -150,7 +150,7 @@ pub(super) async fn add_item(
     match result {
         Ok(result) => Ok(flash::redirect_after_save(&editor_url(id), &result)),
         Err(error) => {
-            let form = form.with_errors(&error.message);
+            let form = form.with_errors(&error);
             Ok((error.status, Box::pin(render(&view, &app, id, &form)).await?).into_response())
         }
     }
@@ -209,8 +209,9 @@ pub(super) async fn set_item(
     let edit = ItemEdit::Set(item.id, values_of(&form, fields_of(item.kind.name())));
     match service::save(&view.caller, &app, &SaveMap::edit_items(id, edit)).await {
         Ok(result) => Ok(flash::redirect_after_save(&editor_url(id), &result)),
-        Err(error) => Ok((error.status, render_item(&view, &map, item, &form.with_errors(&error.message))?)
-            .into_response()),
+        Err(error) => {
+            Ok((error.status, render_item(&view, &map, item, &form.with_errors(&error))?).into_response())
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::upload::read_file;
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
-use elpis_store::maps::{DEFAULT_SIZE, DeleteMap, Image, MAX_IMAGE_BYTES, Map, MapKey, SaveMap};
+use elpis_store::maps::{DEFAULT_SIZE, Image, MAX_IMAGE_BYTES, Map, MapKey, SaveMap};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ async fn submit(view: &View, app: &App, id: Option<u32>, settings: SettingValues
         Ok(result) if id.is_some() => Ok(flash::redirect_after_save(&page_url(result.output), &result)),
         Ok(result) => Ok(flash::redirect_with(&format!("{}/edit", page_url(result.output)), "added")),
         Err(error) => {
-            let form = FormState::new(command.settings).with_errors(&error.message);
+            let form = FormState::new(command.settings).with_errors(&error);
             Ok((error.status, Box::pin(render(view, app, id, form, FormState::default())).await?)
                 .into_response())
         }
@@ -147,7 +147,7 @@ pub(super) async fn upload(
             Ok(flash::redirect_after_save(&page_url(id), &result))
         }
         Err(error) => {
-            let upload = FormState::default().with_errors(&error.message);
+            let upload = FormState::default().with_errors(&error);
             Ok((error.status, Box::pin(render(&view, &app, Some(id), FormState::default(), upload)).await?)
                 .into_response())
         }
@@ -179,14 +179,4 @@ pub(super) async fn confirm_deletion(
         back: &page_url(id),
     };
     Ok(dialog.render(&view, NAV_ENTRY))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<u32>,
-    _: CsrfForm<EmptyForm>,
-) -> PageResult {
-    view.caller.execute_delete(&app, &DeleteMap(id)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
 }

@@ -1,6 +1,7 @@
 //! The `report_schedules` section of configuration files.
 
 use super::service;
+use elpis_access::Permission::EditAlerts;
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::setting::FieldType;
@@ -28,6 +29,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     help: "Reports that are sent by email",
     // After the reports and the users.
     position: 72,
+    permissions: (EditAlerts, EditAlerts),
     schema: || schema::list(schema::object(KEYS), &["name", "owner"]),
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_schedules(plan, value)),

@@ -80,8 +80,7 @@ async fn save(view: &View, app: &App, id: Option<u32>, input: SettingValues) -> 
     match view.caller.execute(app, &service::save_command(app, &view.caller, id, values)).await {
         Ok(saved) => Ok(flash::redirect_after_save(&page_url(saved.output), &saved)),
         Err(error) => {
-            Ok((error.status, render(view, app, id, &form.with_errors(&error.message)).await?)
-                .into_response())
+            Ok((error.status, render(view, app, id, &form.with_errors(&error)).await?).into_response())
         }
     }
 }

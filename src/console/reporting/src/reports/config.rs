@@ -2,6 +2,7 @@
 
 use super::definition::SETTINGS;
 use super::service;
+use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::item_input::to_text;
@@ -22,6 +23,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
     key: "reports",
     help: "Custom reports",
     position: 66,
+    permissions: (View, EditChecks),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),
     plan: |plan, value| Box::pin(plan_reports(plan, value)),

@@ -158,7 +158,7 @@ async fn submit(
     match result {
         Ok(result) => Ok(flash::redirect_after_save(&edit_path(result.output), &result)),
         Err(error) => {
-            let page = Box::pin(render_settings(view, app, report, form.with_errors(&error.message))).await?;
+            let page = Box::pin(render_settings(view, app, report, form.with_errors(&error))).await?;
             Ok((error.status, page).into_response())
         }
     }

@@ -127,7 +127,7 @@ async fn submit(
         (Ok(result), None) => Ok(flash::redirect_after_save(&edit_path(id), &result)),
         (Err(error), Some(_)) => Err(error.into()),
         (Err(error), None) => {
-            let form = FormState::new(input).with_errors(&error.message);
+            let form = FormState::new(input).with_errors(&error);
             Ok((error.status, Box::pin(render(view, app, report, item, form)).await?).into_response())
         }
     }

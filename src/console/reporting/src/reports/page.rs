@@ -128,7 +128,7 @@ pub(super) async fn show(
         Ok(loaded) => (StatusCode::OK, report_html::render(&loaded, |_, _| html! {})),
         Err(error) if error.status.is_server_error() => return Err(error.into()),
         Err(error) => {
-            form.add_errors(&error.message);
+            form.add_errors(&error);
             (
                 error.status,
                 html! { div.note.bad role="alert" { strong { "No report. " } (with_code(&error.message)) } },

@@ -154,7 +154,7 @@ async fn submit(
         Ok(created) => created,
         Err(error) => {
             let query = ListQuery::new(&share_path(object), SettingValues::new())?;
-            let page = Box::pin(render(view, app, object, &query, form.with_errors(&error.message))).await?;
+            let page = Box::pin(render(view, app, object, &query, form.with_errors(&error))).await?;
             return Ok(error.annotate((error.status, page).into_response()));
         }
     };

@@ -79,7 +79,7 @@ pub(crate) async fn submit(
             flash::redirect_with_text(&view, "/settings/config", &text)
         }
         Ok(preview) => render(&view, &form, Some(&preview)),
-        Err(error) => (error.status, render(&view, &form.with_errors(&error.message), None)).into_response(),
+        Err(error) => (error.status, render(&view, &form.with_errors(&error), None)).into_response(),
     }
 }
 

@@ -194,7 +194,7 @@ fn partly_applied(error: ApiError, committed: &[AuditChange]) -> ApiError {
         "{}. The file was applied in part ({count} changed); apply it again once this is fixed",
         error.message
     );
-    ApiError { message, ..error }
+    ApiError { message, invalid: None, ..error }
 }
 
 #[cfg(test)]

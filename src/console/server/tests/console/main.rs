@@ -61,6 +61,7 @@ mod remote_cli;
 mod remote_sessions;
 mod report_schedules;
 mod reports;
+mod resources;
 mod retention;
 mod roles;
 mod saved_graphs;

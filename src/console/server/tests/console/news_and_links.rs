@@ -47,10 +47,11 @@ async fn news_is_shown_as_text_until_it_expires() {
     assert_eq!(ok(&world, "POST", "config", export).await["objects"], json!([]));
     let page = admin.get("/settings/news/2/edit").await.text;
     assert_contains(&page, &["value=\"Patching\""]);
-    let form = format!("csrf={csrf}&was.version={}", input_value(&page, "was.version"));
+    let form =
+        format!("csrf={csrf}&was.title=Patching&expires=&was.expires={}", input_value(&page, "was.expires"));
     assert_eq!(admin.post("/settings/news/2/edit", &format!("{form}&title=Patched")).await.status, 303);
     let outdated = admin.post("/settings/news/2/edit", &format!("{form}&title=Late")).await;
-    assert_contains(&outdated.text, &["Somebody else has changed this news item", "value=\"Late\""]);
+    assert_contains(&outdated.text, &["changed in the meantime", "value=\"Late\""]);
     assert_eq!(admin.post("/settings/news/1/delete", &format!("csrf={csrf}")).await.status, 303);
     let page = viewer.get("/").await.text;
     assert!(page.contains("Patched") && !page.contains("Move"), "{page}");
@@ -95,7 +96,7 @@ async fn only_web_links_reach_the_menu_and_pages_do_not_wait_for_them() {
 
     // While the table is locked, every query for the links blocks.
     let _lock = world.db.lock_table("tlink").await.unwrap();
-    world.db.reconfigure("DO 0").await.unwrap();
+    ok(&world, "POST", "groups", json!({ "name": "A change that wakes the task" })).await;
     let is_blocked = "SELECT 1 FROM information_schema.processlist WHERE db=DATABASE() AND state LIKE 'Waiting for table%'";
     crate::support::console_process::wait_until("a blocked read of the links", async || {
         !world.db.rows(is_blocked).await.unwrap().is_empty()

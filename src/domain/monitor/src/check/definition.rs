@@ -81,7 +81,7 @@ pub(super) fn apply_arguments(module: &mut Module, arguments: &[&str]) -> Result
         };
         values.insert(name.to_owned(), value);
     }
-    apply_changes(module_settings(), module, &values).map(drop)
+    apply_changes(module_settings(), module, &values).map(drop).map_err(String::from)
 }
 
 pub(super) fn invalid<T>(text: impl Into<String>) -> Result<T, String> {

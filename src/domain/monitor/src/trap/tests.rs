@@ -29,7 +29,7 @@ impl OidNames for Names {
 fn configure<T: Default>(settings: &'static [Setting<T>], list: &[(&str, &str)]) -> Result<T, String> {
     let values = list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let mut object = T::default();
-    apply_changes(settings, &mut object, &values).map(|_| object)
+    apply_changes(settings, &mut object, &values).map(|_| object).map_err(String::from)
 }
 
 fn rule(id: u32, list: &[(&str, &str)]) -> TrapRule {

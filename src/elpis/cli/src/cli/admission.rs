@@ -5,8 +5,6 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdmissionCommand {
-    /// List the agents that wait for approval, and those that were rejected
-    Pending(PageOptions),
     /// Approve pending agents, which creates them and processes their held reports
     ///
     /// Example: `elpis agent approve web-1 web-2 --group Web`
@@ -56,13 +54,6 @@ pub(crate) enum AdmissionCommand {
         /// A whole number of hours up to 7d, including the current hour [default: 24h]
         #[arg(long, value_name = "DURATION")]
         period: Option<String>,
-    },
-    /// List the changes of an agent's reported address, newest first
-    Addresses {
-        /// Agent name, alias, or id:12
-        agent: String,
-        #[command(flatten)]
-        page: PageOptions,
     },
 }
 

@@ -63,16 +63,6 @@ pub(crate) enum RemoteConfigCommand {
         #[arg(id = "number", value_name = "VERSION")]
         version: u32,
     },
-    /// Serve the configuration again
-    Enable {
-        /// Agent name, alias, or ID such as id:12
-        agent: String,
-    },
-    /// Stop serving the configuration; its versions remain
-    Disable {
-        /// Agent name, alias, or ID such as id:12
-        agent: String,
-    },
     /// Save the file that a Pandora FMS agent has uploaded as a new version
     Approve {
         /// Agent name, alias, or ID such as id:12
@@ -92,8 +82,6 @@ pub(crate) struct CollectionFileName {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectionCommand {
-    /// List the files of all collections
-    List(PageOptions),
     /// Add a file to a new or existing collection, or replace one
     Upload {
         /// Name of the collection

@@ -100,8 +100,6 @@ pub(crate) enum AlertRule {
         #[command(flatten)]
         settings: Settings<PutRule>,
     },
-    /// Delete a rule
-    Delete { name: String },
 }
 
 #[derive(Debug, Subcommand)]
@@ -119,8 +117,6 @@ pub(crate) enum AlertCompound {
         #[command(flatten)]
         settings: Settings<PutCompound>,
     },
-    /// Delete a compound alert and its module
-    Delete { name: String },
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,7 +1,5 @@
 //! The subcommands of `elpis audit` that concern the log's integrity.
 
-use super::Settings;
-use super::settings::SetAuditStream;
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
@@ -25,13 +23,6 @@ pub(crate) enum AuditIntegrityCommand {
 pub(crate) enum AuditStreamCommand {
     /// Show the server and whether streaming works
     Show,
-    /// Change the server or the certificates
-    ///
-    /// Example: `elpis audit stream set --server logs.example.org --ca-file ca.pem`
-    Set {
-        #[command(flatten)]
-        settings: Settings<SetAuditStream>,
-    },
     /// Send a test message to the server
     Test,
 }

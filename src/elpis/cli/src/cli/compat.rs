@@ -38,7 +38,7 @@ pub(super) fn add_aliases(mut root: Command) -> Command {
     root
 }
 
-fn modify(command: Command, path: &[&str], change: &dyn Fn(Command) -> Command) -> Command {
+pub(super) fn modify(command: Command, path: &[&str], change: &dyn Fn(Command) -> Command) -> Command {
     match path.split_first() {
         Some((name, rest)) => command.mut_subcommand(name, |subcommand| modify(subcommand, rest, change)),
         None => change(command),

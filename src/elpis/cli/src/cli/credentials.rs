@@ -1,14 +1,12 @@
 //! `elpis credential`.
 
-use super::settings::{AddCredential, SetCredential};
-use super::{PageOptions, Settings};
+use super::Settings;
+use super::settings::AddCredential;
 use clap::Subcommand;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CredentialCommand {
-    /// List the credentials and how many checks and remote targets use each
-    List(PageOptions),
     /// Add a credential, which checks refer to as `${credential:NAME}`
     ///
     /// Example: `elpis credential add switches --targets 10.20.0.0/16`
@@ -23,17 +21,5 @@ pub(crate) enum CredentialCommand {
         secret_file: PathBuf,
         #[command(flatten)]
         settings: Settings<AddCredential>,
-    },
-    /// Change a credential or replace its secret. Allowing more targets requires the secret
-    Set {
-        /// Name of the credential
-        name: String,
-        #[command(flatten)]
-        settings: Settings<SetCredential>,
-    },
-    /// Delete a credential that no check or remote target uses
-    Delete {
-        /// Name of the credential
-        name: String,
     },
 }

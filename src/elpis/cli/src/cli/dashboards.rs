@@ -31,11 +31,6 @@ pub(crate) enum DashboardCommand {
         #[command(flatten)]
         options: DashboardOptions,
     },
-    /// Delete a dashboard with its widgets
-    Delete {
-        /// ID of the dashboard
-        id: u32,
-    },
     /// Add, change and delete widgets
     #[command(subcommand)]
     Widget(WidgetCommand),

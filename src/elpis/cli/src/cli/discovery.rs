@@ -7,8 +7,6 @@ use elpis_monitor::time::parse_duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DiscoveryCommand {
-    /// List the discovery tasks with their status and the number of new hosts
-    List(PageOptions),
     /// Show a task's settings and the progress of its scan
     Show {
         /// Name of the task

@@ -38,13 +38,6 @@ pub(crate) enum TokenCommand {
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
     },
-    /// List the enrollment tokens, without their secrets
-    List(PageOptions),
-    /// Revoke an enrollment token; the agents that it has enrolled are not affected
-    Revoke {
-        /// Token ID
-        id: u32,
-    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -59,15 +52,5 @@ pub(crate) enum IdentityCommand {
         token: Option<u32>,
         #[command(flatten)]
         page: PageOptions,
-    },
-    /// Revoke an agent's identity; all reports in its name are refused until it enrolls again
-    Revoke {
-        /// Agent name, exactly as it was enrolled
-        name: String,
-    },
-    /// Delete an agent's identity; unsigned reports in its name are accepted again
-    Delete {
-        /// Agent name, exactly as it was enrolled
-        name: String,
     },
 }

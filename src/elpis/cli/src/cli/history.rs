@@ -40,8 +40,6 @@ pub(crate) enum History {
         #[arg(long)]
         forget: bool,
     },
-    /// Let retention delete data that was waiting to be archived when archiving stopped
-    ReleaseHold,
     /// Show whether the history database is reachable, and the progress of archiving
     Status,
 }

@@ -1,14 +1,12 @@
 //! `elpis identity-provider`.
 
+use super::Settings;
 use super::settings::{AddProvider, SetProvider};
-use super::{PageOptions, Settings};
 use clap::Subcommand;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProviderCommand {
-    /// List the providers and their last errors
-    List(PageOptions),
     /// Show a provider's mappings, and the settings that differ from their defaults
     Show {
         /// Name of the provider
@@ -53,10 +51,5 @@ pub(crate) enum ProviderCommand {
         /// Show the roles of a member of this external group; repeatable
         #[arg(long, value_name = "GROUP", conflicts_with = "user")]
         external_group: Vec<String>,
-    },
-    /// Delete a provider and its users
-    Delete {
-        /// Name of the provider
-        name: String,
     },
 }

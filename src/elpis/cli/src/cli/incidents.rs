@@ -156,8 +156,6 @@ pub(crate) struct IncidentLinks {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IncidentSourceCommand {
-    /// List the sources
-    List(PageOptions),
     /// Add a source
     Add {
         /// Name of the source

@@ -1,20 +1,15 @@
 //! `elpis map`.
 
-use super::PageOptions;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MapCommand {
-    /// List the custom maps with their statuses
-    List(PageOptions),
     /// Show the items of a map with their statuses
     Show {
         /// ID of the map
         id: u32,
     },
-    /// List the agents of the network map, each after its parent
-    Network(PageOptions),
     /// Add a map
     Add {
         /// Name of the map
@@ -31,11 +26,6 @@ pub(crate) enum MapCommand {
         name: Option<String>,
         #[command(flatten)]
         options: MapOptions,
-    },
-    /// Delete a map. The objects that it shows are not affected
-    Delete {
-        /// ID of the map
-        id: u32,
     },
     /// Add an agent, module, group, nested map, label or line to a map
     ///

@@ -24,11 +24,6 @@ pub(crate) enum MibCommand {
         #[arg(long, value_name = "FILE")]
         output: PathBuf,
     },
-    /// Delete a MIB file. Existing checks keep working
-    Delete {
-        /// Name of the file
-        name: String,
-    },
     /// Translate between an OID and its name
     Lookup {
         /// A name such as IF-MIB::ifDescr.3, or a numeric OID

@@ -7,8 +7,6 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Agent {
-    /// List all agents
-    List(PageOptions),
     /// Show an agent with its modules
     Show(AgentSelector),
     /// Add an agent before it sends its first report
@@ -160,8 +158,6 @@ pub(crate) enum Check {
         #[command(flatten)]
         files: CheckFiles,
     },
-    /// List network checks with their targets and intervals
-    List(PageOptions),
     /// Change settings of network checks, for example `elpis check set "ping *" --interval 60`
     Set {
         /// Check name; * is a wildcard
@@ -179,8 +175,6 @@ pub(crate) enum Check {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// List agent groups
-    List(PageOptions),
     /// Add a group
     Add {
         name: String,
@@ -193,8 +187,6 @@ pub(crate) enum Group {
         #[command(flatten)]
         settings: Settings<SetGroup>,
     },
-    /// Delete an empty group
-    Delete { group: String },
 }
 
 #[derive(Debug, Subcommand)]
@@ -367,8 +359,6 @@ pub(crate) enum RunHistory {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Job {
-    /// List jobs with their node, last result and next run
-    List(PageOptions),
     /// Run a job now on its assigned node. It starts within a few seconds
     Run { name: String },
 }

@@ -14,8 +14,6 @@ pub(crate) enum OnCall {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OnCallOverride {
-    /// List current and future overrides
-    List(PageOptions),
     /// Put another channel on call in a rotation. Where overrides overlap, the newest applies
     ///
     /// Example: `elpis on-call override add "On call" Alex --from "sat 09:00" --for 2d`
@@ -34,10 +32,5 @@ pub(crate) enum OnCallOverride {
         /// Duration, instead of an end: 8h, 2d
         #[arg(long = "for", value_name = "DURATION", group = "end")]
         length: Option<String>,
-    },
-    /// Delete an override, even if it has started
-    Delete {
-        /// Override ID, from `elpis on-call override list`
-        id: u32,
     },
 }

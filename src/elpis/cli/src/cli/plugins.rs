@@ -1,14 +1,12 @@
 //! `elpis plugin`.
 
+use super::Settings;
 use super::settings::SavePlugin;
-use super::{PageOptions, Settings};
 use clap::Subcommand;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PluginCommand {
-    /// List the uploaded and built-in plugins, and how many checks run each
-    List(PageOptions),
     /// Show a plugin's settings, its file's hash and the checks that run it
     Show {
         /// Name of the plugin

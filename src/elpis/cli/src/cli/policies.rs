@@ -1,6 +1,5 @@
 //! `elpis policy`.
 
-use super::PageOptions;
 use clap::{Args, Subcommand};
 use elpis_monitor::setting::parse_bool;
 
@@ -8,8 +7,6 @@ const REMOVAL_CHOICES: [&str; 2] = ["keep", "delete"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// List the policies with the worst status of their agents
-    List(PageOptions),
     /// Show a policy with its agents, conflicts and overrides
     Show {
         /// Name of the policy

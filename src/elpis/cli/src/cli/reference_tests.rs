@@ -75,7 +75,9 @@ fn describe(command: &Command, path: &str, seen: &mut HashMap<String, String>, p
             writeln!(page, "- Also takes settings of `{first}`").unwrap();
         }
     }
-    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+    let mut subcommands: Vec<_> = command.get_subcommands().filter(|one| !one.is_hide_set()).collect();
+    subcommands.sort_by_key(|one| one.get_display_order());
+    for subcommand in subcommands {
         describe(subcommand, &path, seen, page);
     }
 }

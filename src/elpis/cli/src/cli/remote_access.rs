@@ -109,11 +109,6 @@ pub(crate) enum RemoteSessionCommand {
         #[command(flatten)]
         page: PageOptions,
     },
-    /// End an open remote session
-    End {
-        /// The session's ID, from `elpis remote session list`
-        id: u64,
-    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,12 +1,9 @@
 //! `elpis report schedule`.
 
-use super::PageOptions;
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReportScheduleCommand {
-    /// List the report schedules with their status and next run
-    List(PageOptions),
     /// Show a report schedule with its latest runs
     Show {
         /// ID of the schedule
@@ -33,16 +30,6 @@ pub(crate) enum ReportScheduleCommand {
         name: Option<String>,
         #[command(flatten)]
         options: ReportScheduleOptions,
-    },
-    /// Send the report of the last full period now, in addition to the scheduled ones
-    Send {
-        /// ID of the schedule
-        id: u32,
-    },
-    /// Delete a report schedule with its history
-    Delete {
-        /// ID of the schedule
-        id: u32,
     },
 }
 

@@ -37,11 +37,6 @@ pub(crate) enum GraphCommand {
         #[command(flatten)]
         options: GraphOptions,
     },
-    /// Delete a saved graph. Its modules are not affected
-    Delete {
-        /// ID of the graph
-        id: u32,
-    },
 }
 
 #[derive(Debug, Args)]

@@ -35,7 +35,6 @@ operations! {
     SetModule = "module set";
     AddGroup = "group add";
     SetGroup = "group set";
-    SetAuditStream = "audit stream set";
     SetGeneral = "settings set";
     SetPasswordPolicy = "password-policy set";
     SetSqlAccess = "database sql-access set";
@@ -47,17 +46,12 @@ operations! {
     PutRule = "alert rule set";
     PutChannel = "alert way set";
     AddCredential = "credential add";
-    SetCredential = "credential set";
     AddDiscoveryTask = "discovery add";
     SetDiscoveryTask = "discovery set";
     SavePlugin = "plugin add";
     SetSignIn = "sign-in set";
     AddProvider = "identity-provider add";
     SetProvider = "identity-provider set";
-    AddSyncRemote = "sync add";
-    SetSyncRemote = "sync set";
-    AddExportTarget = "export add";
-    SetExportTarget = "export set";
     PutTrapRule = "trap rule set";
     PutTrapFilter = "trap filter set";
     PutTrapUser = "trap user set";
@@ -114,34 +108,34 @@ fn pandora_names(operation: &str, field: &Field) -> Vec<&'static str> {
     }
 }
 
+/// Returns the option for a field of an operation.
+pub(super) fn option(operation: &str, field: &Field) -> clap::Arg {
+    let name = current_name(field.name);
+    let argument = clap::Arg::new(field.name)
+        .long(option_name(field, name))
+        .aliases((name != field.name).then(|| option_name(field, field.name)))
+        .aliases(pandora_names(operation, field))
+        .help_heading("Settings");
+    match field.field_type {
+        _ if is_file(field) => argument.value_name("FILE").help(field.help),
+        FieldType::Number => argument.value_name("NUMBER").help(field.help),
+        FieldType::Duration => argument.value_name("DURATION").help(field.help),
+        FieldType::Time => argument.value_name("TIME").help(field.help).allow_hyphen_values(true),
+        FieldType::Boolean => argument.value_name("YES|NO").help(field.help),
+        FieldType::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
+        FieldType::Choice(_) => argument.value_name("WORD").help(field.help),
+        FieldType::Secret => argument
+            .value_name("FILE")
+            .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
+        FieldType::Text | FieldType::Multiline | FieldType::Sensitive | FieldType::SensitiveMultiline => {
+            argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
+        }
+    }
+}
+
 impl<O: OperationMarker> Args for Settings<O> {
     fn augment_args(command: Command) -> Command {
-        fields(O::OPERATION).into_iter().fold(command, |command, field| {
-            let name = current_name(field.name);
-            let argument = clap::Arg::new(field.name)
-                .long(option_name(&field, name))
-                .aliases((name != field.name).then(|| option_name(&field, field.name)))
-                .aliases(pandora_names(O::OPERATION, &field))
-                .help_heading("Settings");
-            command.arg(match field.field_type {
-                _ if is_file(&field) => argument.value_name("FILE").help(field.help),
-                FieldType::Number => argument.value_name("NUMBER").help(field.help),
-                FieldType::Duration => argument.value_name("DURATION").help(field.help),
-                FieldType::Time => argument.value_name("TIME").help(field.help).allow_hyphen_values(true),
-                FieldType::Boolean => argument.value_name("YES|NO").help(field.help),
-                FieldType::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
-                FieldType::Choice(_) => argument.value_name("WORD").help(field.help),
-                FieldType::Secret => argument
-                    .value_name("FILE")
-                    .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
-                FieldType::Text
-                | FieldType::Multiline
-                | FieldType::Sensitive
-                | FieldType::SensitiveMultiline => {
-                    argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
-                }
-            })
-        })
+        command.args(fields(O::OPERATION).iter().map(|field| option(O::OPERATION, field)))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -149,10 +143,11 @@ impl<O: OperationMarker> Args for Settings<O> {
     }
 }
 
-impl<O: OperationMarker> FromArgMatches for Settings<O> {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+impl<O: Default> Settings<O> {
+    /// Reads the options for these fields.
+    pub(super) fn read(fields: Vec<Field>, matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut settings = Settings::default();
-        for field in fields(O::OPERATION) {
+        for field in fields {
             let Some(input) = matches.get_one::<String>(field.name) else { continue };
             match field.field_type {
                 FieldType::Secret => settings.files.push((field.name.to_owned(), PathBuf::from(input))),
@@ -163,6 +158,12 @@ impl<O: OperationMarker> FromArgMatches for Settings<O> {
             }
         }
         Ok(settings)
+    }
+}
+
+impl<O: OperationMarker> FromArgMatches for Settings<O> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Settings::read(fields(O::OPERATION), matches)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -27,9 +27,4 @@ pub(crate) enum ShareCommand {
     },
     /// List the share links with their state, expiry and last use
     List(PageOptions),
-    /// Revoke a share link
-    Revoke {
-        /// ID of the link
-        id: u32,
-    },
 }

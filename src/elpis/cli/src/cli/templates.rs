@@ -1,13 +1,10 @@
 //! `elpis template`.
 
-use super::PageOptions;
 use clap::Subcommand;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TemplateCommand {
-    /// List the shipped and custom templates
-    List(PageOptions),
     /// Print a template's definition as YAML
     Show {
         /// Name of the template

@@ -53,8 +53,6 @@ pub(crate) enum User {
         #[arg(long, group = "change", value_name = "ZONE")]
         timezone: Option<String>,
     },
-    /// Delete a user and end all of the user's sessions
-    Delete { name: String },
     /// Reset a password and end all of the user's sessions. By default a password is generated and printed;
     /// it must be changed at the next sign-in
     ResetPassword {
@@ -100,8 +98,6 @@ pub(crate) enum RoleCommand {
         #[command(flatten)]
         options: RoleOptions,
     },
-    /// Delete a role that is not in use
-    Delete { name: String },
 }
 
 #[derive(Debug, Args)]

@@ -26,11 +26,6 @@ pub(super) async fn run(
 ) -> Result<()> {
     let agent_path = |agent: &str, rest: &str| format!("/api/v1/agents/{}/{rest}", url_encode(agent));
     match command {
-        AdmissionCommand::Pending(page) => {
-            let fields = ["name", "state", "address", "group", "os", "held_reports", "last_contact"];
-            let agents = page.fetch(cluster, PENDING_PATH).await?;
-            print_list(scope, &agents, &fields, page.empty_message("no pending agents"));
-        }
         AdmissionCommand::Approve { agents, group } => {
             let body = json!({ "names": selected_names(cluster, agents).await?, "group": group });
             decide(cluster, scope, ("approve", "approved"), &body).await?;
@@ -69,11 +64,6 @@ pub(super) async fn run(
         AdmissionCommand::Contacts { agent, period } => {
             let path = with_query(&agent_path(&agent, "contacts"), &AgentContactsQuery { period });
             print_contacts(scope, &cluster.call_api(Method::GET, &path, None).await?)?;
-        }
-        AdmissionCommand::Addresses { agent, page } => {
-            let changes = page.fetch(cluster, &agent_path(&agent, "addresses")).await?;
-            let if_empty = page.empty_message("no address changes");
-            print_list(scope, &changes, &["timestamp", "old_address", "new_address"], if_empty);
         }
     }
     Ok(())

@@ -140,14 +140,6 @@ async fn run_config(
                 false,
             )?;
         }
-        RemoteConfigCommand::Enable { agent } => {
-            let response = cluster.call_api(Method::POST, &path(&agent, "/enable"), None).await?;
-            print_outcome(scope, &response, &format!("remote configuration of {agent} is switched on"));
-        }
-        RemoteConfigCommand::Disable { agent } => {
-            let response = cluster.call_api(Method::POST, &path(&agent, "/disable"), None).await?;
-            print_outcome(scope, &response, &format!("remote configuration of {agent} is switched off"));
-        }
     }
     Ok(())
 }

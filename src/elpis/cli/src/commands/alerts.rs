@@ -76,12 +76,6 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
             let path = path(&format!("rules/{}", url_encode(&name)));
             save(cluster, scope, &path, options, &edit::required_setting_values(&settings)?).await?;
         }
-        Alert::Rule(AlertRule::Delete { name }) => {
-            let deleted = cluster
-                .call_api(Method::DELETE, &path(&format!("rules/{}", url_encode(&name))), None)
-                .await?;
-            print_outcome(scope, &deleted, &format!("rule {name} deleted"));
-        }
         Alert::Compound(AlertCompound::List(page)) => {
             let compounds = page.fetch(cluster, &path("compounds")).await?;
             let if_empty = "no compound alerts; `elpis alert compound set --help` shows how to create one";
@@ -90,12 +84,6 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
         Alert::Compound(AlertCompound::Set { name, options, settings }) => {
             let path = path(&format!("compounds/{}", url_encode(&name)));
             save(cluster, scope, &path, options, &edit::required_setting_values(&settings)?).await?;
-        }
-        Alert::Compound(AlertCompound::Delete { name }) => {
-            let deleted = cluster
-                .call_api(Method::DELETE, &path(&format!("compounds/{}", url_encode(&name))), None)
-                .await?;
-            print_outcome(scope, &deleted, &format!("compound alert {name} deleted"));
         }
         Alert::Channel(AlertChannel::List(page)) => {
             let channels = page.fetch(cluster, &path("channels")).await?;

@@ -2,7 +2,6 @@
 
 use super::api::parse;
 use super::cluster::print_result;
-use super::edit::{print_changes, required_setting_values};
 use super::table::print_outcome;
 use super::time::format_utc;
 use crate::cli::{AuditIntegrityCommand, AuditStreamCommand, GlobalOptions};
@@ -65,10 +64,6 @@ async fn stream(cluster: &ClusterClient, scope: &GlobalOptions, command: AuditSt
         AuditStreamCommand::Show => {
             let response = cluster.call_api(Method::GET, STREAM_PATH, None).await?;
             print_outcome(scope, &response, &parse::<AuditStream>(&response)?.summary);
-        }
-        AuditStreamCommand::Set { settings } => {
-            let body = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, STREAM_PATH, Some(&body)).await?, false)?;
         }
         AuditStreamCommand::Test => {
             let response = cluster.call_api(Method::POST, &format!("{STREAM_PATH}/test"), None).await?;

@@ -1,12 +1,11 @@
 //! `elpis credential …`: manages the named credentials that checks refer to.
 
-use super::edit::{print_changes, required_setting_values, setting_values};
+use super::edit::setting_values;
 use super::secret;
-use super::table::{print_list, print_outcome};
+use super::table::print_outcome;
 use crate::cli::{CredentialCommand, GlobalOptions};
 use crate::locate::ClusterClient;
 use anyhow::Result;
-use elpis_api::url_encode;
 use elpis_node_api::Method;
 
 const PATH: &str = "/api/v1/credentials";
@@ -16,19 +15,7 @@ pub(super) async fn run(
     scope: &GlobalOptions,
     command: CredentialCommand,
 ) -> Result<()> {
-    let path = |name: &str| format!("{PATH}/{}", url_encode(name));
     match command {
-        CredentialCommand::List(page) => {
-            let credentials = page.fetch(cluster, PATH).await?;
-            let if_empty =
-                page.empty_message("no credentials; `elpis credential add NAME --targets LIST` adds one");
-            print_list(
-                scope,
-                &credentials,
-                &["name", "user", "targets", "group", "checks", "remote_targets", "state", "description"],
-                if_empty,
-            );
-        }
         CredentialCommand::Add { name, targets, secret_file, settings } => {
             let mut body = setting_values(&settings)?;
             (body["name"], body["targets"]) = (name.as_str().into(), targets.into());
@@ -40,14 +27,6 @@ pub(super) async fn run(
                 false => format!("checks refer to it as ${{credential:{name}}}"),
             };
             print_outcome(scope, &added, &format!("credential added; {usage}"));
-        }
-        CredentialCommand::Set { name, settings } => {
-            let body = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, &path(&name), Some(&body)).await?, false)?;
-        }
-        CredentialCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(&name), None).await?;
-            print_outcome(scope, &deleted, &format!("credential {name} deleted"));
         }
     }
     Ok(())

@@ -89,10 +89,6 @@ pub(super) async fn run(
                 false,
             )?;
         }
-        DashboardCommand::Delete { id } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(id), None).await?;
-            print_outcome(scope, &deleted, &format!("dashboard {id} deleted"));
-        }
         DashboardCommand::Widget(command) => Box::pin(change_widget(cluster, scope, command)).await?,
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::api::{parse, with_query};
 use super::edit::{print_changes, required_setting_values, setting_values};
-use super::table::{print_list, print_outcome, print_table, truncate_cell};
+use super::table::{print_outcome, print_table, truncate_cell};
 use super::time::format_utc;
 use crate::cli::{DiscoveryCommand, GlobalOptions, HostOptions};
 use crate::locate::ClusterClient;
@@ -186,23 +186,6 @@ pub(super) async fn run(
     command: DiscoveryCommand,
 ) -> Result<()> {
     match command {
-        DiscoveryCommand::List(page) => {
-            let if_empty =
-                page.empty_message("no discovery tasks; `elpis discovery add NAME --network CIDR` adds one");
-            let columns = [
-                "id",
-                "name",
-                "status",
-                "network",
-                "group",
-                "new",
-                "accepted",
-                "monitored",
-                "gone",
-                "next_run_at",
-            ];
-            print_list(scope, &page.fetch(cluster, PATH).await?, &columns, if_empty);
-        }
         DiscoveryCommand::Show { name } => {
             let task = cluster.call_api(Method::GET, &path(&name), None).await?;
             if scope.json { output::print_json(&task) } else { print_task(&parse(&task)?) }

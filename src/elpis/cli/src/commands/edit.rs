@@ -167,10 +167,6 @@ fn print_objects(objects: &[ChangedObject], max_objects: usize) {
 pub(super) async fn group(cluster: &ClusterClient, scope: &GlobalOptions, command: Group) -> Result<()> {
     let path = |name: &str| format!("/api/v1/groups/{}", url_encode(name));
     match command {
-        Group::List(page) => {
-            let groups = page.fetch(cluster, "/api/v1/groups").await?;
-            print_list(scope, &groups, &["id", "name", "parent"], page.empty_message("no groups yet"));
-        }
         Group::Add { name, settings } => {
             let mut body = setting_values(&settings)?;
             body["name"] = name.as_str().into();
@@ -181,10 +177,6 @@ pub(super) async fn group(cluster: &ClusterClient, scope: &GlobalOptions, comman
             let response =
                 cluster.call_api(Method::PATCH, &path(&group), Some(&setting_values(&settings)?)).await?;
             print_changes(scope, &response, false)?;
-        }
-        Group::Delete { group } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(&group), None).await?;
-            print_outcome(scope, &deleted, &format!("group {group} deleted"));
         }
     }
     Ok(())

@@ -9,7 +9,6 @@ use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
 use elpis_api::enrollment::{CreatedEnrollmentToken, IdentityQuery, NewEnrollmentToken};
-use elpis_api::url_encode;
 use elpis_node_api::Method;
 use serde_json::json;
 
@@ -58,21 +57,11 @@ async fn token(cluster: &ClusterClient, scope: &GlobalOptions, command: TokenCom
             }
             print_outcome(scope, &response, &created.command);
         }
-        TokenCommand::List(page) => {
-            let if_empty = page.empty_message("no enrollment tokens; `elpis agent token create` creates one");
-            let fields = ["id", "state", "group", "names", "used", "uses", "expires_at", "description"];
-            print_list(scope, &page.fetch(cluster, TOKENS).await?, &fields, if_empty);
-        }
-        TokenCommand::Revoke { id } => {
-            let response = cluster.call_api(Method::POST, &format!("{TOKENS}/{id}/revoke"), None).await?;
-            print_outcome(scope, &response, &format!("token {id} revoked"));
-        }
     }
     Ok(())
 }
 
 async fn identity(cluster: &ClusterClient, scope: &GlobalOptions, command: IdentityCommand) -> Result<()> {
-    let path = |name: &str| format!("{IDENTITIES}/{}", url_encode(name));
     match command {
         IdentityCommand::List { search, token, page } => {
             let path = with_query(IDENTITIES, &IdentityQuery { search, token, ..IdentityQuery::default() });
@@ -82,22 +71,6 @@ async fn identity(cluster: &ClusterClient, scope: &GlobalOptions, command: Ident
                 &page.fetch(cluster, &path).await?,
                 &fields,
                 page.empty_message("no enrolled agents"),
-            );
-        }
-        IdentityCommand::Revoke { name } => {
-            let response = cluster.call_api(Method::POST, &format!("{}/revoke", path(&name)), None).await?;
-            print_outcome(
-                scope,
-                &response,
-                &format!("identity of {name} revoked; reports in this name are refused"),
-            );
-        }
-        IdentityCommand::Delete { name } => {
-            let response = cluster.call_api(Method::DELETE, &path(&name), None).await?;
-            print_outcome(
-                scope,
-                &response,
-                &format!("identity of {name} deleted; the agent and its data remain"),
             );
         }
     }

@@ -1,7 +1,7 @@
 //! `elpis export …`: manages the servers to which the cluster sends samples.
 
 use super::api::parse;
-use super::edit::{print_changes, print_settings, required_setting_values, setting_values};
+use super::edit::print_settings;
 use super::table::print_outcome;
 use super::time::format_utc;
 use crate::cli::{ExportCommand, GlobalOptions};
@@ -40,37 +40,11 @@ pub(super) async fn run(
                 print_settings(scope, &target["settings"]);
             }
         },
-        ExportCommand::Add { name, protocol, address, settings } => {
-            let mut body = setting_values(&settings)?;
-            (body["name"], body["protocol"], body["address"]) =
-                (name.as_str().into(), protocol.into(), address.into());
-            let added = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
-            print_outcome(
-                scope,
-                &added,
-                &format!("export target {name} added; `elpis export list` shows its status"),
-            );
-        }
-        ExportCommand::Set { name, settings } => {
-            let body = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, &path(&name), Some(&body)).await?, false)?;
-        }
         ExportCommand::Test { name } => {
             let response = post(&name, "test").await?;
             let ExportTest { reachable, summary, node } = parse(&response)?;
             print_outcome(scope, &response, &format!("node {node}: {summary}"));
             ensure!(reachable, "the test of the export target {name} failed");
-        }
-        ExportCommand::Pause { name } => {
-            let text = format!("export target {name} paused; samples are queued, but not sent");
-            print_outcome(scope, &post(&name, "pause").await?, &text);
-        }
-        ExportCommand::Resume { name } => {
-            print_outcome(scope, &post(&name, "resume").await?, &format!("export target {name} resumed"));
-        }
-        ExportCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(&name), None).await?;
-            print_outcome(scope, &deleted, &format!("export target {name} and its queue deleted"));
         }
     }
     Ok(())

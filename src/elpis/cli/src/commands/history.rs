@@ -42,13 +42,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
             let path = with_query(PATH, &HistoryOffQuery { forget: flag(forget) });
             edit::print_changes(scope, &cluster.call_api(Method::DELETE, &path, None).await?, false)?;
         }
-        History::ReleaseHold => {
-            edit::print_changes(
-                scope,
-                &cluster.call_api(Method::DELETE, &format!("{PATH}/hold"), None).await?,
-                false,
-            )?;
-        }
         History::Status => {
             let response = cluster.call_api(Method::GET, PATH, None).await?;
             let status: HistoryStatus = parse(&response)?;

@@ -2,7 +2,7 @@
 
 use super::cluster::print_result;
 use super::edit::{print_changes, required_setting_values, setting_values};
-use super::table::{print_list, print_outcome};
+use super::table::print_outcome;
 use super::{api, secret, time};
 use crate::cli::{GlobalOptions, ProviderCommand};
 use crate::locate::ClusterClient;
@@ -74,12 +74,6 @@ pub(super) async fn run(
 ) -> Result<()> {
     let path = |name: &str| format!("{PATH}/{}", url_encode(name));
     match command {
-        ProviderCommand::List(page) => {
-            let providers = page.fetch(cluster, PATH).await?;
-            let if_empty =
-                page.empty_message("no identity providers; `elpis identity-provider add` adds one");
-            print_list(scope, &providers, &["name", "type", "state", "users", "last_error"], if_empty);
-        }
         ProviderCommand::Show { name } => {
             let response = cluster.call_api(Method::GET, &path(&name), None).await?;
             print_result(scope, &response, &format_provider(&api::parse(&response)?));
@@ -115,10 +109,6 @@ pub(super) async fn run(
                 false => print_test(&test),
             }
             ensure!(test.ok, "the test of provider {name} failed");
-        }
-        ProviderCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(&name), None).await?;
-            print_outcome(scope, &deleted, &format!("provider {name} and its users deleted"));
         }
     }
     Ok(())

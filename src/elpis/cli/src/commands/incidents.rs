@@ -126,11 +126,6 @@ impl Client<'_> {
     async fn run_source_command(&self, command: IncidentSourceCommand) -> Result<()> {
         let path = |name: &str| format!("{SOURCES_PATH}/{}", url_encode(name));
         match command {
-            IncidentSourceCommand::List(page) => {
-                let sources = page.fetch(self.cluster, SOURCES_PATH).await?;
-                print_list(self.options, &sources, &["name"], page.empty_message("no sources"));
-                Ok(())
-            }
             IncidentSourceCommand::Add { name } => {
                 self.change(Method::PUT, &path(&name), None, &format!("source {name} added")).await
             }

@@ -40,28 +40,12 @@ async fn show(cluster: &ClusterClient, scope: &GlobalOptions, id: u32) -> Result
 
 pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command: MapCommand) -> Result<()> {
     let (method, path, body) = match command {
-        MapCommand::List(page) => {
-            let if_empty = page.empty_message("no maps; `elpis map add NAME --group GROUP` adds one");
-            print_list(scope, &page.fetch(cluster, PATH).await?, &COLUMNS, if_empty);
-            return Ok(());
-        }
-        MapCommand::Network(page) => {
-            let agents = page.fetch(cluster, "/api/v1/network-map").await?;
-            let columns = ["id", "alias", "parent_id", "status", "descendants", "worst_status"];
-            print_list(scope, &agents, &columns, page.empty_message("no agents"));
-            return Ok(());
-        }
         MapCommand::Show { id } => return show(cluster, scope, id).await,
         MapCommand::Add { name, options } => {
             let added =
                 cluster.call_api(Method::POST, PATH, Some(&json!(map_request(Some(name), options)))).await?;
             let id = &added["objects"][0]["id"];
             print_outcome(scope, &added, &format!("map {id} added; the console shows it at /maps/{id}"));
-            return Ok(());
-        }
-        MapCommand::Delete { id } => {
-            let deleted = cluster.call_api(Method::DELETE, &format!("{PATH}/{id}"), None).await?;
-            print_outcome(scope, &deleted, &format!("map {id} deleted"));
             return Ok(());
         }
         MapCommand::Set { id, name, options } => {

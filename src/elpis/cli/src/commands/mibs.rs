@@ -117,10 +117,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 &format!("saved {}", output.display()),
             );
         }
-        MibCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &file_path(&name), None).await?;
-            print_outcome(scope, &deleted, &format!("MIB file {name} deleted"));
-        }
         MibCommand::Lookup { oid } => {
             let path = format!("/api/v1/oids?oid={}", url_encode(&oid));
             print_lookup(scope, &cluster.call_api(Method::GET, &path, None).await?)?;

@@ -40,15 +40,6 @@ pub(super) async fn agent(cluster: &ClusterClient, scope: &GlobalOptions, comman
         Agent::Enrollment(command) => super::enrollment::run(cluster, scope, command).await?,
         Agent::Admission(command) => super::admission::run(cluster, scope, command).await?,
         Agent::RemoteConfig(command) => super::agent_config::run(cluster, scope, command).await?,
-        Agent::List(page) => {
-            let agents = page.fetch(cluster, "/api/v1/agents").await?;
-            print_list(
-                scope,
-                &agents,
-                &["id", "name", "alias", "group", "status", "modules", "last_contact"],
-                page.empty_message("no agents yet"),
-            );
-        }
         Agent::Show(agent) => {
             let found = find_agent(cluster, &agent.key()).await?;
             let query = AgentQuery {
@@ -270,15 +261,6 @@ pub(super) async fn module(cluster: &ClusterClient, scope: &GlobalOptions, comma
 
 pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, command: Check) -> Result<()> {
     match command {
-        Check::List(page) => {
-            let checks = page.fetch(cluster, "/api/v1/checks").await?;
-            print_list(
-                scope,
-                &checks,
-                &["id", "agent", "name", "type", "target", "interval", "status"],
-                page.empty_message("no checks yet"),
-            );
-        }
         Check::Set { pattern, agent, settings, dry_run } => {
             let settings = edit::setting_values(&settings)?;
             let selector = edit::ModuleSelector { name: pattern, agent, checks: true, expect_single: false };
@@ -439,11 +421,6 @@ pub(super) async fn retention(
 
 pub(super) async fn job(cluster: &ClusterClient, scope: &GlobalOptions, command: Job) -> Result<()> {
     match command {
-        Job::List(page) => {
-            let jobs = page.fetch(cluster, "/api/v1/jobs").await?;
-            let fields = ["name", "node", "state", "started", "took_ms", "next_run", "result"];
-            print_list(scope, &jobs, &fields, page.empty_message("no worker has picked up a job yet"));
-        }
         Job::Run { name } => {
             let path = format!("/api/v1/jobs/{}/run", url_encode(&name));
             let response = cluster.call_api(Method::POST, &path, Some(&json!({}))).await?;

@@ -31,11 +31,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 page.empty_message(if_empty),
             );
         }
-        OnCall::Override(OnCallOverride::List(page)) => {
-            let overrides = page.fetch(cluster, OVERRIDES_PATH).await?;
-            let columns = ["id", "rotation", "channel", "from", "to", "ignored", "user"];
-            print_list(scope, &overrides, &columns, page.empty_message("no current or future overrides"));
-        }
         OnCall::Override(OnCallOverride::Add { rotation, channel, from, to, length }) => {
             let body = json!(OverrideRequest {
                 rotation,
@@ -47,10 +42,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
             let added = cluster.call_api(Method::POST, OVERRIDES_PATH, Some(&body)).await?;
             let AddedOverride { id, summary } = parse(&added)?;
             print_outcome(scope, &added, &format!("override {id} added: {summary}"));
-        }
-        OnCall::Override(OnCallOverride::Delete { id }) => {
-            let deleted = cluster.call_api(Method::DELETE, &format!("{OVERRIDES_PATH}/{id}"), None).await?;
-            print_outcome(scope, &deleted, &format!("override {id} deleted"));
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use super::api::parse;
 use super::edit::{print_changes, print_notice, setting_values};
 use super::monitor::confirm_deletion;
-use super::table::{print_list, print_outcome};
+use super::table::print_outcome;
 use super::upload::read_base64;
 use crate::cli::{GlobalOptions, PluginCommand, Settings};
 use crate::locate::ClusterClient;
@@ -60,11 +60,6 @@ pub(super) async fn run(
 ) -> Result<()> {
     let path = |name: &str| format!("{PATH}/{}", url_encode(name));
     match command {
-        PluginCommand::List(page) => {
-            let plugins = page.fetch(cluster, PATH).await?;
-            let fields = ["name", "origin", "output", "checks", "uploader", "description"];
-            print_list(scope, &plugins, &fields, page.empty_message("no plugins"));
-        }
         PluginCommand::Show { name } => {
             let plugin = cluster.call_api(Method::GET, &path(&name), None).await?;
             if scope.json {

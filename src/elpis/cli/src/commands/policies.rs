@@ -2,7 +2,7 @@
 
 use super::api::{parse, with_query};
 use super::edit::print_changes;
-use super::table::{print_list, print_outcome};
+use super::table::print_outcome;
 use crate::cli::{GlobalOptions, PolicyCommand, PolicyOptions};
 use crate::locate::ClusterClient;
 use crate::output::{self, sanitize};
@@ -171,11 +171,6 @@ pub(super) async fn run(
     command: PolicyCommand,
 ) -> Result<()> {
     match command {
-        PolicyCommand::List(page) => {
-            let columns = ["name", "status", "agent_count", "state", "template_names", "error"];
-            let if_empty = page.empty_message("no policies; `elpis policy add` adds one");
-            print_list(scope, &page.fetch(cluster, PATH).await?, &columns, if_empty);
-        }
         PolicyCommand::Show { name } => {
             let detail = cluster.call_api(Method::GET, &path_of(&name), None).await?;
             if scope.json { output::print_json(&detail) } else { print_detail(&parse(&detail)?) }

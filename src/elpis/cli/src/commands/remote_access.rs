@@ -205,10 +205,6 @@ async fn session(
             ];
             print_table(&columns, &rows, page.empty_message("no remote sessions"));
         }
-        RemoteSessionCommand::End { id } => {
-            let ended = cluster.call_api(Method::POST, &format!("{SESSIONS_PATH}/{id}/end"), None).await?;
-            print_outcome(scope, &ended, &format!("remote session {id} ends within a few seconds"));
-        }
     }
     Ok(())
 }

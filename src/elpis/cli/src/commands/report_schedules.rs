@@ -2,7 +2,7 @@
 
 use super::api::parse;
 use super::edit::print_changes;
-use super::table::{print_list, print_outcome};
+use super::table::print_outcome;
 use super::time::format_utc;
 use crate::cli::{GlobalOptions, ReportScheduleCommand, ReportScheduleOptions};
 use crate::locate::ClusterClient;
@@ -70,11 +70,6 @@ pub(super) async fn run(
     command: ReportScheduleCommand,
 ) -> Result<()> {
     match command {
-        ReportScheduleCommand::List(page) => {
-            let if_empty = page.empty_message("no report schedules; `elpis report schedule add` adds one");
-            let columns = ["id", "name", "status", "report_name", "when", "next_run_at", "owner"];
-            print_list(scope, &page.fetch(cluster, PATH).await?, &columns, if_empty);
-        }
         ReportScheduleCommand::Show { id } => {
             let detail = cluster.call_api(Method::GET, &format!("{PATH}/{id}"), None).await?;
             if scope.json { output::print_json(&detail) } else { print_detail(&parse(&detail)?) }
@@ -98,18 +93,6 @@ pub(super) async fn run(
             let changed =
                 cluster.call_api(Method::PATCH, &format!("{PATH}/{id}"), Some(&json!(request))).await?;
             print_changes(scope, &changed, false)?;
-        }
-        ReportScheduleCommand::Send { id } => {
-            let requested = cluster.call_api(Method::POST, &format!("{PATH}/{id}/send"), None).await?;
-            print_outcome(
-                scope,
-                &requested,
-                &format!("report requested; `elpis report schedule show {id}` shows its status"),
-            );
-        }
-        ReportScheduleCommand::Delete { id } => {
-            let deleted = cluster.call_api(Method::DELETE, &format!("{PATH}/{id}"), None).await?;
-            print_outcome(scope, &deleted, &format!("report schedule {id} deleted"));
         }
     }
     Ok(())

@@ -64,10 +64,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 false,
             )?;
         }
-        RoleCommand::Delete { name } => {
-            let response = cluster.call_api(Method::DELETE, &path(&name), None).await?;
-            print_outcome(scope, &response, &format!("role {name} deleted"));
-        }
     }
     Ok(())
 }

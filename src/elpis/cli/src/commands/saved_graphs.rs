@@ -72,10 +72,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 false,
             )?;
         }
-        GraphCommand::Delete { id } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(id), None).await?;
-            print_outcome(scope, &deleted, &format!("graph {id} deleted"));
-        }
     }
     Ok(())
 }

@@ -47,10 +47,6 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 ),
             );
         }
-        ShareCommand::Revoke { id } => {
-            let response = cluster.call_api(Method::DELETE, &format!("{PATH}/{id}"), None).await?;
-            print_outcome(scope, &response, &format!("share link {id} revoked"));
-        }
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 mod import;
 
 use super::api::parse;
-use super::edit::{print_changes, print_changes_up_to, required_setting_values, setting_values};
+use super::edit::print_changes_up_to;
 use super::table::{print_list, print_outcome};
 use super::text_file;
 use crate::cli::{GlobalOptions, SyncCommand};
@@ -37,33 +37,11 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 output::print_line(&output::sanitize(&format!("{}: {}", remote.name, remote.problem)));
             }
         }
-        SyncCommand::Add { name, address, settings } => {
-            let mut body = setting_values(&settings)?;
-            (body["name"], body["address"]) = (name.as_str().into(), address.into());
-            let added = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
-            print_outcome(
-                scope,
-                &added,
-                &format!("sync remote {name} added; `elpis sync list` shows its status"),
-            );
-        }
-        SyncCommand::Set { name, settings } => {
-            let body = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, &path(&name), Some(&body)).await?, false)?;
-        }
         SyncCommand::Test { name } => {
             let response = cluster.call_api(Method::POST, &format!("{}/test", path(&name)), None).await?;
             let SyncTest { reachable, summary, node, .. } = parse(&response)?;
             print_outcome(scope, &response, &format!("node {node}: {summary}"));
             ensure!(reachable, "reports cannot be fetched from {name}");
-        }
-        SyncCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &path(&name), None).await?;
-            print_outcome(
-                scope,
-                &deleted,
-                &format!("sync remote {name} deleted; its agents and their data remain"),
-            );
         }
         SyncCommand::Import { file, dry_run } => {
             let existing: Vec<SyncRemote> = parse(&cluster.call_api(Method::GET, PATH, None).await?)?;

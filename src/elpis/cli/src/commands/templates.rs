@@ -2,7 +2,7 @@
 
 use super::api::parse;
 use super::policies::print_saved;
-use super::table::{print_list, print_outcome};
+use super::table::print_outcome;
 use super::text_file;
 use crate::cli::{GlobalOptions, TemplateCommand};
 use crate::locate::ClusterClient;
@@ -33,15 +33,6 @@ pub(super) async fn run(
     command: TemplateCommand,
 ) -> Result<()> {
     match command {
-        TemplateCommand::List(page) => {
-            let columns = ["name", "shipped", "group", "policies", "description"];
-            print_list(
-                scope,
-                &page.fetch(cluster, PATH).await?,
-                &columns,
-                page.empty_message("no templates"),
-            );
-        }
         TemplateCommand::Show { name } => {
             let response = cluster.call_api(Method::GET, &path_of(&name), None).await?;
             if scope.json {

@@ -8,15 +8,14 @@ use crate::cli::{GlobalOptions, GrantOptions, PageOptions, User};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
-use elpis_api::SecretString;
 use elpis_api::access::{
     AgentAccess, AgentViewer, ChangedGrant, Grant, GrantRequest, HeldPermission, UserAccess,
     describe_second_factors,
 };
-use elpis_api::url_encode;
 use elpis_api::users::{
     AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest, UserRole,
 };
+use elpis_api::{SecretString, url_encode};
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 
@@ -64,12 +63,6 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
         }
         User::PasswordPolicy(settings) => {
             password_policy(cluster, scope, &setting_values(&settings)?).await?;
-        }
-        User::Delete { name } => {
-            let response = cluster
-                .call_api(Method::DELETE, &format!("/api/v1/users/{}", url_encode(&name)), None)
-                .await?;
-            print_outcome(scope, &response, &format!("user {name} deleted; all their sessions have ended"));
         }
         User::ResetPassword { name, password_file } => {
             let password = password_file.map(|file| secret::read_new(&file)).transpose()?.map(SecretString);

@@ -99,7 +99,7 @@ async fn create_with_retry(
     let created = reports.into_iter().zip(created).map(|((report, agent), created)| (report, agent, created));
     let rejected = rejected
         .into_iter()
-        .map(|(request, reason)| (request.report, None, Err(StoreError::Invalid(reason))));
+        .map(|(request, reason)| (request.report, None, Err(StoreError::invalid(reason))));
     Ok(created.chain(rejected).collect())
 }
 

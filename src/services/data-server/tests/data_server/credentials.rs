@@ -3,9 +3,9 @@
 use crate::fake_node::{FakeNodeDaemon, query_number, wait_until};
 use crate::network::Servers;
 use elpis_monitor::{AgentId, Check, Module, ModuleType, SettingValues};
-use elpis_store::credentials::{SaveCredential, SaveMode};
+use elpis_store::credentials::SaveCredential;
 use elpis_store::testdb::TestDb;
-use elpis_store::{NewCheck, SetAgents, SettingsUpdate, Store, Writer};
+use elpis_store::{NewCheck, SaveMode, SetAgents, SettingsUpdate, Store, Writer};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, UdpSocket};

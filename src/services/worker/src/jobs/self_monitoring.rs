@@ -227,7 +227,7 @@ async fn read_operations(store: &Store, now: i64) -> Operations {
 
 async fn read_invalid_rules(store: &Store) -> Result<Vec<String>, StoreError> {
     let denied = || {
-        StoreError::Invalid(
+        StoreError::invalid(
             "the worker's database account may not read the alert rules yet; see `elpis cluster status` \
              for the reason"
                 .to_owned(),

@@ -2,10 +2,10 @@
 
 use super::snmpd::Snmpd;
 use super::{start_worker, wait_until};
-use elpis_store::AddAgent;
-use elpis_store::credentials::{SaveCredential, SaveMode};
+use elpis_store::credentials::SaveCredential;
 use elpis_store::policies::{Assignment, PolicySpec, RefreshPolicy, SavePolicy, Values};
 use elpis_store::templates::SaveTemplate;
+use elpis_store::{AddAgent, SaveMode};
 use elpis_worker::jobs;
 
 const TABLE: &str = "1.3.6.1.4.1.8072.9999.1";

@@ -53,7 +53,7 @@ impl GrantChange {
             ensure_may_grant(catalog, actor, &grant)?;
             after.grants.insert(grant);
             if after.grants.iter().filter(|grant| !grant.is_from_provider).count() > MAX_GRANTS {
-                return Err(StoreError::Invalid(format!(
+                return Err(StoreError::invalid(format!(
                     "a user can have at most {MAX_GRANTS} grants; grant the role in a parent group instead"
                 )));
             }

@@ -83,7 +83,7 @@ async fn read_policy(c: &mut MySqlConnection) -> Result<PasswordPolicy, StoreErr
     let values: SettingValues = rows.into_iter().filter(is_known).collect();
     let mut policy = PasswordPolicy::default();
     apply_changes(PASSWORD_POLICY_SETTINGS, &mut policy, &values)
-        .map_err(|why| StoreError::Invalid(format!("the password policy in tconfig is invalid: {why}")))?;
+        .map_err(|why| StoreError::invalid(format!("the password policy in tconfig is invalid: {why}")))?;
     Ok(policy)
 }
 
@@ -182,7 +182,7 @@ impl Command for SetPasswordPolicy {
         };
         self.0.ensure_unchanged("the password policy", current)?;
         let changed = apply_changes(PASSWORD_POLICY_SETTINGS, &mut policy, &self.0.values)
-            .map_err(StoreError::Invalid)?;
+            .map_err(StoreError::invalid)?;
         if changed.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }

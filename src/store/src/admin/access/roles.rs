@@ -44,14 +44,14 @@ impl RoleUpdate {
     pub fn apply_to(&self, before: &Role) -> Result<Role, StoreError> {
         let mut role = before.clone();
         if let Some(description) = &self.description {
-            role.description = parse_line(description, 255)
-                .map_err(|why| StoreError::Invalid(format!("description: {why}")))?;
+            role.description =
+                parse_line(description, 255).map_err(|why| StoreError::field("description", why))?;
         }
         if let Some(names) = &self.permissions {
             role.permissions = parse_permissions(names)?;
         }
         if role.is_preset() && role != *before {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "{} is a preset, so only its second-factor requirement can be changed; add a role of your own instead",
                 role.name
             )));
@@ -65,7 +65,7 @@ fn parse_permissions(names: &[String]) -> Result<Vec<Permission>, StoreError> {
     let parse = |name: &String| {
         Permission::from_name(name).ok_or_else(|| {
             let (name, valid) = (ellipsize(name, 64), Permission::GRANTABLE.map(Permission::name).join(", "));
-            StoreError::Invalid(format!("permissions: {name:?} is not a permission; use {valid}"))
+            StoreError::invalid(format!("permissions: {name:?} is not a permission; use {valid}"))
         })
     };
     let given: Vec<Permission> = names.iter().map(parse).collect::<Result<_, _>>()?;
@@ -80,7 +80,7 @@ fn validate_new_name(name: &str, roles: &[Role]) -> Result<(), StoreError> {
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     if !is_valid || name == "none" {
-        return Err(StoreError::Invalid(format!(
+        return Err(StoreError::invalid(format!(
             "name: {:?} is not a valid role name; use up to {MAX_NAME_BYTES} letters, digits and . _ -, but not \"none\"",
             ellipsize(name, MAX_NAME_BYTES)
         )));

@@ -78,7 +78,7 @@ impl CreateApiToken {
             let found = exact
                 .or_else(|| groups.iter().find(|(.., name)| normalize_name(name) == normalize_name(wanted)));
             found.map(|(id, ..)| *id).ok_or_else(|| {
-                StoreError::Invalid(format!("groups: {} has access to no group named {wanted:?}", self.user))
+                StoreError::invalid(format!("groups: {} has access to no group named {wanted:?}", self.user))
             })
         };
         Ok(self.groups.iter().map(find).collect::<Result<Vec<_>, _>>()?)
@@ -113,7 +113,7 @@ impl CreateApiToken {
         if count >= MAX_TOKENS_PER_USER {
             let text =
                 format!("a user can have at most {MAX_TOKENS_PER_USER} API tokens; revoke unused ones");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let permissions = limit
             .permissions
@@ -148,13 +148,13 @@ impl Command for CreateApiToken {
             && self.name.starts_with(|c: char| c.is_ascii_alphanumeric())
             && self.name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         if !is_valid_name {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "name: use 1 to {MAX_NAME_BYTES} letters, digits, dots, hyphens and underscores, starting with a letter \
                  or digit"
             )));
         }
         if self.groups.len() > MAX_GROUPS {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "groups: select at most {MAX_GROUPS}; subgroups are included"
             )));
         }

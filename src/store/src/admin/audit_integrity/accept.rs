@@ -35,8 +35,8 @@ impl Command for AcceptBreak {
     fn check(&self) -> Result<(), StoreError> {
         match parse_line(&self.reason, MAX_REASON_CHARS) {
             Ok(reason) if !reason.is_empty() => Ok(()),
-            Ok(_) => Err(StoreError::Invalid("reason: describe the result of your investigation".to_owned())),
-            Err(why) => Err(StoreError::Invalid(format!("reason: {why}"))),
+            Ok(_) => Err(StoreError::invalid("reason: describe the result of your investigation")),
+            Err(why) => Err(StoreError::field("reason", why)),
         }
     }
 

@@ -140,7 +140,7 @@ impl SetAuditStream {
         self.0.ensure_unchanged("the audit stream's settings", current)?;
         let mut settings = stored.clone();
         let changes = apply_changes(AUDIT_STREAM_SETTINGS, &mut settings, &self.0.values)
-            .map_err(StoreError::Invalid)?;
+            .map_err(StoreError::invalid)?;
         // A form cannot clear a secret, so removing the certificate removes its key.
         if settings.cert.is_empty() && !stored.cert.is_empty() {
             settings.key = Secret::default();

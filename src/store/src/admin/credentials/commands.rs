@@ -4,7 +4,7 @@ use super::private_key::{is_private_key, parse_private_key};
 use super::read::{self, not_found};
 use super::references::PREFIX;
 use super::{AllowedTargets, Credential, MAX_NAME_BYTES, explain_outdated_schema, is_valid_name, usage};
-use crate::db::command::{CommandScope, denied, name_unavailable, with_default_group};
+use crate::db::command::{CommandScope, SaveMode, denied, name_unavailable, with_default_group};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::CREDENTIAL_SECRET;
 use crate::db::entity::Cascade;
@@ -12,9 +12,7 @@ use crate::db::error::{DUPLICATE, number};
 use crate::db::owner;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::{
-    Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Secret, SettingsUpdate, StoreError,
-};
+use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, Scope, Secret, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::count_of;
@@ -95,23 +93,14 @@ fn parse_secret(input: &str) -> Result<Secret, String> {
     }
 }
 
-/// Whether a saved credential must be new, or must exist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SaveMode {
-    /// Fail if the credential exists.
-    Add,
-    /// Fail if it does not exist.
-    Change,
-    /// Accept both.
-    AddOrChange,
-}
-
 /// Adds a credential, or changes an existing one. A new secret or user name, or the removal of an allowed target, ends
 /// the remote sessions that use it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaveCredential {
-    /// The credential's name and the settings to change.
-    pub update: SettingsUpdate<String>,
+    /// The credential's name.
+    pub name: String,
+    /// The settings to change.
+    pub values: SettingValues,
     /// Whether it must be new.
     pub mode: SaveMode,
 }
@@ -119,34 +108,29 @@ pub struct SaveCredential {
 impl std::fmt::Debug for SaveCredential {
     /// Omits the values, which include the secret.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SaveCredential({})", self.update.id)
+        write!(f, "SaveCredential({})", self.name)
     }
 }
 
 impl SaveCredential {
     /// Creates the command.
     pub fn new(name: &str, values: SettingValues, mode: SaveMode) -> SaveCredential {
-        SaveCredential { update: SettingsUpdate::new(name.trim().to_owned(), values), mode }
+        SaveCredential { name: name.trim().to_owned(), values, mode }
     }
 
     /// Returns the credential as it will be saved, and the settings that change. Each line of an error begins with a
     /// setting's name.
     fn preview(&self, stored: Option<&Credential>) -> Result<(Credential, Vec<SettingChange>), StoreError> {
-        let name = &self.update.id;
+        let name = &self.name;
         let before = match (stored, self.mode) {
             (Some(_), SaveMode::Add) => return Err(name_conflict(name)),
             (None, SaveMode::Change) => return Err(not_found(name)),
             (Some(stored), _) => stored.clone(),
             (None, _) => Credential { name: name.clone(), ..Credential::default() },
         };
-        // A conflict's message quotes the current value.
-        let readable = CREDENTIAL_SETTINGS.iter().filter(|one| one.field_type != FieldType::Secret);
-        let current =
-            |setting: &str| readable.clone().find(|one| one.name == setting).map(|one| (one.get)(&before));
-        self.update.ensure_unchanged(&format!("the credential {name}"), current)?;
         let mut after = before.clone();
-        let changes = apply_changes(CREDENTIAL_SETTINGS, &mut after, &self.update.values);
-        let has_secret = self.update.values.get("secret").is_some_and(|secret| !secret.is_empty());
+        let changes = apply_changes(CREDENTIAL_SETTINGS, &mut after, &self.values);
+        let has_secret = self.values.get("secret").is_some_and(|secret| !secret.is_empty());
         let errors: Vec<String> = [
             (!is_valid_name(name)).then(|| {
                 format!(
@@ -154,7 +138,7 @@ impl SaveCredential {
                      letter or digit"
                 )
             }),
-            changes.as_ref().err().cloned(),
+            changes.as_ref().err().map(ToString::to_string),
             match stored {
                 _ if has_secret => None,
                 None => Some("secret: enter the password, token, SNMP community or private key".to_owned()),
@@ -170,7 +154,7 @@ impl SaveCredential {
         .collect();
         match changes {
             Ok(changes) if errors.is_empty() => Ok((after, changes)),
-            _ => Err(StoreError::Invalid(errors.join("\n"))),
+            _ => Err(StoreError::invalid(errors.join("\n"))),
         }
     }
 }
@@ -184,7 +168,7 @@ async fn insert(c: &mut MySqlConnection, name: &str) -> Result<u32, TxAbort> {
     let count: i64 = sqlx::query_scalar(COUNT_CREDENTIALS).fetch_one(&mut *c).await?;
     if count >= MAX_CREDENTIALS {
         let text = format!("a cluster can have at most {MAX_CREDENTIALS} credentials; delete unused ones");
-        return Err(StoreError::Invalid(text).into());
+        return Err(StoreError::invalid(text).into());
     }
     match sqlx::query(INSERT_CREDENTIAL).bind(name).execute(c).await {
         Err(error) if number(&error) == Some(DUPLICATE) => Err(name_conflict(name).into()),
@@ -219,18 +203,18 @@ impl Command for SaveCredential {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let stored = read::lock(c, &self.update.id).await.map_err(explain_outdated_schema)?;
-        let (name, mut request) = (&self.update.id, self.clone());
+        let stored = read::lock(c, &self.name).await.map_err(explain_outdated_schema)?;
+        let (name, mut request) = (&self.name, self.clone());
         let hidden = || if self.mode == SaveMode::Change { not_found(name) } else { name_unavailable(name) };
         match &stored {
             Some(stored) => CommandScope::current().require(stored.owner.id, hidden)?,
             None if self.mode == SaveMode::Change => {}
-            None => request.update.values = with_default_group(c, &self.update.values, "group").await?,
+            None => request.values = with_default_group(c, &self.values, "group").await?,
         }
         let (mut credential, changes) = request.preview(stored.as_ref()).map_err(|error| match error {
             // A configuration file has several credentials.
             StoreError::Invalid(why) if self.mode == SaveMode::AddOrChange => {
-                StoreError::Invalid(format!("credential {}: {why}", self.update.id))
+                StoreError::invalid_in(&format!("credential {}", self.name), why)
             }
             other => other,
         })?;
@@ -241,7 +225,7 @@ impl Command for SaveCredential {
             require_no_outside_use(c, stored.id).await?;
             if credential.is_private_key() && !read::uses(c, Some(stored.id), &Scope::All).await?.is_empty() {
                 let text = "secret: checks use this credential, and cannot use a private key; add another credential";
-                return Err(StoreError::Invalid(text.to_owned()).into());
+                return Err(StoreError::invalid(text).into());
             }
         } else {
             credential.id = insert(c, &credential.name).await?;

@@ -46,9 +46,9 @@ pub(crate) async fn record_new(
     let credentials = read::lock_shared(c, &names).await.map_err(explain_outdated_schema)?;
     let mut uses = Vec::new();
     for (agent, module, check) in checks {
-        credentials
-            .verify(check, &agent.address)
-            .map_err(|why| StoreError::Invalid(format!("check {} of {}: {why}", module.name, agent.alias)))?;
+        credentials.verify(check, &agent.address).map_err(|why| {
+            StoreError::invalid_in(&format!("check {} of {}", module.name, agent.alias), why)
+        })?;
         uses.extend(
             referenced_names(check).iter().filter_map(|name| Some((credentials.get(name)?.id, module.id))),
         );

@@ -108,7 +108,7 @@ impl HistorySettings {
     /// If a value is invalid.
     pub fn with_values(&self, values: &SettingValues) -> Result<HistorySettings, StoreError> {
         let mut history = self.clone();
-        apply_changes(HISTORY_SETTINGS, &mut history, values).map_err(StoreError::Invalid)?;
+        apply_changes(HISTORY_SETTINGS, &mut history, values).map_err(StoreError::invalid)?;
         let connection =
             |one: &HistorySettings| (one.host.clone(), one.port, one.user.clone(), one.options.clone());
         if connection(self) != connection(&history) && !values.contains_key("password") {

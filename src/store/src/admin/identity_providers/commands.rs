@@ -148,7 +148,7 @@ pub struct SaveProvider {
 
 impl SaveProvider {
     fn resolve(&self, mappings: &[NamedMapping], catalog: &Catalog) -> Result<Vec<Mapping>, StoreError> {
-        let invalid = |why: String| StoreError::Invalid(format!("mappings: {why}"));
+        let invalid = |why: String| StoreError::field("mappings", why);
         let mut resolved = Vec::new();
         for NamedMapping { external_group, grant } in mappings {
             let external_group = parse_line(external_group, MAX_EXTERNAL_GROUP_CHARS).map_err(invalid)?;
@@ -173,7 +173,7 @@ async fn insert(c: &mut MySqlConnection, provider: &Provider) -> Result<u32, TxA
         sqlx::query_scalar(COUNT_PROVIDERS).fetch_one(&mut *c).await.map_err(explain_outdated_schema)?;
     if count >= MAX_PROVIDERS {
         let text = format!("a cluster can have at most {MAX_PROVIDERS} identity providers; delete one first");
-        return Err(StoreError::Invalid(text).into());
+        return Err(StoreError::invalid(text).into());
     }
     match sqlx::query(INSERT_PROVIDER)
         .bind(&provider.name)
@@ -232,7 +232,7 @@ impl Command for SaveProvider {
             Err(why) => format!("label: {why}"),
             Ok(_) => return Ok(()),
         };
-        Err(StoreError::Invalid(text))
+        Err(StoreError::invalid(text))
     }
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {

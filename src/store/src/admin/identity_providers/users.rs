@@ -136,8 +136,8 @@ impl Command for ProvisionUser<'_> {
         // The database ignores trailing spaces when it compares subjects.
         match self.subject.chars().count() {
             1..=MAX_TEXT_CHARS if !self.subject.ends_with(' ') => Ok(()),
-            _ => Err(StoreError::Invalid(
-                "The provider sent an empty or unusable user ID. Contact your administrator.".to_owned(),
+            _ => Err(StoreError::invalid(
+                "The provider sent an empty or unusable user ID. Contact your administrator.",
             )),
         }
     }

@@ -1,7 +1,7 @@
 //! Commands that add, change and delete plugins.
 
 use super::{Plugin, PluginFile, Program, not_uploaded, parse_output, read};
-use crate::admin::credentials::SaveMode;
+use crate::db::command::SaveMode;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Scope, SettingsUpdate, StoreError};
@@ -104,11 +104,11 @@ impl SavePlugin {
             validate_name(name).err().map(|why| format!("name: {why}")),
             (stored.is_none() && self.program.is_none())
                 .then(|| "file: choose a script or an executable".to_owned()),
-            changes.as_ref().err().cloned(),
+            changes.as_ref().err().map(ToString::to_string),
         ];
         let errors: Vec<String> = errors.into_iter().flatten().collect();
         let (Ok(mut changes), true) = (changes, errors.is_empty()) else {
-            return Err(StoreError::Invalid(errors.join("\n")));
+            return Err(StoreError::invalid(errors.join("\n")));
         };
         let old_hash = plugin.file.as_ref().map(|file| file.sha256.clone()).unwrap_or_default();
         if let Some(program) = self.program.as_ref().filter(|program| program.sha256() != old_hash) {
@@ -142,7 +142,7 @@ fn require_fit(plugins: &[Plugin], new: &Plugin) -> Result<(), StoreError> {
     } else {
         return Ok(());
     };
-    Err(StoreError::Invalid(problem))
+    Err(StoreError::invalid(problem))
 }
 
 #[async_trait]
@@ -158,7 +158,7 @@ impl Command for SavePlugin {
         let (plugin, changes) = checked.map_err(|error| match error {
             // A configuration file has several plugins.
             StoreError::Invalid(why) if self.mode == SaveMode::AddOrChange => {
-                StoreError::Invalid(format!("plugin {}: {why}", self.update.id))
+                StoreError::invalid_in(&format!("plugin {}", self.update.id), why)
             }
             other => other,
         })?;

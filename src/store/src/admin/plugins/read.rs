@@ -75,7 +75,7 @@ fn from_rows(rows: Vec<Row>) -> Result<Vec<Plugin>, StoreError> {
     let plugin =
         |(name, description, output, parameters, timeout_s, sha256, size, uploader, uploaded_at): Row| {
             let output = parse_output(&output)
-                .map_err(|why| StoreError::Invalid(format!("stored plugin {name}: output: {why}")))?;
+                .map_err(|why| StoreError::invalid(format!("stored plugin {name}: output: {why}")))?;
             let file = Some(PluginFile { sha256, size, uploader, uploaded_at });
             Ok(Plugin { name, description, output, parameters, timeout_s, file })
         };

@@ -67,8 +67,9 @@ pub(crate) async fn record_new(
     let plugins = read::with_builtin(read::lock(c, read::SHARE_ALL).await?);
     let mut uses = Vec::with_capacity(checks.len());
     for (agent, module, name) in checks {
-        verify(module, &plugins)
-            .map_err(|why| StoreError::Invalid(format!("check {} of {}: {why}", module.name, agent.alias)))?;
+        verify(module, &plugins).map_err(|why| {
+            StoreError::invalid_in(&format!("check {} of {}", module.name, agent.alias), why)
+        })?;
         uses.push((module.id.0, module.check.as_ref().filter(|_| name.is_empty()).map_or(name, wmi::client)));
     }
     sqlx::query(RECORD).bind(serde_json::json!(uses).to_string()).execute(c).await?;

@@ -223,7 +223,7 @@ impl Command for RecoverDataKeys {
         if changes.is_empty() {
             let text = "this key recovers none of the data keys; use the private backup key of the cluster that \
                 encrypted the credentials, or the data key that was supplied to it";
-            return Err(StoreError::Invalid(text.to_owned()).into());
+            return Err(StoreError::invalid(text).into());
         }
         keys::rewrap_for_backup(c).await?;
         reload_services(c).await?;

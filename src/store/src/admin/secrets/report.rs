@@ -129,7 +129,7 @@ impl Store {
         summary: &EncryptionSummary,
     ) -> Result<(), CommitError> {
         let invalid =
-            |error: serde_json::Error| CommitError::NotCommitted(StoreError::Invalid(error.to_string()));
+            |error: serde_json::Error| CommitError::NotCommitted(StoreError::invalid(error.to_string()));
         let text = serde_json::to_string(summary).map_err(invalid)?;
         Ok(fenced!(self, w, "saving the encryption summary", |c| {
             sqlx::query(SAVE_SUMMARY).bind(&text).execute(&mut *c).await?;

@@ -68,7 +68,7 @@ impl Command for AddFactor {
     const DESCRIPTION: &'static str = "adding a second factor";
 
     fn check(&self) -> Result<(), StoreError> {
-        let invalid = |text: &str| Err(StoreError::Invalid(text.to_owned()));
+        let invalid = |text: &str| Err(StoreError::invalid(text));
         match &self.factor {
             _ if self.name.is_empty() || elpis_monitor::setting::parse_line(&self.name, 64).is_err() => {
                 invalid("name: enter 1 to 64 characters")

@@ -48,7 +48,7 @@ impl Command for Unlock {
 
     fn check(&self) -> Result<(), StoreError> {
         match (&self.user, &self.network) {
-            (None, None) => Err(StoreError::Invalid("specify a user, an address, or both".to_owned())),
+            (None, None) => Err(StoreError::invalid("specify a user, an address, or both")),
             (_, Some(_)) if !self.actor.is_administrator() => Err(StoreError::Forbidden(
                 "only administrators can unlock an address, because that affects all users".to_owned(),
             )),

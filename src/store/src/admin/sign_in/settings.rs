@@ -198,7 +198,7 @@ impl Command for SetSignIn {
             SIGN_IN_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&settings))
         })?;
         let changes =
-            apply_changes(SIGN_IN_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::Invalid)?;
+            apply_changes(SIGN_IN_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::invalid)?;
         if changes.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }

@@ -169,7 +169,7 @@ pub struct SqlAccess {
 
 fn parse<T: serde::de::DeserializeOwned>(token: &str, value: &str) -> Result<T, StoreError> {
     serde_json::from_str(value)
-        .map_err(|error| StoreError::Invalid(format!("{token} in tconfig is invalid: {error}")))
+        .map_err(|error| StoreError::invalid(format!("{token} in tconfig is invalid: {error}")))
 }
 
 impl Store {
@@ -225,7 +225,7 @@ impl Command for SetSqlAccess {
         };
         self.0.ensure_unchanged(AUDIT_NAME, current)?;
         let changes =
-            apply_changes(SQL_ACCESS_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::Invalid)?;
+            apply_changes(SQL_ACCESS_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::invalid)?;
         if changes.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }

@@ -42,7 +42,7 @@ pub(crate) fn derive_user_name(external: &str) -> String {
 /// Fails unless a new user may have this name.
 pub(crate) fn validate_user_name(name: &str) -> Result<(), StoreError> {
     if name.is_empty() || name.chars().count() > MAX_NAME_CHARS || !name.chars().all(is_name_character) {
-        return Err(StoreError::Invalid(format!(
+        return Err(StoreError::invalid(format!(
             "{name:?} is not a valid user name: use 1 to {MAX_NAME_CHARS} letters, digits and . _ - @ +"
         )));
     }
@@ -71,9 +71,7 @@ impl Command for AddUser {
 
     fn check(&self) -> Result<(), StoreError> {
         validate_user_name(&self.name)?;
-        parse_line(&self.full_name, 255)
-            .map(drop)
-            .map_err(|why| StoreError::Invalid(format!("full_name: {why}")))
+        parse_line(&self.full_name, 255).map(drop).map_err(|why| StoreError::field("full_name", why))
     }
 
     fn group_targets(&self) -> GroupTargets {

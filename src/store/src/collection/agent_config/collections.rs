@@ -114,7 +114,7 @@ fn check_fits(files: &[StoredFile], new: &StoredFile) -> Result<(), StoreError> 
     } else {
         return Ok(());
     };
-    Err(StoreError::Invalid(problem))
+    Err(StoreError::invalid(problem))
 }
 
 async fn read_files(c: &mut MySqlConnection) -> Result<Vec<StoredFile>, sqlx::Error> {
@@ -214,7 +214,7 @@ impl Command for UploadCollectionFile {
         } else {
             return Ok(());
         };
-        Err(StoreError::Invalid(problem))
+        Err(StoreError::invalid(problem))
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<StoredFile>, TxAbort> {

@@ -79,7 +79,7 @@ fn stock_files(agent: &str, text: String, files: &[CollectionFile]) -> [NewFile;
 
 fn encrypted_file(config: &RemoteConfig, key: &[u8], authority: &SigningKey) -> Result<NewFile, StoreError> {
     let failed = |reason: String| {
-        StoreError::Invalid(format!("cannot encrypt the configuration of agent {}: {reason}", config.agent))
+        StoreError::invalid(format!("cannot encrypt the configuration of agent {}: {reason}", config.agent))
     };
     let key = key.try_into().map_err(|_| failed("its key is damaged; enroll it again".to_owned()))?;
     let encrypted = remote_config::encrypt(config, &EncryptionKey(key), authority)
@@ -200,7 +200,7 @@ pub(super) async fn archives(c: &mut MySqlConnection, collections: &[String]) ->
         let files: Vec<(String, Vec<u8>)> =
             sqlx::query_as(COLLECTION_CONTENTS).bind(collection).fetch_all(&mut *c).await?;
         let content = zip::archive(&files)
-            .ok_or_else(|| StoreError::Invalid(format!("collection {collection} is too large; split it")))?;
+            .ok_or_else(|| StoreError::invalid(format!("collection {collection} is too large; split it")))?;
         let archive = NewFile { name: format!("{collection}.zip"), content, ..NewFile::default() };
         agent_files::publish(c, &with_checksum(collection, archive)).await?;
     }

@@ -142,7 +142,7 @@ impl Command for SaveAgentConfig {
         } else {
             return Ok(());
         };
-        Err(StoreError::Invalid(problem))
+        Err(StoreError::invalid(problem))
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {

@@ -186,7 +186,7 @@ async fn discard_reports(c: &mut MySqlConnection, names: &str) -> Result<(), TxA
     let bytes: u64 = sqlx::query_scalar(HELD_BYTES).bind(names).fetch_one(&mut *c).await?;
     if bytes > MAX_DISCARDED_BYTES {
         let (size, limit) = (bytes.div_ceil(1 << 20), MAX_DISCARDED_BYTES >> 20);
-        return Err(StoreError::Invalid(format!(
+        return Err(StoreError::invalid(format!(
             "nothing was changed: these agents have {size} MiB of held reports, and at most {limit} MiB can be \
              discarded at once; select fewer agents"
         ))
@@ -204,7 +204,7 @@ impl Command for ReviewAgents {
     fn check(&self) -> Result<(), StoreError> {
         if !(1..=MAX_AGENTS).contains(&self.names.len()) {
             let given = count_of(self.names.len(), "name");
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "specify 1 to {MAX_AGENTS} agents; the request has {given}"
             )));
         }

@@ -185,7 +185,7 @@ async fn link_parents(
 /// Returns a check of a TCP port. It uses the agent's address and interval, so it follows changes of them.
 fn port_check(port: u16) -> Result<Module, StoreError> {
     definition::parse(&format!("tcp auto:{port}"), Some(&format!("Port {port}")), 0)
-        .map_err(StoreError::Invalid)
+        .map_err(StoreError::invalid)
 }
 
 async fn add_port_checks(c: &mut MySqlConnection, new: &[NewAgent<'_>], now: i64) -> Result<(), TxAbort> {

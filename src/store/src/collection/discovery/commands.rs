@@ -130,14 +130,14 @@ impl Command for SaveTask {
             None => {
                 let text =
                     format!("a cluster can have at most {MAX_TASKS} discovery tasks; delete one first");
-                return Err(StoreError::Invalid(text).into());
+                return Err(StoreError::invalid(text).into());
             }
         };
         let before = stored.as_ref().map(|task| task.settings.clone()).unwrap_or_default();
         let mut settings = before.clone();
-        apply_changes(TASK_SETTINGS, &mut settings, &self.values).map_err(StoreError::Invalid)?;
+        apply_changes(TASK_SETTINGS, &mut settings, &self.values).map_err(StoreError::invalid)?;
         let validated = settings.validate().and_then(|()| (self.count_addresses)(&settings));
-        let address_count = validated.map_err(StoreError::Invalid)?;
+        let address_count = validated.map_err(StoreError::invalid)?;
         if settings.name.is_empty() {
             return Err(invalid("name", "enter a name for the task").into());
         }

@@ -179,7 +179,7 @@ impl Store {
         let (names, mut conn) = (task.settings.credentials(), self.acquire().await?);
         let set = run!(conn, "reading credentials", |c| credentials::load(c, &names, &Scope::All).await)?;
         match names.iter().find(|name| !set.get(name).is_some_and(Credential::is_decryptable)) {
-            Some(name) => Err(StoreError::Invalid(format!(
+            Some(name) => Err(StoreError::invalid(format!(
                 "the credential {name} is missing or cannot be decrypted; enter it again"
             ))),
             None => Ok(set),

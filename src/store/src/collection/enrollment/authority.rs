@@ -55,7 +55,7 @@ pub(crate) async fn read_authority(c: &mut MySqlConnection) -> Result<Option<Aut
 
 /// Executes `CREATE` or `REPLACE`.
 async fn write(c: &mut MySqlConnection, sql: &'static str, candidate: &Authority) -> Result<(), TxAbort> {
-    let key = candidate.signing_key.to_pkcs8().map_err(|error| StoreError::Invalid(error.to_string()))?;
+    let key = candidate.signing_key.to_pkcs8().map_err(|error| StoreError::invalid(error.to_string()))?;
     let mut codec = Codec::default();
     let key = codec.encrypt_bytes(c, &SIGNING_KEY, ROW, &key).await?;
     let bundle = codec.encrypt(c, &ENDPOINT_BUNDLE, ROW, candidate.endpoint_bundle.expose()).await?;

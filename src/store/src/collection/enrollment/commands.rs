@@ -111,7 +111,7 @@ impl Command for EnrollAgent {
                 "the name {:?} is reserved for self-monitoring; set another name with --name",
                 self.name
             );
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         crate::AddAgent { name: self.name.clone(), values: elpis_monitor::SettingValues::new() }.check()
     }

@@ -180,7 +180,7 @@ impl CreateToken {
             false => normalize_name(name) == wanted,
         });
         let text = || format!("group: there is no group {:?}; `elpis group list` shows them", self.group);
-        found.ok_or_else(|| StoreError::Invalid(text()).into())
+        found.ok_or_else(|| StoreError::invalid(text()).into())
     }
 }
 
@@ -204,7 +204,7 @@ impl Command for CreateToken {
                 .then(|| "expires: enter a duration of at most 366 days, such as 1h or 30d".to_owned()),
         ];
         let errors: Vec<String> = errors.into_iter().flatten().collect();
-        if errors.is_empty() { Ok(()) } else { Err(StoreError::Invalid(errors.join("\n"))) }
+        if errors.is_empty() { Ok(()) } else { Err(StoreError::invalid(errors.join("\n"))) }
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {

@@ -5,7 +5,7 @@ mod parse;
 use crate::StoreError;
 use crate::admin::settings::parse::parse_certificates;
 use crate::collection::export::{ExportTarget, ExportTargetRow, MAX_EXPORT_TARGETS};
-use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, lookup, setting};
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, lookup, setting};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::EXPORT_SECRET;
 use crate::db::schema_state::is_schema_outdated;
@@ -214,7 +214,7 @@ async fn lock(c: &mut MySqlConnection) -> Result<Vec<ExportTargetRow>, TxAbort> 
 fn group_ids(groups: &[(u32, String)], list: &str) -> Result<Vec<u32>, StoreError> {
     let find = |name: &str| match lookup::find_group(groups, name.trim()) {
         Ok(id) => Ok(id.0),
-        Err(error) => Err(StoreError::Invalid(format!("groups: {error}"))),
+        Err(error) => Err(StoreError::invalid(format!("groups: {error}"))),
     };
     find(list)
         .map(|id| vec![id])
@@ -224,8 +224,10 @@ fn group_ids(groups: &[(u32, String)], list: &str) -> Result<Vec<u32>, StoreErro
 /// Adds a target, or changes an existing one.
 #[derive(Clone, Debug)]
 pub struct SaveExportTarget {
-    /// The target's name and the settings to change.
-    pub update: SettingsUpdate<String>,
+    /// The target's name.
+    pub name: String,
+    /// The settings to change.
+    pub values: SettingValues,
     /// Whether to add the target. Adding never changes an existing one.
     pub is_new: bool,
 }
@@ -233,7 +235,7 @@ pub struct SaveExportTarget {
 impl SaveExportTarget {
     /// Creates the command.
     pub fn new(name: &str, values: SettingValues, is_new: bool) -> SaveExportTarget {
-        SaveExportTarget { update: SettingsUpdate::new(name.trim().to_owned(), values), is_new }
+        SaveExportTarget { name: name.trim().to_owned(), values, is_new }
     }
 
     /// Returns the target as it would be saved, without resolving its groups, and the settings that change. Performs no I/O.
@@ -244,29 +246,25 @@ impl SaveExportTarget {
         &self,
         rows: &[ExportTargetRow],
     ) -> Result<(ExportTarget, Vec<SettingChange>), StoreError> {
-        let name = &self.update.id;
+        let name = &self.name;
         let before = match (self.is_new, find_export_target(rows, name)) {
             (true, Ok(_)) => {
                 return Err(StoreError::Conflict(format!("name: the export target {name:?} already exists")));
             }
             (true, Err(_)) if rows.len() >= MAX_EXPORT_TARGETS => {
-                return Err(StoreError::Invalid(format!(
+                return Err(StoreError::invalid(format!(
                     "a cluster can have at most {MAX_EXPORT_TARGETS} export targets"
                 )));
             }
             (true, Err(_)) => ExportTarget { name: name.clone(), ..ExportTarget::default() },
             (false, found) => found?.target.clone(),
         };
-        let current = |setting: &str| {
-            EXPORT_SETTINGS.iter().find(|one| one.name == setting).map(|one| (one.get)(&before))
-        };
-        self.update.ensure_unchanged(&format!("the export target {name}"), current)?;
         let mut after = before.clone();
         let changes =
-            apply_changes(EXPORT_SETTINGS, &mut after, &self.update.values).map_err(StoreError::Invalid)?;
+            apply_changes(EXPORT_SETTINGS, &mut after, &self.values).map_err(StoreError::invalid)?;
         match self.errors(&before, &after) {
             errors if errors.is_empty() => Ok((after, changes)),
-            errors => Err(StoreError::Invalid(errors.join("\n"))),
+            errors => Err(StoreError::invalid(errors.join("\n"))),
         }
     }
 
@@ -276,10 +274,9 @@ impl SaveExportTarget {
             !name.is_empty() && !name.contains('/') && !name.starts_with('.') && name != "new"
         });
         let is_redirected = (&old.address, old.tls, &old.ca) != (&new.address, new.tls, &new.ca);
-        let has_stored_secret = !old.secret.is_empty() && !self.update.values.contains_key("secret");
+        let has_stored_secret = !old.secret.is_empty() && !self.values.contains_key("secret");
         let is_influx = matches!(new.protocol, Protocol::Influx1 | Protocol::Influx2);
-        let is_token =
-            !uses_tentacle(after) && new.user.is_empty() && self.update.values.contains_key("secret");
+        let is_token = !uses_tentacle(after) && new.user.is_empty() && self.values.contains_key("secret");
         let checks = [
             (
                 !is_valid_name,

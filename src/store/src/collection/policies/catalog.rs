@@ -93,7 +93,7 @@ type PolicyColumns = (u32, Option<String>, u32, String, String, u64, u64, i64, S
 /// Parses stored JSON. A default in its place could retire every module of a policy, so damage is an error.
 pub(super) fn from_json<T: DeserializeOwned>(table: &str, json: &str) -> Result<T, StoreError> {
     serde_json::from_str(json)
-        .map_err(|error| StoreError::Invalid(format!("a row of {table} is damaged: {error}")))
+        .map_err(|error| StoreError::invalid(format!("a row of {table} is damaged: {error}")))
 }
 
 pub(super) fn not_found(name: &str) -> StoreError {

@@ -200,7 +200,7 @@ fn require_variables(spec: &PolicySpec, templates: &[Arc<Template>]) -> Result<(
         {
             let text =
                 format!("the template {} needs a value for its variable {}", template.name, missing.name);
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
     }
     Ok(())

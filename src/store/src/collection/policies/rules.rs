@@ -58,7 +58,7 @@ pub(super) fn pending_rules(
         return Ok(None);
     }
     let wanted = wanted_rules(policy, &catalog.group_name(stored.group))
-        .map_err(|why| StoreError::Invalid(format!("policy {}: {why}", policy.name)))?;
+        .map_err(|why| StoreError::invalid_in(&format!("policy {}", policy.name), why))?;
     let is_applied = wanted.iter().eq(stored.rules.iter().map(|(name, link)| (name, &link.applied)));
     Ok(Some(wanted).filter(|_| !is_applied))
 }

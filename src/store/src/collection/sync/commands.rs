@@ -1,7 +1,7 @@
 //! Commands that add, change and delete sync remotes.
 
 use crate::admin::settings::parse::{normalize_pem, parse_address, parse_certificates};
-use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, setting};
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, setting};
 use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::{SYNC_KEY, SYNC_PASSWORD};
 use crate::db::schema_state::is_schema_outdated;
@@ -136,8 +136,10 @@ async fn lock(c: &mut MySqlConnection) -> Result<Vec<SyncRemoteRow>, TxAbort> {
 /// Adds a remote, or changes an existing one.
 #[derive(Clone, Debug)]
 pub struct SaveSyncRemote {
-    /// The remote's name and the settings to change.
-    pub update: SettingsUpdate<String>,
+    /// The remote's name.
+    pub name: String,
+    /// The settings to change.
+    pub values: SettingValues,
     /// Whether to add the remote. Adding never changes an existing one.
     pub is_new: bool,
 }
@@ -145,7 +147,7 @@ pub struct SaveSyncRemote {
 impl SaveSyncRemote {
     /// Creates the command.
     pub fn new(name: &str, values: SettingValues, is_new: bool) -> SaveSyncRemote {
-        SaveSyncRemote { update: SettingsUpdate::new(name.trim().to_owned(), values), is_new }
+        SaveSyncRemote { name: name.trim().to_owned(), values, is_new }
     }
 
     /// Returns the remote as it would be saved, and the settings that change. Performs no I/O.
@@ -153,7 +155,7 @@ impl SaveSyncRemote {
     /// # Errors
     /// If a value is invalid or conflicts with another remote. Each line of the message begins with a setting's name.
     pub fn preview(&self, rows: &[SyncRemoteRow]) -> Result<(SyncRemote, Vec<SettingChange>), StoreError> {
-        let name = &self.update.id;
+        let name = &self.name;
         let before = match (self.is_new, find_sync_remote(rows, name)) {
             (true, Ok(_)) => {
                 return Err(StoreError::Conflict(format!("name: the sync remote {name:?} already exists")));
@@ -161,12 +163,8 @@ impl SaveSyncRemote {
             (true, Err(_)) => SyncRemote { name: name.clone(), ..SyncRemote::default() },
             (false, found) => found?.remote.clone(),
         };
-        let current = |setting: &str| {
-            SYNC_SETTINGS.iter().find(|one| one.name == setting).map(|one| (one.get)(&before))
-        };
-        self.update.ensure_unchanged(&format!("the sync remote {name}"), current)?;
         let mut after = before.clone();
-        let mut values = self.update.values.clone();
+        let mut values = self.values.clone();
         // A port in the address is a change of the port setting, and takes precedence.
         if let Some(Ok((_, Some(port)))) = values.get("address").map(|address| parse_address(address)) {
             values.insert("port".to_owned(), port.to_string());
@@ -182,7 +180,7 @@ impl SaveSyncRemote {
         let errors: Vec<String> = [
             (!is_valid_name)
                 .then(|| "name: use 1 to 100 characters, without slashes or a leading dot".to_owned()),
-            changes.as_ref().err().cloned(),
+            changes.as_ref().err().map(ToString::to_string),
             (after.address.is_empty() && changes.is_ok())
                 .then(|| "address: enter the remote's host name or IP address".to_owned()),
             twin.map(|twin| format!("address: {address} is already polled as {}", twin.name)),
@@ -194,7 +192,7 @@ impl SaveSyncRemote {
         .collect();
         match changes {
             Ok(changes) if errors.is_empty() => Ok((after, changes)),
-            _ => Err(StoreError::Invalid(errors.join("\n"))),
+            _ => Err(StoreError::invalid(errors.join("\n"))),
         }
     }
 }

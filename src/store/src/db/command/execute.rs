@@ -92,9 +92,9 @@ impl Store {
         match (result, dry_run_result) {
             (Err(TxAbort::DuplicateKey), Some(applied)) => Ok(applied),
             (Err(stop), _) => Err(stop.into()),
-            (Ok(()), _) => Err(CommitError::NotCommitted(StoreError::Invalid(
-                "the dry run produced no result".to_owned(),
-            ))),
+            (Ok(()), _) => {
+                Err(CommitError::NotCommitted(StoreError::invalid("the dry run produced no result")))
+            }
         }
     }
 }

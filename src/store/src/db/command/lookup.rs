@@ -43,7 +43,7 @@ pub(crate) async fn agent(c: &mut MySqlConnection, key: &str) -> Result<AgentId,
             let text = format!(
                 "several agents have the alias {key:?}; use the agent's name, or id: followed by its ID"
             );
-            Err(StoreError::Invalid(text).into())
+            Err(StoreError::invalid(text).into())
         }
     }
 }
@@ -104,7 +104,7 @@ pub(crate) async fn top_group(c: &mut MySqlConnection, advice: &str) -> Result<(
     groups.retain(|(id, parent, _)| write.contains(*id) && !write.contains(*parent));
     match groups.pop() {
         Some((id, _, name)) if groups.is_empty() => Ok((GroupId(id), name)),
-        _ => Err(StoreError::Invalid(format!("{advice}; your role does not apply to all groups")).into()),
+        _ => Err(StoreError::invalid(format!("{advice}; your role does not apply to all groups")).into()),
     }
 }
 
@@ -141,5 +141,5 @@ pub(crate) async fn ensure_no_cycle(
         ancestor = sqlx::query_scalar(parent_sql).bind(ancestor).fetch_optional(&mut *c).await?.unwrap_or(0);
     }
     let text = format!("{subject}: the new parent would create a cycle, or the hierarchy is too deep");
-    Err(StoreError::Invalid(text).into())
+    Err(StoreError::invalid(text).into())
 }

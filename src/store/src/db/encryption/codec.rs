@@ -125,7 +125,7 @@ impl Codec {
             return Ok(None);
         }
         if !Codec::accepts(bytes) {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "a value that begins with {ENCRYPTED_PREFIX} is encrypted and cannot be saved; enter the \
                  credential itself"
             )));
@@ -137,7 +137,7 @@ impl Codec {
         let stored = key.encrypt_bytes(column.location(row), bytes)?;
         if stored.len() > column.max_bytes {
             let text = format!("a value of {} bytes is too long to be encrypted; shorten it", bytes.len());
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         Ok(Some(stored))
     }

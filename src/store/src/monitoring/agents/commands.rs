@@ -78,7 +78,7 @@ impl Command for AddAgent {
                 "{:?} is not a valid agent name: use 1 to 255 characters, with no space at either end",
                 self.name
             );
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl Command for SetAgents {
             n if n > MAX_AGENTS => {
                 let text =
                     format!("cannot change {n} agents at once, the limit is {MAX_AGENTS}; split the request");
-                Err(StoreError::Invalid(text))
+                Err(StoreError::invalid(text))
             }
             _ => Ok(()),
         }
@@ -189,7 +189,7 @@ pub(crate) async fn update_agents(
         }
         let mut after = before.clone();
         let mut changed = apply_changes(AGENT_SETTINGS, &mut after, &values)
-            .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+            .map_err(|why| StoreError::invalid_in(&subject, why))?;
         if after.parent != before.parent && !after.parent.is_empty() {
             // Record the parent's canonical name instead of the input, because an undo compares against it.
             if !resolved_parents.contains_key(&after.parent) {
@@ -307,7 +307,7 @@ async fn ensure_module_exists(
     let exists = modules.iter().any(|(_, one)| normalize_name(one) == normalize_name(name));
     match modules.is_empty() || exists {
         true => Ok(()),
-        false => Err(StoreError::Invalid(format!("{module_owner} has no module {name:?}; {hint}")).into()),
+        false => Err(StoreError::invalid(format!("{module_owner} has no module {name:?}; {hint}")).into()),
     }
 }
 

@@ -198,7 +198,7 @@ impl CreateRequest {
         let is_invalid = |name: &str, max: usize| name.is_empty() || name.chars().count() > max;
         let name_error = |kind: &str, name: &str, max: usize| {
             let name = truncate(name, 40);
-            StoreError::Invalid(format!("the {kind} name {name:?} must have 1 to {max} characters"))
+            StoreError::invalid(format!("the {kind} name {name:?} must have 1 to {max} characters"))
         };
         if let CreateRequest::Agent(agent, _) = self
             && is_invalid(&agent.name, MAX_AGENT_NAME_CHARS)
@@ -384,11 +384,11 @@ pub(crate) async fn add_modules_to(
         };
         for module in modules.iter().filter(is_missing) {
             let invalid =
-                |why| StoreError::Invalid(format!("check {} of {}: {why}", module.name, agent.alias));
+                |why| StoreError::invalid_in(&format!("check {} of {}", module.name, agent.alias), why);
             module.validate_check().map_err(invalid)?;
             new.push(Module { agent: *id, position: *position, ..module.clone() });
             *position = position.checked_add(1).ok_or_else(|| {
-                StoreError::Invalid(format!(
+                StoreError::invalid(format!(
                     "agent {} has reached the lifetime limit of 65,535 modules; no more can be added",
                     agent.name
                 ))

@@ -165,7 +165,7 @@ impl Store {
     #[boxed]
     pub async fn match_agents(&self, words: &[String]) -> Result<WordMatches, StoreError> {
         if words.len() > MAX_SEARCH_WORDS {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "the search has {} words, but the maximum is {MAX_SEARCH_WORDS}; remove some",
                 words.len()
             )));

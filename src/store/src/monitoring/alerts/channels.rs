@@ -23,7 +23,7 @@ use async_trait::async_trait;
 use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window};
 use elpis_monitor::channel::{SERVICES, Target, validate_channel_name};
 use elpis_monitor::setting::{
-    FieldType, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
+    FieldType, Invalid, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
 };
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use elpis_monitor::{AgentId, ModuleId, SettingValues};
@@ -313,7 +313,7 @@ impl Command for PutChannel {
         let invalid_name = || {
             format!("{:?} is not a valid channel name: use 1 to 100 characters, without commas", self.name)
         };
-        if is_valid_name { Ok(()) } else { Err(StoreError::Invalid(invalid_name())) }
+        if is_valid_name { Ok(()) } else { Err(StoreError::invalid(invalid_name())) }
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
@@ -332,10 +332,11 @@ impl Command for PutChannel {
         let mut after = existing.map(|channel| channel.settings(&channels)).unwrap_or_default();
         let zone = crate::db::timezone::read(c).await?;
         let changed = rotation::keep_shift(&values, existing, now, &zone)
+            .map_err(Invalid::from)
             .and_then(|values| apply_changes(CHANNEL_SETTINGS, &mut after, &values))
-            .map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
+            .map_err(|why| StoreError::invalid_in(&format!("channel {name}"), why))?;
         if after.channel.target.is_empty() {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "channel {name}: specify where to send notifications (`to`)"
             ))
             .into());
@@ -345,13 +346,14 @@ impl Command for PutChannel {
         let has_new_target =
             changed.iter().any(|one| ["to", "service", "secret", "expect"].contains(&one.name));
         if has_new_target {
-            validate(&after.channel).map_err(|why| StoreError::Invalid(format!("channel {name}: {why}")))?;
+            validate(&after.channel)
+                .map_err(|why| StoreError::invalid_in(&format!("channel {name}"), why))?;
         }
         if CommandScope::current().is_limited() && after.channel.runs_command() {
             return Err(denied("a channel that runs a command requires a role for all groups").into());
         }
         if existing.is_none() {
-            validate_channel_name(name).map_err(StoreError::Invalid)?;
+            validate_channel_name(name).map_err(StoreError::invalid)?;
         }
         after.channel.fallback = match after.fallback.as_str() {
             "" => 0,
@@ -367,14 +369,14 @@ impl Command for PutChannel {
                  itself",
                 parent_rotation.name
             );
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         if let Some(channel) = existing.filter(|_| !members.is_empty())
             && let Some(user) =
                 crate::monitoring::on_call::commands::overrides_using(&channels, channel.id, now).first()
         {
             let text = format!("channel {name}: it is used by {user}, so it cannot be a rotation itself");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         for one in members {
             let member = find_channel(&channels, &one)?;
@@ -385,7 +387,7 @@ impl Command for PutChannel {
                     "channel {name}: {one} is itself an on-call rotation; members must be channels \
                      that are notified directly"
                 );
-                return Err(StoreError::Invalid(text).into());
+                return Err(StoreError::invalid(text).into());
             }
         }
         for successor in after.channel.successors(&channels, now) {
@@ -402,7 +404,7 @@ impl Command for PutChannel {
             }
         };
         if after.channel.fallback == id {
-            return Err(StoreError::Invalid(format!("channel {name}: it cannot be its own fallback")).into());
+            return Err(StoreError::invalid(format!("channel {name}: it cannot be its own fallback")).into());
         }
         let NotificationChannel { target: to, service, secret, fallback, disabled, .. } = &after.channel;
         let (mut codec, row) = (Codec::default(), id.to_string());

@@ -292,11 +292,11 @@ pub(super) async fn update_delivery(
     values: &SettingValues,
 ) -> Result<Option<AuditChange>, TxAbort> {
     let mut delivery = read(c).await?;
-    let mut changed = apply_changes(DELIVERY_SETTINGS, &mut delivery, values).map_err(StoreError::Invalid)?;
+    let mut changed = apply_changes(DELIVERY_SETTINGS, &mut delivery, values).map_err(StoreError::invalid)?;
     if changed.is_empty() {
         return Ok(None);
     }
-    validate::changes(&delivery, &changed).map_err(StoreError::Invalid)?;
+    validate::changes(&delivery, &changed).map_err(StoreError::invalid)?;
     let (mut rows, mut codec) = (Vec::new(), Codec::default());
     for setting in DELIVERY_SETTINGS {
         if changed.iter().any(|changed| changed.name == setting.name) {

@@ -170,7 +170,7 @@ impl Store {
                 Ok(read_histories(c, chunk, period, max_rows.saturating_add(1), &mut histories).await?)
             })?;
             if rows > max_rows as usize {
-                return Err(StoreError::Invalid(format!(
+                return Err(StoreError::invalid(format!(
                     "these modules have more than {max_rows} status changes in this period; select fewer modules or a \
                      shorter period"
                 )));

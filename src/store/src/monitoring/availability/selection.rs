@@ -86,7 +86,7 @@ impl Store {
         })?;
         drop(conn);
         if ids.len() > MAX_MODULES {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "{} modules match, but a report can have at most {MAX_MODULES}; select a group, an agent or a module name",
                 ids.len()
             )));

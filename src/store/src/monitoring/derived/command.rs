@@ -94,7 +94,7 @@ async fn validate_all(
         (all.values().flat_map(Definition::patterns).count(), MAX_TOTAL_PATTERNS, "patterns in expressions"),
     ] {
         if count > max {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "a cluster can have at most {max} {what}; delete some first"
             ))
             .into());
@@ -183,7 +183,7 @@ impl SaveDerived {
         values: &SettingValues,
         previous: &[(InputName, Input)],
     ) -> Result<(Definition, Snapshot), TxAbort> {
-        let (formula, names) = Formula::parse(self.kind, values).map_err(StoreError::Invalid)?;
+        let (formula, names) = Formula::parse(self.kind, values).map_err(StoreError::invalid)?;
         if names.iter().filter(|name| name.is_pattern).count() > MAX_PATTERNS {
             return Err(invalid("expression", &format!("the maximum is {MAX_PATTERNS} patterns")).into());
         }
@@ -273,7 +273,7 @@ impl SaveDerived {
             values.extend(thresholds.map(|(key, value)| (key.to_owned(), value.to_owned())));
             (module.unit, module.interval_s) = (unit.to_owned(), 300);
         }
-        apply_changes(module_settings(), &mut module, &values).map_err(StoreError::Invalid)?;
+        apply_changes(module_settings(), &mut module, &values).map_err(StoreError::invalid)?;
         Ok(module)
     }
 

@@ -115,8 +115,7 @@ impl Command for SetDowntime {
             (None, None) => String::new(),
             (None, Some(group)) => {
                 let found = lookup::groups(c).await?.into_iter().find(|(id, _)| *id == group.0);
-                let deleted =
-                    || StoreError::Invalid("group: the group was deleted; choose another".to_owned());
+                let deleted = || StoreError::invalid("group: the group was deleted; choose another");
                 found.ok_or_else(deleted)?.1
             }
         };
@@ -190,7 +189,7 @@ impl Command for ExtendDowntime {
         }
         let (from, to) = (before.from.max(end - before.length_s), end + i64::from(self.by_s));
         if to - from > MAX_DURATION_S {
-            return Err(StoreError::Invalid("by: a downtime can last at most a year".to_owned()).into());
+            return Err(StoreError::invalid("by: a downtime can last at most a year").into());
         }
         let extended = Downtime { from, to, length_s: to - from, cron: String::new(), ..before.clone() };
         if before.cron.is_empty() {
@@ -223,7 +222,7 @@ impl Command for EndOccurrence {
         let (before, zone) = (lock(c, self.0).await?, crate::db::timezone::read(c).await?);
         if before.cron.is_empty() {
             let text = format!("downtime {0} does not recur; end it with `elpis downtime end {0}`", self.0);
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let after = Downtime { from: occurrence_end(&before, now, &zone)?, ..before.clone() };
         Ok(Applied::single((), replace(c, &before, &after, now, &zone).await?))

@@ -76,12 +76,12 @@ impl Command for UpdateEvents {
 
     fn check(&self) -> Result<(), StoreError> {
         if self.ids.is_empty() || self.ids.len() > MAX_EVENTS {
-            return Err(StoreError::Invalid(format!("specify 1 to {MAX_EVENTS} events")));
+            return Err(StoreError::invalid(format!("specify 1 to {MAX_EVENTS} events")));
         }
         if self.state.is_none() && self.note.trim().is_empty() {
-            return Err(StoreError::Invalid("specify a status or a note for the events".to_owned()));
+            return Err(StoreError::invalid("specify a status or a note for the events"));
         }
-        check_length(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::Invalid(format!("note: {why}")))
+        check_length(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::field("note", why))
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {

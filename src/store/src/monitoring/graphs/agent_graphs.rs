@@ -61,7 +61,7 @@ impl SampleReader<'_> {
         now: i64,
     ) -> Result<Vec<ModuleHistory>, StoreError> {
         if modules.len() > MAX_MODULES {
-            return Err(StoreError::Invalid(format!("at most {MAX_MODULES} graphs can be read at once")));
+            return Err(StoreError::invalid(format!("at most {MAX_MODULES} graphs can be read at once")));
         }
         let (outages, history_unavailable) = self.store().agent_outages(agent, modules, (from, to)).await?;
         let outages = (HashMap::from([(agent, outages)]), history_unavailable);
@@ -104,7 +104,7 @@ impl SampleReader<'_> {
         now: i64,
         bucket_count: u32,
     ) -> Result<Vec<ModuleHistory>, StoreError> {
-        let window = Window::new((from, to), now, bucket_count).map_err(StoreError::Invalid)?;
+        let window = Window::new((from, to), now, bucket_count).map_err(StoreError::invalid)?;
         let Some(first) = modules.first() else { return Ok(Vec::new()) };
         let mut ids: Vec<i64> = modules.iter().map(|module| module.id.0.into()).collect();
         ids.resize(MAX_MODULES, first.id.0.into());

@@ -6,7 +6,7 @@ use crate::db::pool::run;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::monitoring::events::scoped_event_text;
-use crate::{SampleReader, Store, StoreError, boxed};
+use crate::{SampleReader, Store, boxed};
 use elpis_monitor::ModuleId;
 use sqlx::FromRow;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlRow};

@@ -133,7 +133,7 @@ async fn fetch_samples(
     }
     if bytes > MAX_TEXT_BYTES {
         let (fit, mib) = (samples.len(), MAX_TEXT_BYTES >> 20);
-        return Err(StoreError::Invalid(format!(
+        return Err(StoreError::invalid(format!(
             "these text samples exceed {mib} MiB; request at most {fit} values"
         )));
     }

@@ -79,7 +79,7 @@ impl AddAttachment {
     /// # Errors
     /// If the name is invalid, or the file is empty or too large.
     pub fn new(incident: u32, name: &str, content: Vec<u8>, user: &str) -> Result<AddAttachment, StoreError> {
-        let invalid = |why: String| StoreError::Invalid(format!("file: {why}"));
+        let invalid = |why: String| StoreError::field("file", why);
         let name =
             parse_file_name(name).map_err(|why| invalid(format!("invalid name: {why}; rename the file")))?;
         if content.is_empty() {
@@ -117,7 +117,7 @@ impl Command for AddAttachment {
         if stored.len() >= MAX_ATTACHMENTS {
             let text =
                 format!("file: an incident has at most {MAX_ATTACHMENTS} attachments; delete one first");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let size = self.content.len() as u64;
         let total: u64 = sqlx::query_scalar(TOTAL_SIZE).fetch_one(&mut *c).await?;
@@ -126,12 +126,12 @@ impl Command for AddAttachment {
             let text = format!(
                 "file: the cluster stores at most {mib} MiB of attachments; delete attachments or closed incidents"
             );
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         if stored.iter().map(|row| u64::from(row.size)).sum::<u64>() + size > MAX_INCIDENT_BYTES {
             let mib = MAX_INCIDENT_BYTES >> 20;
             let text = format!("file: an incident has at most {mib} MiB of attachments; delete one first");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let insert = sqlx::query(INSERT_ATTACHMENT).bind(self.incident).bind(now).bind(&self.user);
         let insert = insert.bind(&self.name).bind(size).bind(&self.sha256).bind(&self.content);

@@ -39,7 +39,7 @@ async fn resolve_group(c: &mut MySqlConnection, name: &str) -> Result<GroupId, T
     }
     match writable_group(c, name).await {
         Err(TxAbort::Error(error @ StoreError::NotFound(_))) => {
-            Err(StoreError::Invalid(format!("group: {error}")).into())
+            Err(StoreError::invalid(format!("group: {error}")).into())
         }
         found => found,
     }
@@ -65,7 +65,7 @@ async fn check_owner(c: &mut MySqlConnection, incident: &IncidentRow) -> Result<
     }
     let text =
         format!("owner: {owner:?} is not a user who can view the incident's group; choose another owner");
-    Err(StoreError::Invalid(text).into())
+    Err(StoreError::invalid(text).into())
 }
 
 /// Describes changes for the timeline, without the names of groups.
@@ -120,9 +120,9 @@ impl Command for OpenIncident {
             status: "open".to_owned(),
             ..IncidentRow::default()
         };
-        apply_changes(INCIDENT_SETTINGS, &mut new, &self.values).map_err(StoreError::Invalid)?;
+        apply_changes(INCIDENT_SETTINGS, &mut new, &self.values).map_err(StoreError::invalid)?;
         if new.title.is_empty() {
-            return Err(StoreError::Invalid("title: enter a title".to_owned()).into());
+            return Err(StoreError::invalid("title: enter a title").into());
         }
         new.group_id = match new.group.as_str() {
             "" => default_group(c, &self.links).await?,
@@ -170,7 +170,7 @@ impl Command for SetIncident {
         })?;
         let mut new = old.clone();
         let changes =
-            apply_changes(INCIDENT_SETTINGS, &mut new, &self.update.values).map_err(StoreError::Invalid)?;
+            apply_changes(INCIDENT_SETTINGS, &mut new, &self.update.values).map_err(StoreError::invalid)?;
         if changes.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }

@@ -139,7 +139,7 @@ pub(super) async fn insert(
         let text = format!(
             "an incident links at most {MAX_LINKS} problems and events; select fewer, or unlink some"
         );
-        return Err(StoreError::Invalid(text).into());
+        return Err(StoreError::invalid(text).into());
     }
     let rows = Value::from_iter(new.iter().map(|link| {
         let alias = ellipsize(&link.agent_alias, MAX_ALIAS_CHARS);
@@ -170,7 +170,7 @@ impl Command for AddLinks {
 
     fn check(&self) -> Result<(), StoreError> {
         if self.links.is_empty() {
-            return Err(StoreError::Invalid("specify at least one problem or event".to_owned()));
+            return Err(StoreError::invalid("specify at least one problem or event"));
         }
         Ok(())
     }

@@ -49,7 +49,7 @@ impl Command for AddNote {
         if let Some(id) = committed {
             return Ok(Applied { output: id, affected: Vec::new() });
         }
-        let invalid = |why: &str| StoreError::Invalid(format!("note: {why}"));
+        let invalid = |why: &str| StoreError::field("note", why);
         let note = parse_text(&self.note, MAX_NOTE_CHARS).map_err(|why| invalid(&why))?;
         if note.is_empty() {
             return Err(invalid("enter a text").into());

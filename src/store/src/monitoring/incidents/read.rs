@@ -184,12 +184,11 @@ fn filter_values(filter: &IncidentFilter) -> Result<[String; 5], StoreError> {
         "" => STATUSES.join(","),
         ACTIVE => "open,in_progress".to_owned(),
         status => parse_choice(status, STATUSES)
-            .map_err(|why| StoreError::Invalid(format!("status: {why}, {ACTIVE}")))?,
+            .map_err(|why| StoreError::invalid(format!("status: {why}, {ACTIVE}")))?,
     };
     let priorities = match filter.priority.as_str() {
         "" => PRIORITIES.join(","),
-        priority => parse_choice(priority, PRIORITIES)
-            .map_err(|why| StoreError::Invalid(format!("priority: {why}")))?,
+        priority => parse_choice(priority, PRIORITIES).map_err(|why| StoreError::field("priority", why))?,
     };
     Ok([statuses, priorities, filter.owner.clone(), filter.group.clone(), filter.search.clone()])
 }

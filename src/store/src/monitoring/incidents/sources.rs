@@ -36,7 +36,7 @@ pub(super) async fn resolve(c: &mut MySqlConnection, name: &str) -> Result<Strin
     }
     match find(c, name).await? {
         Some(name) => Ok(name),
-        None => Err(StoreError::Invalid(format!(
+        None => Err(StoreError::invalid(format!(
             "source: {name:?} is not a source; use one of {}, or add it with `elpis incident source add`",
             list(c).await?.join(", ")
         ))),
@@ -53,7 +53,7 @@ impl Command for AddSource {
     const DESCRIPTION: &'static str = "adding an incident source";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let invalid = |why: &str| StoreError::Invalid(format!("name: {why}"));
+        let invalid = |why: &str| StoreError::field("name", why);
         let name = parse_line(&self.0, 100).map_err(|why| invalid(&why))?;
         if !name.contains(char::is_alphanumeric) {
             return Err(invalid("enter a name with at least one letter or digit").into());

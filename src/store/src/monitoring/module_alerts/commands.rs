@@ -59,7 +59,7 @@ impl AlertMode {
         let all = [AlertMode::Enabled, AlertMode::Standby, AlertMode::Disabled];
         let found = all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name.trim()));
         found.ok_or_else(|| {
-            StoreError::Invalid(format!("mode: {name:?} is not one of enabled, standby and disabled"))
+            StoreError::invalid(format!("mode: {name:?} is not one of enabled, standby and disabled"))
         })
     }
 
@@ -99,7 +99,7 @@ impl Target {
         let mode = AlertMode::from_flags(disabled != 0, standby != 0);
         // A mode that was set while the rule applied can still be reset.
         if mode == AlertMode::Enabled && !rule.scope.covers(&agent, &row.module.name) {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "the rule {} does not apply to {} on {}; `elpis alert status {module}` lists the rules that do",
                 rule.template.name, row.module.name, agent.alias
             ))
@@ -185,7 +185,7 @@ impl Command for ForceAlert {
                  first",
                 rule.template.name
             );
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let channels = notifications.iter().filter(|notification| !notification.is_resolve).count();
         let queued_ms = |is_resolve| self.now_ms + if is_resolve { RESOLVE_DELAY_MS } else { 0 };

@@ -84,7 +84,7 @@ impl Command for SetModules {
                 let text = format!(
                     "cannot change {n} modules at once, the limit is {MAX_MODULES}; split the request"
                 );
-                Err(StoreError::Invalid(text))
+                Err(StoreError::invalid(text))
             }
             _ => Ok(()),
         }
@@ -191,11 +191,9 @@ pub(crate) async fn update_modules(
         let mut module = before.clone();
         let changed = budget
             .run(|| apply_changes(module_settings(), &mut module, &values))
-            .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+            .map_err(|why| StoreError::invalid_in(&subject, why))?;
         if module.check != before.check {
-            budget
-                .run(|| module.validate_check())
-                .map_err(|why| StoreError::Invalid(format!("{subject}: {why}")))?;
+            budget.run(|| module.validate_check()).map_err(|why| StoreError::invalid_in(&subject, why))?;
         }
         let agent_overrides = locked.overrides.entry(agent.id).or_default();
         let override_count = agent_overrides.pinned.len();

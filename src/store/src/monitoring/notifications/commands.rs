@@ -87,7 +87,7 @@ impl Command for ReviewNotification {
                 "notification {id} has the state {state}; only a notification that failed or needs review \
                  can be resent or dismissed"
             );
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         if let Self::Resend(_, now_ms) = self {
             sqlx::query(REQUEUE_RESOLVES).bind(now_ms).bind(id).bind(group_id).execute(&mut *c).await?;

@@ -71,7 +71,7 @@ impl SaveRotation {
     ) -> Result<NotificationChannel, StoreError> {
         let existing = self.existing(channels)?;
         let values =
-            rotation::keep_shift(&self.values(), existing, now, zone).map_err(StoreError::Invalid)?;
+            rotation::keep_shift(&self.values(), existing, now, zone).map_err(StoreError::invalid)?;
         let target = values.into_values().next().unwrap_or_default();
         Ok(NotificationChannel { target, ..existing.cloned().unwrap_or_default() })
     }
@@ -159,7 +159,7 @@ impl AddOverride {
         ];
         let errors: Vec<String> =
             errors.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect();
-        if errors.is_empty() { Ok((rotation, channel)) } else { Err(StoreError::Invalid(errors.join("\n"))) }
+        if errors.is_empty() { Ok((rotation, channel)) } else { Err(StoreError::invalid(errors.join("\n"))) }
     }
 }
 

@@ -106,7 +106,7 @@ impl Command for AcknowledgeByLink {
         if modules.is_empty() {
             let why =
                 "there is nothing left to acknowledge: the problems are resolved or already acknowledged";
-            return Err(StoreError::Invalid(why.to_owned()).into());
+            return Err(StoreError::invalid(why.to_owned()).into());
         }
         let acknowledge = Acknowledge { modules, user: user.clone(), ..Acknowledge::default() };
         let Applied { affected, .. } = acknowledge.apply(c, now).await?;

@@ -104,22 +104,22 @@ impl Command for Acknowledge {
 
     fn check(&self) -> Result<(), StoreError> {
         if self.modules.is_empty() || self.modules.len() > MAX_PROBLEMS {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "select problems that affect 1 to {MAX_PROBLEMS} modules in total"
             )));
         }
         if self.until > MAX_UNTIL {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "until: {} is thousands of years away; give the time in Unix seconds, not in milliseconds or nanoseconds",
                 self.until
             )));
         }
-        check_length(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::Invalid(format!("note: {why}")))
+        check_length(&self.note, 1000).map(|_| ()).map_err(|why| StoreError::field("note", why))
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         if self.until != 0 && self.until <= now {
-            return Err(StoreError::Invalid("that time is in the past".to_owned()).into());
+            return Err(StoreError::invalid("that time is in the past").into());
         }
         let problems = read_problems(c, &self.modules).await?;
         if let Some(healthy) = problems.iter().find(|one| one.status == Status::Normal && !one.has_alert) {
@@ -127,7 +127,7 @@ impl Command for Acknowledge {
                 "{} on {} is normal again: there is nothing to acknowledge",
                 healthy.name, healthy.agent.alias
             );
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let note = self.note.trim();
         let rows =

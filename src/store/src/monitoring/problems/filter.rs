@@ -32,7 +32,7 @@ fn check_choice(field: &str, input: &str, valid: &[&str]) -> Result<(), StoreErr
     if input.is_empty() || valid.contains(&input) {
         return Ok(());
     }
-    Err(StoreError::Invalid(format!("unknown {field} {input:?}; valid values are {}", valid.join(", "))))
+    Err(StoreError::invalid(format!("unknown {field} {input:?}; valid values are {}", valid.join(", "))))
 }
 
 /// Returns the named group and its descendants.

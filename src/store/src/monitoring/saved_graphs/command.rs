@@ -202,7 +202,7 @@ impl SaveGraph {
         let count: i64 = require_table(sqlx::query_scalar(COUNT).fetch_one(&mut *c).await)?;
         if count >= MAX_GRAPHS {
             let text = format!("at most {MAX_GRAPHS} graphs can be saved; delete one first");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let requested = match &self.modules {
             Some(modules) => modules.resolve(c).await?,

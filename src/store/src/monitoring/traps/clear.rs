@@ -60,7 +60,7 @@ impl Command for ClearTrapAlert {
             () => None,
         };
         if let Some(why) = refusal {
-            return Err(StoreError::Invalid(format!("{name} on {alias} {why}")).into());
+            return Err(StoreError::invalid(format!("{name} on {alias} {why}")).into());
         }
         let agent = if agent_name == CATCH_ALL_AGENT { 0 } else { agent };
         let request =

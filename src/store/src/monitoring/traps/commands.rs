@@ -81,8 +81,8 @@ impl<T: Object> Edit<T> {
     }
 
     fn change(&mut self, values: &SettingValues) -> Result<Vec<SettingChange>, StoreError> {
-        let changed = apply_changes(T::settings(), &mut self.object, values).map_err(StoreError::Invalid)?;
-        self.object.check().map_err(StoreError::Invalid)?;
+        let changed = apply_changes(T::settings(), &mut self.object, values).map_err(StoreError::invalid)?;
+        self.object.check().map_err(StoreError::invalid)?;
         Ok(changed)
     }
 
@@ -106,7 +106,7 @@ impl<T: Object> Edit<T> {
             None if rows::<T>(c).await?.len() >= MAX_OBJECTS => {
                 let text =
                     format!("there are already {MAX_OBJECTS} {}s, which is the maximum; delete one", T::KIND);
-                return Err(StoreError::Invalid(text).into());
+                return Err(StoreError::invalid(text).into());
             }
             None => {
                 let created = sqlx::query(table.1).bind(&self.name).execute(&mut *c).await?;
@@ -154,7 +154,7 @@ fn check_name(name: &str, max_chars: usize) -> Result<(), StoreError> {
     match parse_line(name, max_chars) {
         Ok(name) if !name.is_empty() => Ok(()),
         _ => {
-            Err(StoreError::Invalid(format!("name: {name:?} is not valid; use 1 to {max_chars} characters")))
+            Err(StoreError::invalid(format!("name: {name:?} is not valid; use 1 to {max_chars} characters")))
         }
     }
 }
@@ -293,7 +293,7 @@ impl Command for PutTrapUser {
     fn check(&self) -> Result<(), StoreError> {
         if self.name.trim().len() > usm::MAX_NAME_BYTES {
             let text = format!("name: an SNMPv3 user name has at most {} bytes", usm::MAX_NAME_BYTES);
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         check_name(&self.name, usm::MAX_NAME_BYTES)
     }
@@ -346,7 +346,7 @@ impl Command for SetTrapReceiver {
 fn check_selection(ids: &[u64]) -> Result<(), StoreError> {
     match ids.len() {
         1..=MAX_SELECTED_TRAPS => Ok(()),
-        _ => Err(StoreError::Invalid(format!("specify 1 to {MAX_SELECTED_TRAPS} traps"))),
+        _ => Err(StoreError::invalid(format!("specify 1 to {MAX_SELECTED_TRAPS} traps"))),
     }
 }
 

@@ -70,8 +70,7 @@ struct Encoded<'a> {
 
 fn encode(trap: &Trap) -> Result<Encoded<'_>, StoreError> {
     let key = u128::from_str_radix(&trap.key, 16).ok().filter(|_| trap.key.len() == 32);
-    let key =
-        key.ok_or_else(|| StoreError::Invalid("a trap's key must have 32 hexadecimal digits".to_owned()))?;
+    let key = key.ok_or_else(|| StoreError::invalid("a trap's key must have 32 hexadecimal digits"))?;
     let variables: Vec<_> =
         trap.variables.iter().map(|one| (&one.oid, &one.value_type, &one.value)).collect();
     Ok(Encoded { trap, key: key.to_be_bytes(), variables: to_json(&variables)? })

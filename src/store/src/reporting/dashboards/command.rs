@@ -116,7 +116,7 @@ impl SaveDashboard {
         let count: i64 = require_table(sqlx::query_scalar(COUNT).fetch_one(&mut *c).await)?;
         if count >= MAX_DASHBOARDS {
             let text = format!("at most {MAX_DASHBOARDS} dashboards can be saved; delete one first");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let group: GroupId = match self.group_name() {
             Some(name) => writable_group(c, name).await?,

@@ -194,7 +194,7 @@ impl<'a> Editor<'a> {
                 .id
                 .or_else(|| self.stored.iter().filter(is_equal).map(|one| one.id).find(|id| is_free(*id)));
             widgets.push(self.build(id, input).map_err(|error| match error {
-                StoreError::Invalid(why) => StoreError::Invalid(format!("{item}s, item {number}: {why}")),
+                StoreError::Invalid(why) => StoreError::invalid_in(&format!("{item}s, item {number}"), why),
                 other => other,
             })?);
         }

@@ -196,7 +196,7 @@ impl ItemEdit {
                 candidates.to_item(values, free_position(&items, map.size)).map_err(|error| {
                     match (self, error) {
                         (ItemEdit::Replace(_), StoreError::Invalid(why)) => {
-                            StoreError::Invalid(format!("item {number}: {why}"))
+                            StoreError::invalid_in(&format!("item {number}"), why)
                         }
                         (_, error) => error,
                     }
@@ -247,7 +247,7 @@ impl ItemEdit {
 }
 
 fn too_many_items() -> StoreError {
-    StoreError::Invalid(format!("a map can have at most {MAX_ITEMS} items; move some to a nested map"))
+    StoreError::invalid(format!("a map can have at most {MAX_ITEMS} items; move some to a nested map"))
 }
 
 /// Selects the map to save.
@@ -324,7 +324,7 @@ impl SaveMap {
             }
         }
         if count >= MAX_MAPS {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "there can be at most {MAX_MAPS} maps; delete one first"
             ))
             .into());

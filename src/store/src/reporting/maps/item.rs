@@ -65,9 +65,7 @@ impl ItemKind {
             [false, false, false, false] if value_of(values, "x2").is_empty() => ItemKind::Label,
             [false, false, false, false] => ItemKind::Line,
             _ => {
-                return Err(StoreError::Invalid(
-                    "an item shows only one agent, module, group or map".to_owned(),
-                ));
+                return Err(StoreError::invalid("an item shows only one agent, module, group or map"));
             }
         })
     }

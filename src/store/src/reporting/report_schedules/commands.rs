@@ -139,7 +139,7 @@ async fn check_count(c: &mut MySqlConnection, schedule: &Schedule) -> Result<(),
             "a user can own at most {MAX_SCHEDULES_PER_OWNER} report schedules, and the cluster can have {MAX_SCHEDULES}; \
              delete one first"
         );
-        return Err(StoreError::Invalid(text).into());
+        return Err(StoreError::invalid(text).into());
     }
     Ok(())
 }

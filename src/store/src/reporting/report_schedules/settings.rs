@@ -109,7 +109,7 @@ impl Schedule {
         parser.update("time", &mut recurrence.time_of_day, parse_time);
         parser.update("timezone", &mut recurrence.timezone, crate::db::timezone::parse_name);
         if !parser.errors.is_empty() {
-            return Err(StoreError::Invalid(parser.errors.join("\n")));
+            return Err(StoreError::invalid(parser.errors.join("\n")));
         }
         // Another day, time or zone moves the pending period, which is then neither sent twice nor omitted.
         let next = match self.id != 0 && self.is_enabled && frequency == self.recurrence.frequency {

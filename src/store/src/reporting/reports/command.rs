@@ -100,7 +100,7 @@ impl SaveReport {
         let count: i64 = require_table(sqlx::query_scalar(COUNT).fetch_one(&mut *c).await)?;
         if count >= MAX_REPORTS {
             let text = format!("at most {MAX_REPORTS} reports can be saved; delete one first");
-            return Err(StoreError::Invalid(text).into());
+            return Err(StoreError::invalid(text).into());
         }
         let group = match self.group_name() {
             Some(name) => writable_group(c, name).await?,

@@ -112,7 +112,7 @@ impl CreateShareLink {
             (MAX_LINKS.., _) => format!("there can be at most {MAX_LINKS}"),
             _ => return Ok(()),
         };
-        Err(StoreError::Invalid(format!("{limit} share links; revoke unused ones")).into())
+        Err(StoreError::invalid(format!("{limit} share links; revoke unused ones")).into())
     }
 
     async fn insert(&self, c: &mut MySqlConnection, group: u32, now: i64) -> Result<u32, TxAbort> {

@@ -3,7 +3,8 @@
 use elpis_access::{Access, Grant, Permission};
 use elpis_monitor::{AgentId, GroupId, SettingValues};
 use elpis_remote_protocol::Protocol;
-use elpis_store::credentials::{SaveCredential, SaveMode};
+use elpis_store::SaveMode;
+use elpis_store::credentials::SaveCredential;
 use elpis_store::remote::*;
 use elpis_store::testdb::TestDb;
 use elpis_store::*;

@@ -32,9 +32,9 @@ enum TextKind {
 /// A field that is being described. The methods that return [`Markup`] render it.
 #[must_use]
 pub struct Field<'a> {
-    pub form: &'a FormState,
-    pub name: &'a str,
-    pub label: &'a str,
+    pub(super) form: &'a FormState,
+    pub(super) name: &'a str,
+    pub(super) label: &'a str,
     hint: &'a str,
     placeholder: Option<&'a str>,
     default: &'a str,
@@ -43,7 +43,7 @@ pub struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    pub fn new(form: &'a FormState, name: &'a str, label: &'a str) -> Field<'a> {
+    pub(super) fn new(form: &'a FormState, name: &'a str, label: &'a str) -> Field<'a> {
         Field {
             form,
             name,
@@ -157,7 +157,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    pub fn value(&self) -> &str {
+    pub(super) fn value(&self) -> &str {
         self.form.values.get(self.name).map_or(self.default, String::as_str)
     }
 
@@ -176,7 +176,7 @@ impl<'a> Field<'a> {
         Some(ids.collect::<Vec<_>>().join(" ")).filter(|ids| !ids.is_empty())
     }
 
-    pub fn input(&self, input_type: &str, picker: Option<Picker>) -> Markup {
+    pub(super) fn input(&self, input_type: &str, picker: Option<Picker>) -> Markup {
         let picker = picker.map(|picker| serde_json::json!(picker));
         let autocomplete = if input_type == "password" { "new-password" } else { "off" };
         html! {
@@ -205,7 +205,7 @@ impl<'a> Field<'a> {
     }
 
     /// Adds the label, the error and the hint to an input.
-    pub fn wrap(&self, input: &Markup) -> Markup {
+    pub(super) fn wrap(&self, input: &Markup) -> Markup {
         html! {
             div.field.inline[self.is_inline] {
                 label.vh[self.is_inline] for=(self.id()) { (self.label) }

@@ -6,7 +6,7 @@ use elpis_monitor::setting::{FieldType, Setting};
 use maud::{Markup, html};
 
 /// Name prefix of the hidden field that holds a setting's value at the time the page was rendered.
-const ORIGINAL_PREFIX: &str = "was.";
+pub(crate) const ORIGINAL_PREFIX: &str = "was.";
 
 /// Returns the values of the fields that the user edited, and their original values. The original values
 /// reveal whether another user has changed a setting in the meantime.
@@ -35,6 +35,8 @@ pub fn changed_values(form: &SettingValues) -> (SettingValues, SettingValues) {
 
 /// Placeholder shown for a secret that is set.
 const SECRET_PLACEHOLDER: &str = "(unchanged)";
+/// The error at a secret field of a form that was refused for another reason.
+pub const SECRET_DISCARDED: &str = "enter this again; secrets are never sent back to the browser";
 
 impl FormState {
     /// Empties the secret fields of a rejected form, so that they are not sent back, and asks for them again.
@@ -43,7 +45,7 @@ impl FormState {
             if !["", SECRET_PLACEHOLDER].contains(&self.get(name)) {
                 self.set(name, "");
                 if self.error_at(name).is_none() {
-                    self.add_error(name, "enter this again; secrets are never sent back to the browser");
+                    self.add_error(name, SECRET_DISCARDED);
                 }
             }
         }

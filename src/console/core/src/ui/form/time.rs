@@ -124,16 +124,18 @@ impl FormState {
     /// Returns a date and time field in Unix seconds. Returns `None` if it is empty, or after recording the error.
     pub fn date_time(&mut self, name: &str, now: i64, zone: &TimeZone) -> Option<i64> {
         let text = Some(self.get(name)).filter(|text| !text.is_empty())?;
+        self.check(name, FormState::parse_date_time(name, text, now, zone))
+    }
+
+    pub(crate) fn parse_date_time(name: &str, text: &str, now: i64, zone: &TimeZone) -> Result<i64, String> {
         // The input cannot say which occurrence of a repeated hour is meant, so a range includes both.
         let local = jiff::civil::DateTime::strptime("%Y-%m-%dT%H:%M", text)
             .map(|time| zone.to_ambiguous_timestamp(time));
         if let Some(time) = local.ok().filter(|time| matches!(time.offset(), AmbiguousOffset::Fold { .. })) {
             let resolved = if name == "to" { time.later() } else { time.earlier() };
-            return self
-                .check(name, resolved.map(jiff::Timestamp::as_second).map_err(|error| error.to_string()));
+            return resolved.map(jiff::Timestamp::as_second).map_err(|error| error.to_string());
         }
-        let parsed = parse_time(text, now, zone, Direction::Either);
-        self.check(name, parsed)
+        parse_time(text, now, zone, Direction::Either)
     }
 
     /// Sets a weekdays field from flags for Monday to Sunday.

@@ -14,7 +14,7 @@ pub(super) type RowFn<'a, T, R> = Box<dyn Fn(&T) -> R + Send + Sync + 'a>;
 pub struct Column<'a, T> {
     /// The value of the `sort` parameter; empty if the column cannot be sorted.
     key: &'static str,
-    pub label: &'static str,
+    pub(super) label: &'static str,
     text: Option<RowFn<'a, T, String>>,
     markup: Option<RowFn<'a, T, Markup>>,
     rank: Option<RowFn<'a, T, i64>>,
@@ -94,7 +94,24 @@ impl<'a, T> Column<'a, T> {
         self
     }
 
-    pub fn text(&self, row: &T) -> String {
+    /// Converts this to a column of rows that contain a `T`.
+    pub(crate) fn project<U: 'a>(self, part: fn(&U) -> &T) -> Column<'a, U>
+    where
+        T: 'a,
+    {
+        fn of_part<'a, T: 'a, U: 'a, V: 'a>(
+            get: Option<RowFn<'a, T, V>>,
+            part: fn(&U) -> &T,
+        ) -> Option<RowFn<'a, U, V>> {
+            let get = get?;
+            Some(Box::new(move |row| get(part(row))))
+        }
+        let Column { key, label, text, markup, rank, classes, is_primary, is_label_hidden } = self;
+        let (text, markup, rank) = (of_part(text, part), of_part(markup, part), of_part(rank, part));
+        Column { key, label, text, markup, rank, classes, is_primary, is_label_hidden }
+    }
+
+    pub(super) fn text(&self, row: &T) -> String {
         self.text.as_ref().map(|text| text(row)).unwrap_or_default()
     }
 
@@ -113,7 +130,7 @@ impl<'a, T> Column<'a, T> {
         !self.key.is_empty() && self.key == query.sort_key()
     }
 
-    pub fn sort_key(&self, row: &T) -> (i64, String) {
+    pub(super) fn sort_key(&self, row: &T) -> (i64, String) {
         (self.rank.as_ref().map_or(0, |rank| rank(row)), self.text(row))
     }
 
@@ -121,7 +138,7 @@ impl<'a, T> Column<'a, T> {
         Some(self.classes.join(" ")).filter(|classes| !classes.is_empty())
     }
 
-    pub fn header(&self, query: &ListQuery) -> Markup {
+    pub(super) fn header(&self, query: &ListQuery) -> Markup {
         let direction =
             self.is_sorted_by(query).then(|| if query.is_descending() { "descending" } else { "ascending" });
         let next_sort = format!("{}{}", if direction == Some("ascending") { "-" } else { "" }, self.key);
@@ -133,7 +150,7 @@ impl<'a, T> Column<'a, T> {
         }
     }
 
-    pub fn cell(&self, row: &T) -> Markup {
+    pub(super) fn cell(&self, row: &T) -> Markup {
         html! { td class=[self.class_list()] { @match &self.markup {
             Some(markup) => (markup(row)),
             None => (ellipsize(&self.text(row), MAX_CELL_LEN)),

@@ -84,7 +84,7 @@ impl ListQuery {
         self.get("format") == "csv"
     }
 
-    pub fn page(&self) -> u32 {
+    pub(super) fn page(&self) -> u32 {
         self.page
     }
 
@@ -120,7 +120,7 @@ impl ListQuery {
         if pairs.is_empty() { self.path.clone() } else { format!("{}?{}", self.path, pairs.join("&")) }
     }
 
-    pub fn page_url(&self, page: u32) -> String {
+    pub(super) fn page_url(&self, page: u32) -> String {
         self.url_with("page", &page.to_string())
     }
 

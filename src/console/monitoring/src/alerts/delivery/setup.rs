@@ -88,7 +88,7 @@ pub(crate) async fn submit(
                 return Ok(flash::redirect_with(&page, "tested"));
             }
             Err(error) => {
-                form.add_errors(&error.message);
+                form.add_errors(&error);
                 status = error.status;
             }
         }

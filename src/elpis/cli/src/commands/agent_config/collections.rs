@@ -4,7 +4,7 @@ use crate::cli::GlobalOptions;
 use crate::cli::agent_config::{CollectionCommand, CollectionFileName};
 use crate::commands::api::parse;
 use crate::commands::monitor::confirm_deletion;
-use crate::commands::table::{print_list, print_outcome};
+use crate::commands::table::print_outcome;
 use crate::commands::upload::read_base64;
 use crate::locate::ClusterClient;
 use anyhow::{Context, Result};
@@ -40,17 +40,6 @@ pub(super) async fn run(
     command: CollectionCommand,
 ) -> Result<()> {
     match command {
-        CollectionCommand::List(page) => {
-            let files = page.fetch(cluster, PATH).await?;
-            let if_empty =
-                page.empty_message("no collections; `elpis agent collection upload NAME FILE` creates one");
-            print_list(
-                scope,
-                &files,
-                &["collection", "name", "state", "size", "uploader", "agents", "sha256"],
-                if_empty,
-            );
-        }
         CollectionCommand::Upload { collection, file } => {
             let body = json!({ "content": read_base64(&file, MAX_FILE_BYTES)? });
             let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();

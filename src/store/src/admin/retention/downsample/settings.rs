@@ -126,11 +126,11 @@ impl Command for SetCompaction {
                 "{} days exceeds the maximum of {MAX_DAYS}; use 0 to disable downsampling",
                 self.days
             );
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         if !(1..=MAX_STEP_H).contains(&self.step_h) {
             let text = format!("invalid step of {} hours; use 1 to {MAX_STEP_H}", self.step_h);
-            return Err(StoreError::Invalid(text));
+            return Err(StoreError::invalid(text));
         }
         Ok(())
     }

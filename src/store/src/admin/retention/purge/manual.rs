@@ -107,10 +107,10 @@ impl PurgeSelection {
         if agent.is_none() && group.is_none() && module_type.is_none() {
             let text = "specify an agent, a group or a module type whose data to delete. To set the retention of \
                 all data, use `elpis database retention`";
-            return Err(StoreError::Invalid(text.to_owned()));
+            return Err(StoreError::invalid(text));
         }
         if !(1..=36_500).contains(&days) {
-            return Err(StoreError::Invalid(format!("invalid age of {days} days; use 1 to 36500")));
+            return Err(StoreError::invalid(format!("invalid age of {days} days; use 1 to 36500")));
         }
         Ok(PurgeSelection {
             agent: agent.map_or(0, |agent| agent.0),
@@ -217,7 +217,7 @@ pub(super) struct PurgeProgress {
 fn parse<T: Default + for<'a> Deserialize<'a>>(text: Option<String>) -> Result<T, StoreError> {
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(T::default()) };
     serde_json::from_str(&text).map_err(|error| {
-        StoreError::Invalid(format!(
+        StoreError::invalid(format!(
             "cannot read the pending purge requests ({error}); check purge_orders in the table tconfig"
         ))
     })

@@ -66,7 +66,7 @@ pub struct PutCompound {
 }
 
 fn invalid(text: String) -> TxAbort {
-    StoreError::Invalid(text).into()
+    StoreError::invalid(text).into()
 }
 
 #[async_trait]
@@ -82,7 +82,7 @@ impl Command for PutCompound {
     fn check(&self) -> Result<(), StoreError> {
         match parse_line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
-            _ => Err(StoreError::Invalid(format!(
+            _ => Err(StoreError::invalid(format!(
                 "{:?} is not a valid alert name: use 1 to 100 characters",
                 self.name
             ))),
@@ -101,7 +101,7 @@ impl Command for PutCompound {
         existing.iter().flat_map(|one| &one.groups).try_for_each(|group| scope.require_write(*group))?;
         let mut after = existing.cloned().unwrap_or_default();
         let mut changed = apply_changes(COMPOUND_SETTINGS, &mut after, &self.values)
-            .map_err(|why| invalid(format!("compound alert {name}: {why}")))?;
+            .map_err(|why| StoreError::invalid_in(&format!("compound alert {name}"), why))?;
         if after.agent.is_empty() || after.when.is_empty() {
             return Err(invalid(format!(
                 "compound alert {name}: specify the agent that it belongs to (`agent`) and its \

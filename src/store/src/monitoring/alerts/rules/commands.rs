@@ -364,7 +364,7 @@ impl Command for PutRule {
     fn check(&self) -> Result<(), StoreError> {
         match parse_line(&self.name, 100) {
             Ok(name) if !name.is_empty() => Ok(()),
-            _ => Err(StoreError::Invalid(format!(
+            _ => Err(StoreError::invalid(format!(
                 "{:?} is not a valid rule name: use 1 to 100 characters",
                 self.name
             ))),
@@ -388,7 +388,7 @@ impl Command for PutRule {
         let mut after =
             existing.map(|rule| RuleSettings::from_rule(rule, &channels, &groups)).unwrap_or_default();
         let changed = apply_changes(RULE_SETTINGS, &mut after, &values)
-            .map_err(|why| StoreError::Invalid(format!("rule {name}: {why}")))?;
+            .map_err(|why| StoreError::invalid_in(&format!("rule {name}"), why))?;
         let group = match after.group.as_str() {
             "" => 0,
             group => lookup::group(c, group).await?.0,
@@ -414,7 +414,7 @@ impl Command for PutRule {
             return Ok(Applied { output: after.rule.id, affected: Vec::new() });
         }
         if recipients.is_empty() {
-            return Err(StoreError::Invalid(format!(
+            return Err(StoreError::invalid(format!(
                 "rule {name}: specify at least one channel to notify (`--notify`; the setting `tell`)"
             ))
             .into());
@@ -530,9 +530,7 @@ impl Command for SetUpAlerts {
 
     fn check(&self) -> Result<(), StoreError> {
         match self.email.trim().is_empty() && self.webhook_url.trim().is_empty() {
-            true => {
-                Err(StoreError::Invalid("specify an email address or a URL to send notifications to".into()))
-            }
+            true => Err(StoreError::invalid("specify an email address or a URL to send notifications to")),
             false => Ok(()),
         }
     }
@@ -545,7 +543,7 @@ impl Command for SetUpAlerts {
             delivery::update_delivery(c, &self.delivery).await?.into_iter().collect();
         if !self.email.trim().is_empty() && delivery::read(c).await?.smtp_servers.is_empty() {
             let text = "email requires an SMTP server; specify one, such as smtp://mail.example.org:587";
-            return Err(StoreError::Invalid(text.to_owned()).into());
+            return Err(StoreError::invalid(text).into());
         }
         let mut created = Vec::new();
         for (name, to) in [("Mail", &self.email), ("Web", &self.webhook_url)] {

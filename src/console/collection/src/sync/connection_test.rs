@@ -1,0 +1,107 @@
+//! Tests the connection to a sync remote.
+
+use super::resource::Remotes;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_api::sync::SyncTest;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::auth::{Caller, CsrfForm};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, json_response};
+use elpis_console_core::resource::find;
+use elpis_console_core::ui::layout::LiveUpdate;
+use elpis_console_core::ui::{ErrorPage, View, labelled_badge, url_encode};
+use elpis_monitor::format::count_of;
+use elpis_store::SyncRemote;
+use elpis_tentacle::client::{ClientConfig, describe_error};
+use elpis_tentacle::sync::inspect;
+use elpis_tentacle::tls::ClientTls;
+use maud::html;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum duration of a test. It is below the command line's timeout.
+const TEST_TIMEOUT: Duration = Duration::from_secs(25);
+
+pub(super) fn client_tls(remote: &SyncRemote) -> Result<ClientTls, ApiError> {
+    ClientTls::from_pem(&remote.ca, &remote.cert, remote.key.expose(), &remote.server_name)
+        .map_err(ApiError::bad_request)
+}
+
+/// Connects to a remote from this node.
+async fn run(caller: &Caller, app: &App, name: &str) -> Result<SyncTest, ApiError> {
+    let remote = find::<Remotes>(caller, app, name).await?.remote;
+    remote.require_readable().map_err(elpis_store::StoreError::Conflict)?;
+    let config = ClientConfig {
+        tls: remote.uses_tls().then(|| client_tls(&remote)).transpose()?,
+        password: Some(remote.password.expose().to_owned()).filter(|password| !password.is_empty()),
+        ..ClientConfig::new(remote.socket_address(), Duration::from_secs(remote.timeout_s.into()))
+    };
+    caller
+        .audit_local_change(app, &format!("tested the sync remote {} with its credentials", remote.name))
+        .await?;
+    let (waiting, summary) = match tokio::time::timeout(TEST_TIMEOUT, Box::pin(inspect(&config))).await {
+        Ok(Ok(found)) => {
+            let reports =
+                found.names.iter().filter(|name| elpis_monitor::data_file_prefix(name).is_some()).count();
+            let security = match (remote.uses_tls(), remote.ca.is_empty()) {
+                (false, _) => "without encryption",
+                (true, true) => "with TLS, without verifying its certificate",
+                (true, false) => "with TLS and a verified certificate",
+            };
+            (
+                Some(reports as u64),
+                format!(
+                    "connected to {} {security}; {} waiting",
+                    config.address,
+                    count_of(reports, "report")
+                ),
+            )
+        }
+        Ok(Err(error)) => (None, describe_error(&error)),
+        Err(_) => {
+            let seconds = TEST_TIMEOUT.as_secs();
+            (
+                None,
+                format!(
+                    "{} did not respond within {seconds} s; check the address and the firewall",
+                    config.address
+                ),
+            )
+        }
+    };
+    Ok(SyncTest { reachable: waiting.is_some(), summary, waiting, node: app.link.welcome().name.clone() })
+}
+
+pub(super) async fn by_api(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> ApiResult {
+    Ok(json_response(&run(&caller, &app, &name).await?))
+}
+
+pub(super) async fn by_form(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    let test = run(&view.caller, &app, &name).await?;
+    let (title, class) =
+        if test.reachable { ("The remote works", "normal") } else { ("The test failed", "critical") };
+    let body = html! {
+        section.panel.sheet {
+            header { h1 { (title) } }
+            div.pad {
+                p { (labelled_badge(class, &name)) } p { "Node " (test.node) ": " (test.summary) "." }
+                div.tools {
+                    a.button.main href="/sync" { "Sync remotes" }
+                    a.button href={"/sync/" (url_encode(&name)) "/edit"} { "Edit" }
+                }
+            }
+        }
+    };
+    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+}

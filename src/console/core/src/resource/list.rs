@@ -1,0 +1,70 @@
+//! The page that lists a resource.
+
+use super::description::url;
+use super::{Description, Resource, Routes, form};
+use crate::app::App;
+use crate::ui::form::FormState;
+use crate::ui::format::with_code;
+use crate::ui::layout::LiveUpdate;
+use crate::ui::list::{Column, List, ListQuery};
+use crate::ui::{ErrorPage, View};
+use axum::extract::State;
+use axum::response::Response;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+fn actions<R: Resource>(view: &View, row: &R::Row) -> Markup {
+    let (Routes { edit, delete, .. }, (name, _), key) = (R::ROUTES, R::parts(row), R::key(row));
+    html! { @if R::authorize(view, R::OPERATIONS.set, Some(row)).is_ok() {
+        (R::row_actions(view, row))
+        @if !edit.is_empty() { a.button href=(url(edit, &key)) { "Edit" span.vh { " " (name) } } }
+        a.button href=(url(delete, &key)) data-dialog { "Delete…" span.vh { " " (name) } }
+    } }
+}
+
+/// `form` is the state of the form below the list, if the resource has one.
+pub(super) async fn render<R: Resource>(
+    view: &View,
+    app: &App,
+    query: &ListQuery,
+    form: FormState,
+) -> Result<Response, ErrorPage> {
+    let rows = R::load(&view.caller.store(app)?).await?;
+    let Description { noun, short_noun, title, subtitle, purpose, nav_entry, refresh_s, .. } = R::DESCRIPTION;
+    let mut columns: Vec<Column<'_, (R::Response, R::Row)>> =
+        R::columns(view).into_iter().map(|column| column.project(|(response, _)| response)).collect();
+    if R::ROUTES.detail.is_empty() && R::authorize(view, R::OPERATIONS.set, None).is_ok() {
+        columns.push(Column::actions(|(_, row)| actions::<R>(view, row)));
+    }
+    let list =
+        List::new(short_noun, columns).empty(html! { strong { "No " (noun) "s" } (with_code(purpose)) });
+    let page = list.paginate(query, rows.into_iter().map(|row| (R::describe(&row, app), row)).collect());
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let (may_add, has_form) =
+        (R::authorize(view, R::OPERATIONS.add, None).is_ok(), R::ROUTES.add == R::ROUTES.list);
+    let heading = html! { div.head {
+        h1 { (title) }
+        @if !subtitle.is_empty() { span.sub { (subtitle) } }
+        @if may_add && !has_form { div.tools.end { a.button.main href=(R::ROUTES.add) { "Add " (short_noun) } } }
+    } };
+    let body = html! {
+        (R::list_header(view, &heading))
+        div.stack {
+            section.panel.stacked-list { (list.render(view, query, &page)) }
+            @if may_add && has_form {
+                section.panel { header { h2 { "Add " (noun) } } (form::render::<R>(view, form, &R::Object::default(), None).1) }
+            }
+        }
+    };
+    Ok(view.render(title, nav_entry.0, &LiveUpdate::Refresh(refresh_s), &body))
+}
+
+pub(super) async fn show<R: Resource>(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    render::<R>(&view, &app, &query, FormState::default()).await
+}
