@@ -109,8 +109,8 @@ pub fn headline(info: &MachineInfo, status: Option<&Status>) -> (Health, String)
         return step(4, "database");
     }
     let local = local_node(status);
-    if let Some(node) = local.filter(|node| !node.unfit.is_empty()) {
-        return (Health::Failed, format!("This node is unhealthy: {}", node.unfit));
+    if let Some(node) = local.filter(|node| !node.health_error.is_empty()) {
+        return (Health::Failed, format!("This node is unhealthy: {}", node.health_error));
     }
     if status.shards.owned < status.shards.total {
         let (owned, total) = (status.shards.owned, status.shards.total);

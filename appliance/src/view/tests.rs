@@ -99,7 +99,7 @@ fn shows_fault_tolerance_and_missing_nodes() {
         "Running, tolerates 0 failed nodes: wren-1177 is down"
     );
     let mut unhealthy = running_status(&["kite-4412"], 0);
-    (unhealthy.nodes[0].unfit, unhealthy.shards.owned) = ("data server: no table".into(), 0);
+    (unhealthy.nodes[0].health_error, unhealthy.shards.owned) = ("data server: no table".into(), 0);
     assert_eq!(
         headline(&machine_info(), Some(&unhealthy)),
         (Health::Failed, "This node is unhealthy: data server: no table".to_owned())

@@ -57,7 +57,7 @@ struct ServiceState {
     pid: u64,
     id: NodeId,
     incarnation: u64,
-    gate: LeaseGuard,
+    lease_guard: LeaseGuard,
     map: Option<Arc<ClusterState>>,
     /// The map used for the last full comparison of all shards, the time of that comparison, and whether the
     /// map requests releases.
@@ -104,7 +104,7 @@ impl Service {
             pid,
             id,
             incarnation,
-            gate: LeaseGuard::with_lease(Lease::default()),
+            lease_guard: LeaseGuard::with_lease(Lease::default()),
             map: None,
             compared: None,
             shards: [0; 64],
@@ -167,7 +167,7 @@ fn take_frames(at: usize) {
     while let Some(frame) = INBOX.with_borrow_mut(|inbox| inbox[at].pop_front_if(|frame| frame.at_us <= now))
     {
         service_state(at, |me| {
-            me.gate.set(frame.lease);
+            me.lease_guard.set(frame.lease);
             me.map = Some(frame.state);
         });
     }
@@ -176,13 +176,13 @@ fn take_frames(at: usize) {
 impl ServiceState {
     /// Returns the session if the lease is currently valid.
     fn session_if_valid(&self, at: usize) -> Option<u64> {
-        let lease = self.gate.lease();
+        let lease = self.lease_guard.lease();
         (world(|w| w.boot_ms(at)) < lease.until_boot_ms).then_some(lease.session)
     }
 
     /// Applies the current lease and shard map.
     fn apply_lease_and_map(&mut self, at: usize) {
-        let lease = self.gate.lease();
+        let lease = self.lease_guard.lease();
         if lease.session != self.session {
             // The session changed, so discard all state of the old one.
             self.session = lease.session;
@@ -351,7 +351,7 @@ async fn load_shards(at: usize, session: u64, rows: Vec<(NodeId, u64, u64)>, sha
 /// Runs the checks that are due.
 fn run_due_checks(at: usize) {
     service_state(at, |me| {
-        let cluster_now = world(|w| w.boot_ms(at)) + me.gate.lease().cluster_offset_ms;
+        let cluster_now = world(|w| w.boot_ms(at)) + me.lease_guard.lease().cluster_offset_ms;
         if !me.registered {
             return;
         }

@@ -72,7 +72,7 @@ pub(super) async fn set_virtual_ip(
     member: &Member,
     request: VirtualIpRequest,
 ) -> Result<(), HttpError> {
-    if request.keep && !daemon.config.roles.contains(&Role::AddressKeeper) {
+    if request.keep && !daemon.config.roles.contains(&Role::VipManager) {
         let why = "the VIP manager is not enabled on this node; start the node daemon with --virtual-addresses \
             and run `elpis address-keeper`";
         return Err(HttpError(StatusCode::UNPROCESSABLE_ENTITY, why.to_owned()));

@@ -33,7 +33,7 @@ const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct SupervisorTask {
     /// Term and round of the command. A database supervisor follows the latest command.
     pub term_and_round: (u64, u64),
-    pub order: SupervisorCommand,
+    pub command: SupervisorCommand,
     /// Positions that the database replication group members have applied; `None` if unknown.
     pub applied: Option<AppliedPositions>,
     pub context: Arc<SupervisorContext>,
@@ -76,7 +76,7 @@ pub struct SupervisorChannels {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SupervisorReport {
     pub term: u64,
-    pub order: SupervisorCommand,
+    pub command: SupervisorCommand,
     /// The member status report. Its `echo` field is the round of the command.
     pub report: MemberReport,
     /// Disk usage, for the status only. A changed byte count does not trigger a renewal; `report` contains
@@ -95,7 +95,7 @@ impl SupervisorReport {
             (entry.term, report)
         };
         without_positions(self) != without_positions(before)
-            || discriminant(&self.order) != discriminant(&before.order)
+            || discriminant(&self.command) != discriminant(&before.command)
     }
 }
 
@@ -200,14 +200,14 @@ impl Default for SupervisorHandle {
 impl SupervisorHandle {
     /// Passes a command from the master to the database supervisor, unless the supervisor already has a newer
     /// one.
-    pub(super) fn send_command(&self, term: u64, order: &GroupCommand) {
+    pub(super) fn send_command(&self, term: u64, command: &GroupCommand) {
         self.tasks.send_if_modified(|task| {
-            let Some(task) = task.as_mut().filter(|task| (term, order.round) > task.term_and_round) else {
+            let Some(task) = task.as_mut().filter(|task| (term, command.round) > task.term_and_round) else {
                 return false;
             };
-            task.term_and_round = (term, order.round);
-            task.order.clone_from(&order.order);
-            task.applied.clone_from(&order.applied);
+            task.term_and_round = (term, command.round);
+            task.command.clone_from(&command.command);
+            task.applied.clone_from(&command.applied);
             true
         });
     }

@@ -118,7 +118,7 @@ fn build_request(daemon: &Daemon, member: &Member, view: &RaftView) -> RenewRequ
             loads: registry.pending_loads(),
             stored_ms,
             stored_revision,
-            can_hold_vips: registry.is_healthy(Role::AddressKeeper, now),
+            can_hold_vips: registry.is_healthy(Role::VipManager, now),
             lacks_worker: !registry.is_healthy(Role::Worker, now),
             reported_profile: Some(member.profile_report()),
             capabilities: Some(capabilities),

@@ -268,14 +268,14 @@ pub(super) fn master_info(daemon: &Daemon, member: &Member) -> Option<MasterInfo
             }
             let left = leader.granter().remaining_ms(id, now.boot_ms).unwrap_or(0);
             let lease_ms_left = if holders.contains(&id) { left } else { 0 };
-            let unfit = leader.unhealthy_reason(id).to_owned();
+            let health_error = leader.unhealthy_reason(id).to_owned();
             nodes.insert(
                 id,
                 NodeInfo {
                     lease_ms_left,
                     services: reported.services,
                     service_health: reported.service_health,
-                    unfit,
+                    health_error,
                     skew_ms: reported.skew_ms,
                     profile: shown.get(&id).copied(),
                     margins: reported.margins,

@@ -94,7 +94,8 @@ pub struct ReplicaInfo {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupCommand {
     pub round: u64,
-    pub order: SupervisorCommand,
+    #[serde(rename = "order")]
+    pub command: SupervisorCommand,
     /// Positions that the members have applied; `None` if the master's version predates this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<AppliedPositions>,
@@ -236,8 +237,8 @@ pub struct NodeInfo {
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
     /// Reason why the node cannot own shards; empty if it is healthy.
-    #[serde(default)]
-    pub unfit: String,
+    #[serde(default, rename = "unfit")]
+    pub health_error: String,
     /// The node's wall clock minus cluster time.
     #[serde(default)]
     pub skew_ms: i64,

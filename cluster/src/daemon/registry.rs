@@ -228,7 +228,7 @@ impl Registry {
         }
         current.last_heartbeat_ms = now;
         current.has_heartbeat = true;
-        current.health_error = heartbeat.unfit.chars().take(MAX_ERROR_CHARS).collect();
+        current.health_error = heartbeat.health_error.chars().take(MAX_ERROR_CHARS).collect();
         (current.stored_ms, current.stored_revision) = (heartbeat.stored_ms, heartbeat.stored_revision);
         current.refused = heartbeat.refused;
         current.task_error = heartbeat.task_error.chars().take(MAX_ERROR_CHARS).collect();

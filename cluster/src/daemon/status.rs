@@ -112,7 +112,8 @@ pub struct NodeStatus {
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
     /// Reason why the node should own no shards; empty if it is healthy.
-    pub unfit: String,
+    #[serde(rename = "unfit")]
+    pub health_error: String,
     /// Which of `data-server`, `network-server` and `console` are enabled. `roles_off` lists the disabled
     /// ones.
     #[serde(default)]
@@ -215,7 +216,7 @@ pub(super) async fn status(daemon: &Daemon) -> Status {
         mine.services = registry.services(boot_ms());
         mine.service_health = registry.health(boot_ms());
         let duties = accounts::restrict_capabilities(registry.capabilities(boot_ms()), &member);
-        (mine.unfit, mine.cannot_probe) = (duties.cannot_evaluate, duties.cannot_probe);
+        (mine.health_error, mine.cannot_probe) = (duties.cannot_evaluate, duties.cannot_probe);
     }
     status
 }
@@ -260,7 +261,7 @@ fn build_status(state: &ClusterState, view: &RaftView, info: Option<&MasterInfo>
                 lease_ms_left: info.lease_ms_left,
                 services: info.services,
                 service_health: info.service_health,
-                unfit: info.unfit,
+                health_error: info.health_error,
                 roles,
                 roles_off,
                 probes: state.probed_count(id),

@@ -190,7 +190,7 @@ async fn master_creates_accounts_and_reports_failures() {
     assert!(!first.ready && first.password != "very secret" && first.user != "root");
     // The master learns of it from the node's next heartbeat.
     node.wait_until("the node is unhealthy because of its accounts", |status| {
-        status.nodes[0].unfit.contains("accounts have not been created")
+        status.nodes[0].health_error.contains("accounts have not been created")
     })
     .await;
 

@@ -59,7 +59,7 @@ async fn checks_move_without_shards_and_roles_can_be_switched() {
     assert_eq!(status.nodes[2].shards, before.nodes[2].shards, "n3 must keep its shards");
     assert_eq!(status.nodes[0].probes + status.nodes[1].probes, SHARDS);
     assert_eq!(status.nodes[2].cannot_probe, "network-server: no raw sockets");
-    assert_eq!((status.nodes[2].unfit.as_str(), status.can_lose), ("", 1));
+    assert_eq!((status.nodes[2].health_error.as_str(), status.can_lose), ("", 1));
     links[2].progress().set_health_error("");
     nodes[0]
         .wait_until("n3 runs its checks again", |status| status.nodes[2].probes == status.nodes[2].shards)

@@ -196,7 +196,7 @@ async fn bundle_is_complete_and_has_no_secrets() {
     secrets.add("community", COMMUNITY.as_bytes());
     for name in ["n1", "n2"] {
         let socket = dev.dir().join(name).join("run/node.sock");
-        for role in Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper) {
+        for role in Role::ALL.into_iter().filter(|role| *role != Role::VipManager) {
             let db_password = database_password(&socket, role).await;
             if !db_password.is_empty() {
                 let description = format!("database account of {name} {}", role.as_str());

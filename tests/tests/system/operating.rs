@@ -13,7 +13,7 @@ const LEVEL_RESET_MESSAGE: &str = "log level restored to its initial value";
 
 /// Returns the processes of a development node, which has no virtual IPs.
 fn processes() -> Vec<&'static str> {
-    let services = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
+    let services = Role::ALL.into_iter().filter(|role| *role != Role::VipManager);
     std::iter::once("node").chain(services.map(Role::as_str)).collect()
 }
 

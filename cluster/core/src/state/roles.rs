@@ -225,8 +225,10 @@ mod tests {
         let (data, console) = (Role::DataServer, Role::Console);
         assert_eq!(state.apply(201, &off(2, &[])), Ok(ApplyOutcome::Unchanged));
         assert_eq!(state.roles.step, 0, "nothing has been written");
-        assert_eq!(state.apply(202, &off(2, &[data, Role::DbGate])), Ok(ApplyOutcome::Done));
-        assert!(!state.has_role(2, data) && state.has_role(2, Role::DbGate) && state.has_role(2, console));
+        assert_eq!(state.apply(202, &off(2, &[data, Role::DatabaseProxy])), Ok(ApplyOutcome::Done));
+        assert!(
+            !state.has_role(2, data) && state.has_role(2, Role::DatabaseProxy) && state.has_role(2, console)
+        );
         assert!(!state.map().has_role(2, data) && state.map().has_role(3, data));
         assert_eq!(state.apply(203, &off(3, &[data])), Ok(ApplyOutcome::Done));
         assert_eq!(state.apply(204, &off(4, &[data, console])), Err(CommandError::LastWithRole(data)));

@@ -71,7 +71,7 @@ fn node_problems(status: &Status) -> Vec<String> {
             ("down" | "joining", _) => format!("{name} is {}", node.state),
             _ if node.drained => format!("{name} is drained (undrain it first)"),
             _ if node.lease_ms_left <= 0 => format!("{name} is not responding"),
-            _ if !node.unfit.is_empty() => format!("{name} is unhealthy ({})", node.unfit),
+            _ if !node.health_error.is_empty() => format!("{name} is unhealthy ({})", node.health_error),
             (_, Some((service, state))) => format!("the service {service} on {name} is {state}"),
             _ => return None,
         })
@@ -159,7 +159,7 @@ mod tests {
             (|status, _| status.nodes.truncate(2), "needs at least 3 nodes"),
             (|status, _| status.master = None, "tolerates no node failure"),
             (|status, _| status.nodes[1].drained = true, "n2 is drained"),
-            (|status, _| status.nodes[1].unfit = "no disk".to_owned(), "n2 is unhealthy"),
+            (|status, _| status.nodes[1].health_error = "no disk".to_owned(), "n2 is unhealthy"),
             (|status, _| status.nodes[2].database.as_mut().unwrap().works = false, "database on n3"),
             (|status, _| status.nodes[1..].iter_mut().for_each(|node| node.roles.clear()), "only n1 has"),
             (|status, _| status.nodes[2].program = "0.4.0".to_owned(), "n3 runs version 0.4.0"),

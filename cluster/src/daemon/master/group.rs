@@ -94,8 +94,8 @@ impl GroupCoordinator {
     /// Returns the current command for a node.
     pub(super) fn command_for(&self, node: NodeId) -> Option<GroupCommand> {
         let inner = self.inner.lock();
-        let order = inner.orders.get(&node)?.clone();
-        Some(GroupCommand { round: inner.round, order, applied: Some(inner.applied.clone()) })
+        let command = inner.orders.get(&node)?.clone();
+        Some(GroupCommand { round: inner.round, command, applied: Some(inner.applied.clone()) })
     }
 }
 
@@ -148,8 +148,8 @@ pub(super) fn plan(
             true => planner.stop_all(reports),
             false => planner.plan(group, &live, reports, member.id(), gone, now.boot_ms),
         };
-        let differs = |(node, order): &(&NodeId, &SupervisorCommand)| {
-            inner.orders.get(node).is_none_or(|before| discriminant(before) != discriminant(*order))
+        let differs = |(node, command): &(&NodeId, &SupervisorCommand)| {
+            inner.orders.get(node).is_none_or(|before| discriminant(before) != discriminant(*command))
         };
         let changed: Vec<NodeId> = plan.commands.iter().filter(differs).map(|(node, _)| *node).collect();
         (inner.round, inner.orders) = (plan.round, plan.commands);

@@ -32,7 +32,7 @@ fn hello(role: Role, incarnation: Option<u64>) -> Hello {
 }
 
 fn beat(incarnation: u64, error: &str) -> Heartbeat {
-    Heartbeat { version: VERSION, incarnation, unfit: error.to_owned(), ..Heartbeat::default() }
+    Heartbeat { version: VERSION, incarnation, health_error: error.to_owned(), ..Heartbeat::default() }
 }
 
 #[test]
@@ -111,9 +111,9 @@ fn process_without_heartbeat_is_hung_then_killed_then_down() {
 #[test]
 fn network_server_failure_does_not_affect_shard_ownership() {
     let folder = tempfile::tempdir().unwrap();
-    let mut table = registry(&folder, &[DATA, ROLE, Role::DbGate]);
+    let mut table = registry(&folder, &[DATA, ROLE, Role::DatabaseProxy]);
     let sleepers = [Sleeper::new(), Sleeper::new(), Sleeper::new()];
-    for (role, sleeper) in [DATA, ROLE, Role::DbGate].into_iter().zip(&sleepers) {
+    for (role, sleeper) in [DATA, ROLE, Role::DatabaseProxy].into_iter().zip(&sleepers) {
         table.register(&hello(role, None), sleeper.process(), 0).unwrap();
         table.record_heartbeat(role, &beat(1, ""), 1).unwrap();
     }
@@ -128,7 +128,7 @@ fn network_server_failure_does_not_affect_shard_ownership() {
     for (role, why, evaluate, probe) in [
         (ROLE, "no raw sockets", "", "network-server: no raw sockets"),
         (DATA, "disk", "data-server: disk", ""),
-        (Role::DbGate, "closed", "db-gate: closed", ""),
+        (Role::DatabaseProxy, "closed", "db-gate: closed", ""),
     ] {
         table.record_heartbeat(role, &beat(1, why), 3).unwrap();
         let capabilities = table.capabilities(4);

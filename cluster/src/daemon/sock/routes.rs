@@ -76,8 +76,8 @@ async fn route(
         (&Method::POST, "/v1/traffic") => {
             let done: TrafficAck = read_json(body).await?;
             check_version(done.version)?;
-            peer.trust.authorize_role(Role::DbGate)?;
-            daemon.registry.lock().ensure_current(Role::DbGate, done.incarnation)?;
+            peer.trust.authorize_role(Role::DatabaseProxy)?;
+            daemon.registry.lock().ensure_current(Role::DatabaseProxy, done.incarnation)?;
             require_member(daemon)?.supervisors.get(done.database).ack_traffic(done);
             json(&EmptyResponse {})
         }

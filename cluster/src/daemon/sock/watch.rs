@@ -64,7 +64,7 @@ async fn stream_frames(
 ) {
     let mut leases = member.lease.subscribe();
     let mut states = member.node.state();
-    let is_proxy = role == Role::DbGate;
+    let is_proxy = role == Role::DatabaseProxy;
     let mut traffic = member.supervisors.main.traffic.subscribe();
     let mut history = member.supervisors.history.traffic.subscribe();
     let mut sent_revision = None;

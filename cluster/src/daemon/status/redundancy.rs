@@ -64,8 +64,8 @@ fn count_capable(
     for (id, _) in state.members().filter(is_selected) {
         let Some(node) = info.nodes.get(&id) else { continue };
         let capabilities =
-            node.capabilities.clone().unwrap_or_else(|| Capabilities::from_legacy(&node.unfit));
-        let is_healthy = node.unfit.is_empty();
+            node.capabilities.clone().unwrap_or_else(|| Capabilities::from_legacy(&node.health_error));
+        let is_healthy = node.health_error.is_empty();
         healthy += usize::from(is_healthy);
         data_servers +=
             usize::from(is_healthy && !capabilities.no_data_server && state.has_role(id, Role::DataServer));

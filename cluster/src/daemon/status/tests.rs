@@ -24,7 +24,7 @@ fn owned_counts_only_shards_under_a_live_lease() {
     info.nodes.get_mut(&4).unwrap().lease_ms_left = 100;
     assert_eq!(build_status(&state, &view, Some(&info), Status::default()).can_lose, 1);
     for id in [2, 3] {
-        info.nodes.get_mut(&id).unwrap().unfit = "disk".to_owned();
+        info.nodes.get_mut(&id).unwrap().health_error = "disk".to_owned();
     }
     let status = build_status(&state, &view, Some(&info), Status::default());
     assert_eq!((status.can_lose, status.reason.contains("only 1 node")), (0, true), "{}", status.reason);

@@ -134,14 +134,14 @@ pub(crate) async fn monitor(app: &App) {
             let state = tokio::time::timeout(READ_TIMEOUT, app.db.self_monitoring()).await;
             let reads_time_out = state.is_err();
             let status = app.node.get().await;
-            let gate = app.link.lease_guard();
-            let has_lease = gate.session_if_valid().is_some();
+            let lease_guard = app.link.lease_guard();
+            let has_lease = lease_guard.session_if_valid().is_some();
             let observation = Observation {
                 has_lease,
                 status: status.as_deref().ok(),
                 state: state
                     .unwrap_or_else(|_| Err(format!("no response within {} s", READ_TIMEOUT.as_secs()))),
-                expects_reports: gate.lease().level >= SELF_MONITORING_LEVEL
+                expects_reports: lease_guard.lease().level >= SELF_MONITORING_LEVEL
                     && app.link.map().borrow().jobs.contains_key("events"),
                 now: app.now(),
             };
@@ -193,7 +193,7 @@ impl Observation<'_> {
             }
         };
         let nodes = self.status.map_or(&[][..], |status| &status.nodes);
-        if let Some(node) = nodes.iter().find(|node| node.shards > 0 && !node.unfit.is_empty()) {
+        if let Some(node) = nodes.iter().find(|node| node.shards > 0 && !node.health_error.is_empty()) {
             return Some(Fault::NotStoring(node.name.clone()));
         }
         let is_fresh = state.as_ref().is_some_and(|state| self.now - state.stored_at <= MAX_REPORT_AGE_S);
@@ -265,7 +265,8 @@ mod tests {
             now: 1000,
         };
         let unhealthy = |shards| {
-            let node = Node { name: "n2".into(), shards, unfit: "read-only".into(), ..Node::default() };
+            let node =
+                Node { name: "n2".into(), shards, health_error: "read-only".into(), ..Node::default() };
             Status { nodes: vec![node], ..Status::default() }
         };
         let (owning, relieved) = (unhealthy(5), unhealthy(0));

@@ -85,7 +85,7 @@ impl Status {
         (status.warnings, status.waiting) = (Vec::new(), Vec::new());
         for node in &mut status.nodes {
             (node.lease_ms_left, node.database, node.disk) = (0, None, None);
-            (node.services, node.unfit, node.cannot_probe) = Default::default();
+            (node.services, node.health_error, node.cannot_probe) = Default::default();
         }
         status.mark_unconfirmed_states();
         status
@@ -189,7 +189,8 @@ pub struct Node {
     pub lease_ms_left: i64,
     pub services: BTreeMap<String, String>,
     pub service_health: BTreeMap<String, elpis_node_api::ServiceHealth>,
-    pub unfit: String,
+    #[serde(rename = "unfit")]
+    pub health_error: String,
     pub roles_off: Vec<String>,
     /// The number of shards whose checks this node runs, and the reason if it cannot run any.
     pub probes: u64,

@@ -64,9 +64,9 @@ pub(crate) use cluster::{
 };
 pub(crate) use credentials::CredentialCommand;
 pub(crate) use daemons::{
-    AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
-    NetworkServerOptions, NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions,
-    TentacleServerOptions, TrapServerOptions, WorkerOptions,
+    ConsoleOptions, DataServerOptions, DatabaseProxyOptions, LogForwarderOptions, NetworkServerOptions,
+    NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions, TentacleServerOptions,
+    TrapServerOptions, VipManagerOptions, WorkerOptions,
 };
 pub(crate) use dashboards::{DashboardCommand, WidgetCommand, WidgetOptions};
 pub(crate) use derived::{DerivedCommand, PredictionOptions, ServiceOptions, SyntheticOptions};
@@ -159,7 +159,8 @@ pub(crate) enum Command {
     /// daemon
     Node(NodeCommand),
     /// Run the database proxy, which connects this node's services to the primary
-    DbGate(DbGateOptions),
+    #[command(name = "db-gate")]
+    DatabaseProxy(DatabaseProxyOptions),
     /// Run the Tentacle server, which receives agent reports
     ///
     /// The options below run it as part of a node. `elpis tentacle-server -s DIR` runs a standalone server without a
@@ -183,7 +184,8 @@ pub(crate) enum Command {
     /// Run the web console and the API
     Console(ConsoleOptions),
     /// Run the virtual IP manager (needs CAP_NET_ADMIN and CAP_NET_RAW)
-    AddressKeeper(AddressKeeperOptions),
+    #[command(name = "address-keeper")]
+    VipManager(VipManagerOptions),
     /// Forward this machine's journal to a syslog server over TLS (RFC 5424, RFC 5425)
     LogForwarder(LogForwarderOptions),
     /// Create a cluster, add nodes and show their status

@@ -88,7 +88,7 @@ fn role(role: Role) -> Option<DbRole> {
         Role::NetworkServer => Some(DbRole::Network),
         Role::Worker => Some(DbRole::Worker),
         Role::Console => Some(DbRole::Console),
-        Role::TentacleServer | Role::DbGate | Role::AddressKeeper => None,
+        Role::TentacleServer | Role::DatabaseProxy | Role::VipManager => None,
     }
 }
 

@@ -5,9 +5,9 @@
 
 use crate::appliance::update_requests::Appliance;
 use crate::cli::{
-    AddressKeeperOptions, ConsoleOptions, DataServerOptions, DbGateOptions, LogForwarderOptions,
-    NetworkServerOptions, NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions,
-    TentacleServerOptions, TrapServerOptions, WorkerOptions,
+    ConsoleOptions, DataServerOptions, DatabaseProxyOptions, LogForwarderOptions, NetworkServerOptions,
+    NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions, TentacleServerOptions,
+    TrapServerOptions, VipManagerOptions, WorkerOptions,
 };
 use crate::gateway_socket;
 use anyhow::{Context, Result};
@@ -69,8 +69,8 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
         // The database proxy runs only if it has an address.
         let has_proxy = options.gate_address.is_some();
         let is_enabled = |role: &Role| match role {
-            Role::DbGate => has_proxy,
-            Role::AddressKeeper => options.virtual_addresses,
+            Role::DatabaseProxy => has_proxy,
+            Role::VipManager => options.virtual_addresses,
             _ => true,
         };
         roles = DEFAULT_ROLES.iter().copied().filter(is_enabled).collect();
@@ -154,9 +154,9 @@ fn quarter_of_memory_mib() -> u32 {
     total.map_or(256, |kib: u64| u32::try_from(kib / 1024 / 4).unwrap_or(u32::MAX).max(128))
 }
 
-pub(crate) fn db_proxy(options: DbGateOptions) -> ExitCode {
+pub(crate) fn db_proxy(options: DatabaseProxyOptions) -> ExitCode {
     serve(async move |stop| {
-        let connecting = NodeClient::connect(&options.paths.socket, Role::DbGate);
+        let connecting = NodeClient::connect(&options.paths.socket, Role::DatabaseProxy);
         let Some(link) = stop.run_until_cancelled(connecting).await.transpose()? else { return Ok(()) };
         let keys = options.keys.unwrap_or_else(|| options.paths.data.clone());
         let config = ProxyConfig { data: options.paths.data, keys, listen: options.listen };
@@ -164,7 +164,7 @@ pub(crate) fn db_proxy(options: DbGateOptions) -> ExitCode {
     })
 }
 
-pub(crate) fn vip_manager(options: AddressKeeperOptions) -> ExitCode {
+pub(crate) fn vip_manager(options: VipManagerOptions) -> ExitCode {
     serve(async move |stop| match elpis_vip::run(&options.socket, stop).await {
         // Unwrap the `LinkError`, because `serve` derives the exit code from its type.
         Err(VipError::Link(error)) => Err(error.into()),

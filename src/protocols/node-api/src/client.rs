@@ -416,7 +416,7 @@ async fn heartbeat_loop(shared: Arc<Shared>) {
         )
         .await;
         status::set(match sent {
-            Ok(_) => shared.status_text(&heartbeat.unfit),
+            Ok(_) => shared.status_text(&heartbeat.health_error),
             Err(_) => status::WAITING_FOR_DAEMON.to_owned(),
         });
         if let Err(error) = sent {

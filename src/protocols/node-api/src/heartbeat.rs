@@ -101,7 +101,7 @@ impl Progress {
             role: Some(role),
             incarnation,
             progress: self.inner.count.load(Ordering::Relaxed),
-            unfit: self.inner.health_error.lock().clone(),
+            health_error: self.inner.health_error.lock().clone(),
             task_error: self.inner.task_error.lock().clone(),
             stored_ms,
             stored_revision,

@@ -25,8 +25,7 @@ macro_rules! roles {
     ($($(#[$doc:meta])* $role:ident = $name:literal, bears: $bears:literal, releases: $releases:literal, probes: $probes:literal, account: $account:expr;)*) => {
         /// The role of a service process.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[serde(rename_all = "kebab-case")]
-        pub enum Role { $($(#[$doc])* $role,)* }
+        pub enum Role { $($(#[$doc])* #[serde(rename = $name)] $role,)* }
 
         impl Role {
             /// Returns the role's properties.
@@ -57,9 +56,9 @@ roles! {
     /// Serves the web pages and the API.
     Console = "console", bears: false, releases: false, probes: false, account: Some("console");
     /// The database proxy, through which the other services reach the primary.
-    DbGate = "db-gate", bears: true, releases: false, probes: false, account: None;
+    DatabaseProxy = "db-gate", bears: true, releases: false, probes: false, account: None;
     /// The VIP manager, which holds virtual IPs.
-    AddressKeeper = "address-keeper", bears: false, releases: false, probes: false, account: None;
+    VipManager = "address-keeper", bears: false, releases: false, probes: false, account: None;
     /// Runs the cluster's singleton jobs.
     Worker = "worker", bears: false, releases: false, probes: false, account: Some("worker");
 }
@@ -67,13 +66,13 @@ roles! {
 impl Role {
     /// All roles, in start order.
     pub const ALL: [Role; 7] = [
-        Role::DbGate,
+        Role::DatabaseProxy,
         Role::TentacleServer,
         Role::DataServer,
         Role::NetworkServer,
         Role::Worker,
         Role::Console,
-        Role::AddressKeeper,
+        Role::VipManager,
     ];
 
     /// The roles that a [`RoleSelection`] disables by omitting them.

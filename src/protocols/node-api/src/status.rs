@@ -48,7 +48,7 @@ pub(crate) fn service_status(
         return "idle: the role is disabled on this node".to_owned();
     }
     match role {
-        Role::DataServer | Role::NetworkServer | Role::AddressKeeper | Role::Worker if !has_lease => {
+        Role::DataServer | Role::NetworkServer | Role::VipManager | Role::Worker if !has_lease => {
             "waiting: this node has no lease".to_owned()
         }
         Role::DataServer => {
@@ -62,7 +62,7 @@ pub(crate) fn service_status(
             let shards = with_separator(map.probed(me).len());
             format!("running checks for {shards} of {} shards", with_separator(SHARDS))
         }
-        Role::AddressKeeper => match map.virtual_ips(me).collect::<Vec<_>>().join(", ") {
+        Role::VipManager => match map.virtual_ips(me).collect::<Vec<_>>().join(", ") {
             none if none.is_empty() => "running, no virtual IP assigned".to_owned(),
             addresses => format!("running, holds {addresses}"),
         },
@@ -70,7 +70,7 @@ pub(crate) fn service_status(
             none if none.is_empty() => "running, no jobs assigned".to_owned(),
             jobs => format!("running, jobs: {jobs}"),
         },
-        Role::DbGate => match &map.database {
+        Role::DatabaseProxy => match &map.database {
             Some(database) if database.is_external() => "idle: the database is external".to_owned(),
             database => database.as_ref().and_then(|database| map.nodes.get(&database.primary)).map_or_else(
                 || "waiting: the database has no primary".to_owned(),
@@ -128,12 +128,12 @@ mod tests {
         let why = "the database is not responding";
         assert_eq!(service_status(Role::DataServer, 1, &map, true, why), format!("unhealthy: {why}"));
 
-        assert_eq!(text_of(Role::AddressKeeper, &map, true), "running, no virtual IP assigned");
+        assert_eq!(text_of(Role::VipManager, &map, true), "running, no virtual IP assigned");
         for (address, node) in [("10.0.0.50", 1), ("10.0.0.51", 2), ("10.0.0.52", 1)] {
             map.jobs.insert(format!("{}{address}", crate::VIP_JOB_PREFIX), Job { node, epoch: 1 });
         }
-        assert_eq!(text_of(Role::AddressKeeper, &map, true), "running, holds 10.0.0.50, 10.0.0.52");
-        assert_eq!(text_of(Role::AddressKeeper, &map, false), "waiting: this node has no lease");
+        assert_eq!(text_of(Role::VipManager, &map, true), "running, holds 10.0.0.50, 10.0.0.52");
+        assert_eq!(text_of(Role::VipManager, &map, false), "waiting: this node has no lease");
 
         assert_eq!(text_of(Role::Worker, &map, true), "running, no jobs assigned");
         map.jobs.insert("purge".into(), Job { node: 1, epoch: 1 });
@@ -143,7 +143,10 @@ mod tests {
     #[test]
     fn proxy_status_names_the_primary() {
         let mut map = ClusterMap::default();
-        assert_eq!(service_status(Role::DbGate, 1, &map, true, ""), "waiting: the database has no primary");
+        assert_eq!(
+            service_status(Role::DatabaseProxy, 1, &map, true, ""),
+            "waiting: the database has no primary"
+        );
         let node = Node {
             name: "north".into(),
             session: 1,
@@ -162,8 +165,11 @@ mod tests {
             ready: true,
             primary: 2,
         });
-        assert_eq!(service_status(Role::DbGate, 1, &map, false, ""), "running, database primary is on north");
+        assert_eq!(
+            service_status(Role::DatabaseProxy, 1, &map, false, ""),
+            "running, database primary is on north"
+        );
         map.database.as_mut().unwrap().mode = "endpoint".into();
-        assert_eq!(service_status(Role::DbGate, 1, &map, true, ""), "idle: the database is external");
+        assert_eq!(service_status(Role::DatabaseProxy, 1, &map, true, ""), "idle: the database is external");
     }
 }

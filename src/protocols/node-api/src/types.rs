@@ -320,7 +320,8 @@ pub struct Heartbeat {
     pub progress: u64,
     /// Reason why the service is unhealthy, such as an unreachable database or a full spool disk; empty if it
     /// is healthy. After three seconds, the node's shards are moved away.
-    pub unfit: String,
+    #[serde(rename = "unfit")]
+    pub health_error: String,
     /// The errors of the failing background tasks; empty if there are none. No work is moved because of them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub task_error: String,

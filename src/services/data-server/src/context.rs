@@ -113,10 +113,10 @@ impl ServerContext {
                 let _ = tokio::time::timeout(Duration::from_secs(1), maps.changed()).await;
                 continue;
             };
-            let gate = link.lease_guard();
-            let gate: elpis_store::LeaseCheck = Arc::new(move || gate.session_if_valid());
+            let lease_guard = link.lease_guard();
+            let lease_check: elpis_store::LeaseCheck = Arc::new(move || lease_guard.session_if_valid());
             let routing = if database.is_external() { Routing::Primary } else { Routing::Any };
-            match Store::connect_with(&endpoint(database), routing, connections, gate).await {
+            match Store::connect_with(&endpoint(database), routing, connections, lease_check).await {
                 Ok(store) => {
                     health.succeeded("connect");
                     if let Some(key) = map.wrapping_key {

@@ -56,7 +56,7 @@ pub use remote::RemoteConfig;
 pub use replay::RecoveryTarget;
 pub(crate) use restore::activate_restored;
 pub use restore::{
-    DatabaseSummary, RestoreOutcome, discard_staged, is_staged, recipient, restore, summarize, time_zone,
+    DatabaseSummary, RestoreOutcome, discard_staged, recipient, restore, summarize, time_zone,
 };
 pub use schedule::run_scheduled;
 pub use verify::verify;

@@ -13,14 +13,12 @@ mod saved_state;
 mod verification;
 mod write_probe;
 
-use crate::backup;
 use crate::datadir::DatabaseDir;
-use crate::disk;
 use crate::probe_writes::{ProbeWriter, WriteResult};
 use crate::seed::{self, SeedTransfer};
 use crate::server::ServerProcess;
 use crate::sql::{AdminConnection, schema};
-use crate::{Config, Error};
+use crate::{Config, Error, backup, disk};
 use binlog_purge::BinlogPurger;
 use elpis_cluster::daemon::database::{
     EventSink, Login, ProxyControl, SupervisorChannels, SupervisorContext, SupervisorReport, SupervisorTask,
@@ -192,7 +190,7 @@ impl Supervisor {
     ) {
         loop {
             let task = channels.tasks.borrow_and_update().clone().unwrap_or_default();
-            self.disk.step(self.is_running_as_primary(&task.order), self.is_healthy()).await;
+            self.disk.step(self.is_running_as_primary(&task.command), self.is_healthy()).await;
             self.observe().await;
             let mut delay = IDLE_POLL_INTERVAL;
             let action = self.decide(&task).await;
@@ -208,7 +206,7 @@ impl Supervisor {
                     }
                 }
             }
-            if self.is_in_transition(&task.order) {
+            if self.is_in_transition(&task.command) {
                 delay = delay.min(BUSY_POLL_INTERVAL);
             }
             self.run_write_probe();
@@ -236,14 +234,14 @@ impl Supervisor {
     /// Chooses the next action. The only action for a server that has not responded yet is to kill it.
     async fn decide(&mut self, task: &SupervisorTask) -> Option<Action> {
         if let Some(seed_transfer) = &self.seed_transfer {
-            let primary_changed = matches!(task.order, SupervisorCommand::Rebuild { primary } if primary != seed_transfer.primary);
-            if primary_changed || task.order == SupervisorCommand::Kill {
+            let primary_changed = matches!(task.command, SupervisorCommand::Rebuild { primary } if primary != seed_transfer.primary);
+            if primary_changed || task.command == SupervisorCommand::Kill {
                 // Cancel the transfer, because the primary has changed or no copy is needed any more.
                 self.seed_transfer = None;
             }
             return None;
         }
-        let needs_verification = matches!(task.order, SupervisorCommand::Follow { verify: true, .. });
+        let needs_verification = matches!(task.command, SupervisorCommand::Follow { verify: true, .. });
         if needs_verification && self.local.connected && self.local.sql && !self.local.broken {
             self.verify(&task.context.admin);
         } else if self.last_poll_ok || !needs_verification {
@@ -252,23 +250,23 @@ impl Supervisor {
         }
         if self.server.instance().is_some()
             && self.observed_instance.is_none()
-            && task.order != SupervisorCommand::Kill
+            && task.command != SupervisorCommand::Kill
         {
             return None;
         }
         // Do not act on stale state while the server is unresponsive. The exception is a former primary,
         // which must be killed.
-        let was_primary = matches!(task.order, SupervisorCommand::Follow { .. })
+        let was_primary = matches!(task.command, SupervisorCommand::Follow { .. })
             && (self.local.semi_master || !self.local.read_only);
         if self.server.instance().is_some()
             && !self.last_poll_ok
-            && task.order != SupervisorCommand::Kill
+            && task.command != SupervisorCommand::Kill
             && !was_primary
         {
             return None;
         }
         let before = self.memory.instance;
-        let action = supervise(&task.order, &self.local, &mut self.memory);
+        let action = supervise(&task.command, &self.local, &mut self.memory);
         match action {
             Some(Action::Start { master }) => {
                 self.disk.check_now(false);
@@ -294,8 +292,8 @@ impl Supervisor {
     /// Updates the proxy's traffic policy. Statements are allowed only while this server is the primary. The
     /// replication source is chosen by `execute_action`.
     fn update_traffic_policy(&mut self, task: &SupervisorTask) {
-        let order = &task.order;
-        let serve = match order {
+        let command = &task.command;
+        let serve = match command {
             SupervisorCommand::Lead { epoch, .. } if self.local.up && self.memory.leading == Some(*epoch) => {
                 Some(*epoch)
             }
@@ -304,14 +302,14 @@ impl Supervisor {
         // A node daemon that has just started does not know yet whether its server is the primary, so leave
         // the proxy's existing policy in place.
         let no_task_yet = task.term_and_round == (0, 0);
-        let undecided = (no_task_yet || matches!(order, SupervisorCommand::Lead { .. }))
+        let undecided = (no_task_yet || matches!(command, SupervisorCommand::Lead { .. }))
             && self.server.instance().is_some();
         if undecided && serve.is_none() && self.proxy.current().is_none() {
             return;
         }
-        let frozen = matches!(order, SupervisorCommand::Freeze { .. } | SupervisorCommand::Detach { .. });
+        let frozen = matches!(command, SupervisorCommand::Freeze { .. } | SupervisorCommand::Detach { .. });
         let source = self.source.node().filter(|_| self.local.up && !self.source_blocked && !frozen);
-        let (refuse, slow_ms) = match order {
+        let (refuse, slow_ms) = match command {
             SupervisorCommand::Lead { slow_ms, .. } => {
                 (self.memory.blocked.clone().unwrap_or_default(), *slow_ms)
             }
@@ -321,8 +319,8 @@ impl Supervisor {
     }
 
     /// Returns whether the server is running as the primary.
-    fn is_running_as_primary(&self, order: &SupervisorCommand) -> bool {
-        matches!(order, SupervisorCommand::Lead { .. }) && self.local.up
+    fn is_running_as_primary(&self, command: &SupervisorCommand) -> bool {
+        matches!(command, SupervisorCommand::Lead { .. }) && self.local.up
     }
 
     /// Returns whether the server shows none of the symptoms of a full disk.
@@ -338,15 +336,15 @@ impl Supervisor {
         let same = self.memory.instance == self.local.instance;
         let memory = if same { self.memory.clone() } else { SupervisorState::default() };
         let report = MemberReport { seen_round: task.term_and_round.1, local: self.local.clone(), memory };
-        let (term, order) = (task.term_and_round.0, task.order.clone());
+        let (term, command) = (task.term_and_round.0, task.command.clone());
         let disks = self.disk.status(&self.binlog_purger.logs);
-        channels.reports.send_replace(Some(SupervisorReport { term, order, report, disks }));
+        channels.reports.send_replace(Some(SupervisorReport { term, command, report, disks }));
     }
 
     /// Returns whether a transition is in progress, so that the server should be polled again soon.
-    fn is_in_transition(&self, order: &SupervisorCommand) -> bool {
+    fn is_in_transition(&self, command: &SupervisorCommand) -> bool {
         let starting = self.server.instance().is_some() && self.observed_instance.is_none();
-        let unfinished = match order {
+        let unfinished = match command {
             SupervisorCommand::Yield => self.memory.leading.is_some(),
             SupervisorCommand::Freeze { epoch } => self.memory.frozen != Some(*epoch),
             SupervisorCommand::Detach { epoch, .. } => self.memory.detached != Some(*epoch),

@@ -53,7 +53,7 @@ pub enum VipError {
 /// # Errors
 /// If the process lacks the capabilities to manage addresses, or another process supersedes it.
 pub async fn run(socket: &Path, stop: CancellationToken) -> Result<(), VipError> {
-    let Some(link) = stop.run_until_cancelled(NodeClient::connect(socket, Role::AddressKeeper)).await else {
+    let Some(link) = stop.run_until_cancelled(NodeClient::connect(socket, Role::VipManager)).await else {
         return Ok(());
     };
     let link = link?;

@@ -77,10 +77,10 @@ async fn connect_or_switch(
         Some(store) if store.epoch() >= endpoint.epoch => store.ping().await,
         Some(store) => store.switch(endpoint).await,
         None => {
-            let gate = link.lease_guard();
-            let gate: elpis_store::LeaseCheck = Arc::new(move || gate.session_if_valid());
+            let lease_guard = link.lease_guard();
+            let lease_check: elpis_store::LeaseCheck = Arc::new(move || lease_guard.session_if_valid());
             let routing = if database.is_external() { Routing::Primary } else { Routing::Any };
-            let store = Store::connect_with(endpoint, routing, connections, gate).await?;
+            let store = Store::connect_with(endpoint, routing, connections, lease_check).await?;
             if let Some(key) = link.map().borrow().wrapping_key {
                 store.set_wrapping_key(key.0);
             }

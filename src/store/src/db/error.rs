@@ -14,12 +14,14 @@ pub enum StoreError {
     #[error("invalid database URL: {0}")]
     Endpoint(String),
     /// The database did not respond in time, and the connection was dropped.
-    #[error("the database did not respond within {seconds} s while {doing}; the operation will be retried")]
+    #[error(
+        "the database did not respond within {seconds} s while {activity}; the operation will be retried"
+    )]
     Timeout {
         /// The timeout, in seconds.
         seconds: u64,
         /// The activity that timed out.
-        doing: &'static str,
+        activity: &'static str,
     },
     /// The endpoint or the primary behind it changed during the operation, which must be retried there.
     #[error("the database moved to a new address; the operation will be retried there")]

@@ -115,16 +115,16 @@ impl Store {
 struct Retry {
     until: Instant,
     limit: Duration,
-    doing: &'static str,
+    activity: &'static str,
 }
 
 impl Retry {
-    fn until(limit: Duration, doing: &'static str) -> Retry {
-        Retry { until: Instant::now() + limit, limit, doing }
+    fn until(limit: Duration, activity: &'static str) -> Retry {
+        Retry { until: Instant::now() + limit, limit, activity }
     }
 
     async fn limit<T>(&self, work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-        let timed_out = |_| StoreError::Timeout { seconds: self.limit.as_secs(), doing: self.doing };
+        let timed_out = |_| StoreError::Timeout { seconds: self.limit.as_secs(), activity: self.activity };
         tokio::time::timeout_at(self.until, work).await.map_err(timed_out)?
     }
 

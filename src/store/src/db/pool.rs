@@ -268,7 +268,7 @@ async fn kill_query(pool: &Pool, (server, connection): ConnectionId) -> Result<(
 /// than a function that takes a closure, because the compiler cannot prove that the futures of borrowing
 /// closures are `Send`. It has hundreds of uses, so all that is not specific to one is in `pool::work`.
 macro_rules! run {
-    ($conn:expr, $doing:expr, |$c:ident| $body:expr) => {{
+    ($conn:expr, $activity:expr, |$c:ident| $body:expr) => {{
         match $conn.start_work() {
             Ok((conn, limits)) => {
                 let work = async {
@@ -276,7 +276,7 @@ macro_rules! run {
                     $body
                 };
                 let work: futures_util::future::BoxFuture<'_, _> = Box::pin(work);
-                let outcome = limits.run($doing, work).await;
+                let outcome = limits.run($activity, work).await;
                 $conn.finish_work(outcome).await
             }
             Err(error) => Err(error),
@@ -298,9 +298,9 @@ impl Drop for Conn {
 
 /// `read!(store, "activity", |c| work)` acquires a connection and runs the work on it.
 macro_rules! read {
-    ($store:expr, $doing:expr, |$c:ident| $body:expr) => {{
+    ($store:expr, $activity:expr, |$c:ident| $body:expr) => {{
         let mut conn = $store.acquire().await?;
-        $crate::db::pool::run!(conn, $doing, |$c| $body)
+        $crate::db::pool::run!(conn, $activity, |$c| $body)
     }};
 }
 pub(crate) use read;

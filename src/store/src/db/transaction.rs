@@ -154,12 +154,12 @@ async fn roll_back(mut conn: Conn) {
 /// `fenced!(store, writer, "activity", |c| work)` runs one transaction under the writer's fence and retries
 /// it after a lock conflict. The work is a block that may use `?` and evaluates to `Result<_, TxAbort>`.
 macro_rules! fenced {
-    ($store:expr, $w:expr, $doing:expr, |$c:ident| $body:expr) => {{
+    ($store:expr, $w:expr, $activity:expr, |$c:ident| $body:expr) => {{
         let mut conflicts = 0;
         loop {
             let result = match $store.begin($w).await {
                 Ok(mut conn) => {
-                    let result = crate::db::pool::run!(conn, $doing, |c| {
+                    let result = crate::db::pool::run!(conn, $activity, |c| {
                         let work = async {
                             let $c: &mut sqlx::mysql::MySqlConnection = c;
                             $body

@@ -368,7 +368,7 @@ impl Store {
             Err(_) => {
                 let timeout_error = StoreError::Timeout {
                     seconds: HISTORY_TIMEOUT.as_secs(),
-                    doing: "reading archived events",
+                    activity: "reading archived events",
                 };
                 self.mark_history_unreachable(&boundary, &timeout_error).await;
                 None

@@ -151,11 +151,11 @@ async fn created_agent_round_trips_and_creation_is_idempotent() {
 async fn store_with_commit_counter(db: &TestDb) -> (Store, impl Fn() -> u64) {
     let commits = Arc::new(AtomicU64::new(0));
     let count = commits.clone();
-    let gate = Arc::new(move || {
+    let lease_check = Arc::new(move || {
         count.fetch_add(1, Ordering::Relaxed);
         Some(1)
     });
-    (db.store_with(gate).await.unwrap(), move || commits.swap(0, Ordering::Relaxed))
+    (db.store_with(lease_check).await.unwrap(), move || commits.swap(0, Ordering::Relaxed))
 }
 
 #[tokio::test]

@@ -67,8 +67,9 @@ async fn commit_requires_a_lease() {
     let db = db_with_agent().await;
     let session = Arc::new(AtomicU64::new(1));
     let lease_session = Arc::clone(&session);
-    let gate: LeaseCheck = Arc::new(move || Some(lease_session.load(Ordering::SeqCst)).filter(|s| *s != 0));
-    let store = db.store_with(gate).await.unwrap();
+    let lease_check: LeaseCheck =
+        Arc::new(move || Some(lease_session.load(Ordering::SeqCst)).filter(|s| *s != 0));
+    let store = db.store_with(lease_check).await.unwrap();
     store.register(&writer(1, 1)).await.unwrap();
     session.store(0, Ordering::SeqCst);
     assert!(matches!(store.commit(&batch(writer(1, 1), 1)).await, Err(CommitError::NoLease)));

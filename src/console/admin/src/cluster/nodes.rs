@@ -38,7 +38,7 @@ pub(crate) fn state_badge(node: &Node) -> Markup {
     let has_failed_service = node.services.values().any(|state| state != "up");
     let (state, label) = match node.state.as_str() {
         "up" if node.lease_ms_left <= 0 => ("critical", "not responding"),
-        "up" if !node.unfit.is_empty() => ("critical", "unhealthy"),
+        "up" if !node.health_error.is_empty() => ("critical", "unhealthy"),
         "up" if has_failed_service || check_failure(node).is_some() => ("warning", "degraded"),
         "up" => ("normal", "up"),
         "draining" if node.shards == 0 && node.probes == 0 => ("warning", "drained"),
@@ -53,7 +53,8 @@ pub(crate) fn state_badge(node: &Node) -> Markup {
 /// Returns why a node cannot run checks, unless that is intended or has the same cause as its being unhealthy.
 fn check_failure(node: &Node) -> Option<&str> {
     let is_disabled = node.roles_off.iter().any(|role| role == "network-server");
-    Some(node.cannot_probe.as_str()).filter(|why| !why.is_empty() && !is_disabled && *why != node.unfit)
+    Some(node.cannot_probe.as_str())
+        .filter(|why| !why.is_empty() && !is_disabled && *why != node.health_error)
 }
 
 /// Returns a node's problem without the database driver's message, which is left to the details.
@@ -72,7 +73,7 @@ fn facts(status: &Status, node: &Node, staleness: &Markup) -> Markup {
             @if has_managed_database && is_online && node.disk.is_some() { dt { "Disk" } dd { (database::disk_space(node)) } }
             dt { "Services" } dd { @if is_online { (service_states(node)) } @else { (labelled_badge("unknown", "unknown")) } }
             @if !node.roles_off.is_empty() { dt { "Roles" } dd { "disabled: " (node.roles_off.join(", ")) } }
-            @if is_online && !node.unfit.is_empty() { dt { "Problem" } dd.stale { (without_cause(&node.unfit)) } }
+            @if is_online && !node.health_error.is_empty() { dt { "Problem" } dd.stale { (without_cause(&node.health_error)) } }
             @if let Some(why) = check_failure(node).filter(|_| is_online) { dt { "Problem" } dd.stale { "cannot run checks: " (without_cause(why)) } }
             dt { "Version" } dd { (node.version) }
         }
@@ -143,7 +144,7 @@ fn details(status: &Status, node: &Node) -> Markup {
         details.folded id={"node-" (node.id)} {
             summary id={"node-" (node.id) "-toggle"} { "Details" span.vh { " of " (node.name) } }
             dl.facts.pad {
-                @if !node.unfit.is_empty() { dt { "Error" } dd { (node.unfit) } }
+                @if !node.health_error.is_empty() { dt { "Error" } dd { (node.health_error) } }
                 dt { "Address" } dd.mono { (node.address) }
                 dt { "ID" } dd { (node.id) }
                 dt { "Vote" } dd { @if node.voter { "voter" } @else { "learner" } }

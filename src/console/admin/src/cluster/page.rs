@@ -119,7 +119,7 @@ fn monitoring(view: &View, status: &Status) -> Markup {
         None if status.shards.owned < status.shards.total => {
             ("critical", "incomplete", "some agents are not assigned to a working node")
         }
-        None if status.nodes.iter().any(|node| node.shards > 0 && !node.unfit.is_empty()) => {
+        None if status.nodes.iter().any(|node| node.shards > 0 && !node.health_error.is_empty()) => {
             ("critical", "incomplete", "some results are not being stored")
         }
         None if !view.writable => ("unknown", "unknown", "this node is reconnecting"),

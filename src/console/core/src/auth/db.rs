@@ -25,7 +25,7 @@ const MAX_CONNECTIONS: u32 = 8;
 #[derive(Clone)]
 pub struct Db {
     state: Arc<RwLock<DbState>>,
-    gate: LeaseGuard,
+    lease_guard: LeaseGuard,
     connected: Arc<Notify>,
 }
 
@@ -56,10 +56,10 @@ struct DbState {
 
 impl Db {
     /// Also returns a future that yields the tasks' access once the database is connected.
-    pub(crate) fn new(gate: LeaseGuard) -> (Db, impl Future<Output = SystemDb>) {
+    pub(crate) fn new(lease_guard: LeaseGuard) -> (Db, impl Future<Output = SystemDb>) {
         let unavailable_reason = "the database is not set up yet".to_owned();
         let state = Arc::new(RwLock::new(DbState { unavailable_reason, ..DbState::default() }));
-        let db = Db { state, gate, connected: Arc::default() };
+        let db = Db { state, lease_guard, connected: Arc::default() };
         (db.clone(), async move {
             loop {
                 db.connected.notified().await;
@@ -100,7 +100,7 @@ impl Db {
     /// Returns the store for writing, with this process's fence identity.
     fn writer(&self) -> Result<(Store, Writer), ApiError> {
         let store = self.store()?;
-        let session = self.gate.session_if_valid().ok_or_else(read_only_error)?;
+        let session = self.lease_guard.session_if_valid().ok_or_else(read_only_error)?;
         let state = self.state.read();
         match &state.writer {
             Some(writer) if writer.session == session => Ok((store, writer.clone())),
@@ -201,11 +201,11 @@ impl Db {
                 store
             }
             None => {
-                let gate = self.gate.clone();
-                let gate: elpis_store::LeaseCheck = Arc::new(move || gate.session_if_valid());
+                let lease_guard = self.lease_guard.clone();
+                let lease_check: elpis_store::LeaseCheck = Arc::new(move || lease_guard.session_if_valid());
                 let routing =
                     if link.has_external_database() { Routing::PreferPrimary } else { Routing::Any };
-                match Store::connect_with(endpoint, routing, MAX_CONNECTIONS, gate).await {
+                match Store::connect_with(endpoint, routing, MAX_CONNECTIONS, lease_check).await {
                     Ok(store) => {
                         tracing::info!(epoch = endpoint.epoch, "database connected");
                         if let Some(key) = link.map().borrow().wrapping_key {
@@ -233,7 +233,7 @@ impl Db {
     /// Registers with the fence once per session, which fences off the previous session's writer. Returns the
     /// delay until the next poll.
     async fn register(&self, link: &NodeClient, store: &Store) -> Duration {
-        let Some(session) = self.gate.session_if_valid() else { return POLL_INTERVAL };
+        let Some(session) = self.lease_guard.session_if_valid() else { return POLL_INTERVAL };
         let registered = self.state.read().writer.clone();
         if registered.is_some_and(|writer| writer.session == session) {
             return POLL_INTERVAL;

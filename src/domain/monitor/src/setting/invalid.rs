@@ -62,7 +62,7 @@ impl From<&str> for Invalid {
         for line in text.lines().filter(|line| !line.is_empty()) {
             match line.split_once(": ") {
                 Some((field, message)) if !field.is_empty() && !field.contains(' ') => {
-                    invalid.add(field, message)
+                    invalid.add(field, message);
                 }
                 _ => invalid.add("", line),
             }

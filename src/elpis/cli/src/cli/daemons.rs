@@ -146,7 +146,7 @@ impl CustomCertificate {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct DbGateOptions {
+pub(crate) struct DatabaseProxyOptions {
     #[command(flatten)]
     pub(crate) paths: NodePaths,
     /// Address to listen on for the database proxies of other nodes (mTLS)
@@ -158,7 +158,7 @@ pub(crate) struct DbGateOptions {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct AddressKeeperOptions {
+pub(crate) struct VipManagerOptions {
     /// The node daemon's socket, node.sock
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: PathBuf,

@@ -26,7 +26,7 @@ use tokio_util::task::TaskTracker;
 /// Returns the names of a node's processes in start order. The VIP manager is omitted, because a development
 /// machine has no spare IP addresses.
 pub(crate) fn process_names() -> impl Iterator<Item = &'static str> {
-    let services = Role::ALL.into_iter().filter(|role| *role != Role::AddressKeeper);
+    let services = Role::ALL.into_iter().filter(|role| *role != Role::VipManager);
     ["node", "plugin-server", "trap-server", "remote-gateway"].into_iter().chain(services.map(Role::as_str))
 }
 /// Process name of a node's database server, which the node daemon starts.

@@ -177,7 +177,7 @@ async fn follows_the_watch_stream_across_a_daemon_restart() {
     client.progress().record_stored(123, 10);
     let beat = loop {
         let beat = beats_in.recv().await.unwrap();
-        if !beat.unfit.is_empty() {
+        if !beat.health_error.is_empty() {
             break beat;
         }
     };

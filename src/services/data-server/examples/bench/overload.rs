@@ -73,7 +73,7 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
     let events = query_number(&fixture.db, COUNT_FALSE_EVENTS).await;
     let history = query_number(&fixture.db, COUNT_FALSE_HISTORY).await;
     let unhealthy =
-        fixture.node.heartbeats.lock().unwrap().iter().filter(|beat| !beat.unfit.is_empty()).count();
+        fixture.node.heartbeats.lock().unwrap().iter().filter(|beat| !beat.health_error.is_empty()).count();
     report.add_row(
         "overload: false problems".to_owned(),
         "none",

@@ -36,7 +36,7 @@ pub(super) enum WriteOutcome {
 /// Commits a batch, retrying until its outcome is known. There is no timeout, so the caller must cancel it
 /// when the session ends.
 async fn commit(server: &ServerContext, operation: &'static str, batch: &Batch) -> WriteOutcome {
-    let gate = server.link.lease_guard();
+    let lease_guard = server.link.lease_guard();
     let mut retry_delay = MIN_RETRY_DELAY;
     loop {
         if server.has_external_primary_changed() {
@@ -56,7 +56,7 @@ async fn commit(server: &ServerContext, operation: &'static str, batch: &Batch) 
             Err(CommitError::NoLease) => {
                 // This is not a database failure, and the same session may regain its lease.
                 server.health.succeeded(operation);
-                if gate.lease().session != batch.writer.session {
+                if lease_guard.lease().session != batch.writer.session {
                     return WriteOutcome::Fenced;
                 }
             }

@@ -194,12 +194,6 @@ async fn prepare_for_cluster(conn: &mut MySqlConnection, id: &str) -> Result<(),
     Ok(())
 }
 
-/// Returns whether a restored database is staged.
-#[must_use]
-pub fn is_staged(node: &Path) -> bool {
-    node.join(STAGED_RESTORE_DIR).is_dir()
-}
-
 /// Deletes a staged database that is no longer needed.
 ///
 /// # Errors

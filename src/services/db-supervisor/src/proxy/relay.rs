@@ -92,8 +92,8 @@ mod tests {
     async fn holds_client_data_until_lease_is_valid() {
         let lease = LeaseGuard::default();
         let ((mut client, client_side), (server_side, mut server)) = (duplex(64), duplex(64));
-        let gate = lease.clone();
-        let relaying = tokio::spawn(async move { relay(client_side, server_side, Some(&gate)).await });
+        let lease_guard = lease.clone();
+        let relaying = tokio::spawn(async move { relay(client_side, server_side, Some(&lease_guard)).await });
         client.write_all(b"COMMIT").await.unwrap();
         let mut received = [0; 6];
         let early = timeout(Duration::from_millis(60), server.read_exact(&mut received)).await;

@@ -282,8 +282,16 @@ async fn unknown_job_makes_worker_unhealthy() {
     world.daemon.change(|map, _| {
         map.jobs.insert("newer".into(), Named { node: ME, epoch: 1 });
     });
-    let unhealthy_reason =
-        || world.daemon.heartbeats.lock().unwrap().last().map(|beat| beat.unfit.clone()).unwrap_or_default();
+    let unhealthy_reason = || {
+        world
+            .daemon
+            .heartbeats
+            .lock()
+            .unwrap()
+            .last()
+            .map(|beat| beat.health_error.clone())
+            .unwrap_or_default()
+    };
     wait_until("the worker reports itself unhealthy", async || {
         unhealthy_reason().contains("does not support the job newer")
     })

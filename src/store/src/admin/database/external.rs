@@ -132,10 +132,10 @@ async fn connect(options: &MySqlConnectOptions) -> Result<MySqlConnection, Store
 }
 
 async fn with_timeout<T>(
-    doing: &'static str,
+    activity: &'static str,
     work: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, StoreError> {
     timeout(STEP_TIMEOUT, work)
         .await
-        .map_err(|_| StoreError::Timeout { seconds: STEP_TIMEOUT.as_secs(), doing })?
+        .map_err(|_| StoreError::Timeout { seconds: STEP_TIMEOUT.as_secs(), activity })?
 }

@@ -43,7 +43,7 @@ macro_rules! query_history {
             Some(mut conn) => {
                 let ask = async { crate::db::pool::run!(conn, "reading archived samples", |$c| $body) };
                 let seconds = crate::admin::history::READ_TIMEOUT.as_secs();
-                let late = crate::StoreError::Timeout { seconds, doing: "reading archived samples" };
+                let late = crate::StoreError::Timeout { seconds, activity: "reading archived samples" };
                 match tokio::time::timeout(crate::admin::history::READ_TIMEOUT, ask)
                     .await
                     .unwrap_or(Err(late))
@@ -176,7 +176,7 @@ impl Store {
             return None;
         };
         let timed_out =
-            StoreError::Timeout { seconds: CONNECT_TIMEOUT.as_secs(), doing: "reading archived samples" };
+            StoreError::Timeout { seconds: CONNECT_TIMEOUT.as_secs(), activity: "reading archived samples" };
         match timeout(CONNECT_TIMEOUT, store.acquire()).await.unwrap_or(Err(timed_out)) {
             Ok(mut conn) => {
                 conn.permit = Some(permit);
@@ -204,7 +204,7 @@ impl Store {
         let endpoint = history.endpoint();
         let connecting = Box::pin(Store::connect(&endpoint, MAX_CONNECTIONS.into(), Arc::new(|| Some(1))));
         let timed_out =
-            StoreError::Timeout { seconds: CONNECT_TIMEOUT.as_secs(), doing: "reading archived samples" };
+            StoreError::Timeout { seconds: CONNECT_TIMEOUT.as_secs(), activity: "reading archived samples" };
         match timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(timed_out)) {
             Ok(store) => {
                 (guard.store, guard.unreachable_until) = (Some((history.clone(), store.clone())), None);

@@ -78,7 +78,7 @@ impl HistoryInspection {
 pub async fn inspect_history(history: &HistorySettings, limit: Duration) -> HistoryInspection {
     let mut inspection = HistoryInspection::default();
     let timed_out =
-        StoreError::Timeout { seconds: limit.as_secs(), doing: "inspecting the history database" };
+        StoreError::Timeout { seconds: limit.as_secs(), activity: "inspecting the history database" };
     let result =
         tokio::time::timeout(limit, run_inspection(history, &mut inspection)).await.unwrap_or(Err(timed_out));
     if let Err(error) = result {
@@ -184,7 +184,7 @@ pub async fn set_history_retention(
         Ok(())
     };
     let timed_out =
-        StoreError::Timeout { seconds: WRITE_TIMEOUT.as_secs(), doing: "setting the history retention" };
+        StoreError::Timeout { seconds: WRITE_TIMEOUT.as_secs(), activity: "setting the history retention" };
     let result = tokio::time::timeout(WRITE_TIMEOUT, write).await.unwrap_or(Err(timed_out));
     result.map_err(|error: StoreError| explain_error(history, &error))
 }
@@ -214,7 +214,7 @@ pub async fn create_history_schema(history: &HistorySettings) -> Result<String, 
         Ok(id)
     };
     let timed_out =
-        StoreError::Timeout { seconds: CREATE_TIMEOUT.as_secs(), doing: "creating the history tables" };
+        StoreError::Timeout { seconds: CREATE_TIMEOUT.as_secs(), activity: "creating the history tables" };
     let result = tokio::time::timeout(CREATE_TIMEOUT, create).await.unwrap_or(Err(timed_out));
     result.map_err(|error: StoreError| explain_error(history, &error))
 }
@@ -239,7 +239,7 @@ pub async fn claim_history(
     };
     let timed_out = StoreError::Timeout {
         seconds: WRITE_TIMEOUT.as_secs(),
-        doing: "checking which cluster owns the history database",
+        activity: "checking which cluster owns the history database",
     };
     let claimed = tokio::time::timeout(WRITE_TIMEOUT, claim).await.unwrap_or(Err(timed_out));
     match claimed.map_err(|error: StoreError| explain_error(history, &error))? {

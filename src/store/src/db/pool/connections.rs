@@ -80,7 +80,7 @@ impl Pool {
             Ok(_) => Err(StoreError::Moved),
             Err(_) => Err(StoreError::Timeout {
                 seconds: ACQUIRE_TIMEOUT.as_secs(),
-                doing: "waiting for a free connection",
+                activity: "waiting for a free connection",
             }),
         }
     }

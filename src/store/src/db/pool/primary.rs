@@ -166,7 +166,7 @@ impl Store {
             Err(error) => return Err(error),
         };
         let timed_out =
-            StoreError::Timeout { seconds: TEST_TIMEOUT.as_secs(), doing: "testing the connection" };
+            StoreError::Timeout { seconds: TEST_TIMEOUT.as_secs(), activity: "testing the connection" };
         let server = timeout(TEST_TIMEOUT, conn.server_state()).await.unwrap_or(Err(timed_out));
         let mut tracker = self.tracker();
         if tracker.changes != changes {

@@ -33,10 +33,10 @@ impl Limits<'_> {
     /// Runs the work within the limits.
     pub(crate) async fn run<T: Send>(
         self,
-        doing: &'static str,
+        activity: &'static str,
         work: BoxFuture<'_, Result<T, StoreError>>,
     ) -> Outcome<T> {
-        let mut result = Err(StoreError::Timeout { seconds: QUERY_TIMEOUT.as_secs(), doing });
+        let mut result = Err(StoreError::Timeout { seconds: QUERY_TIMEOUT.as_secs(), activity });
         let ended = self.drive(pin!(async { result = work.await })).await;
         match ended {
             Ok(tolerated) => Outcome { result, tolerated },

@@ -86,18 +86,8 @@ where
 }
 
 impl Store {
-    /// Returns the time and type of a module's latest state events before `to`, in ascending order.
-    #[boxed]
-    pub async fn state_events(
-        &self,
-        module: ModuleId,
-        to: i64,
-        max_rows: u32,
-    ) -> Result<Vec<(i64, String)>, StoreError> {
-        Ok(self.state_events_in(module, (0, to), max_rows).await?.0)
-    }
-
-    /// Like [`Store::state_events`] for a time range. The events before the range determine its initial
+    /// Returns the time and type of a module's latest state events in a range, in ascending order.
+    /// The events before the range determine its initial
     /// state. The last state event before the archive boundary stays in the main database, so a range after
     /// the boundary does not need the history database.
     pub(crate) async fn state_events_in(

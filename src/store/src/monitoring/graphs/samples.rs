@@ -239,7 +239,7 @@ impl SampleReader<'_> {
                 if let (true, Some(rows)) = (advance_history, &mut history_rows) {
                     let timed_out = |limit: Duration| StoreError::Timeout {
                         seconds: limit.as_secs(),
-                        doing: "reading archived samples",
+                        activity: "reading archived samples",
                     };
                     // `timeout` lets a buffered row through even after the deadline, so check the deadline
                     // explicitly.

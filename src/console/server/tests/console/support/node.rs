@@ -85,7 +85,7 @@ impl World {
         World::start_with(false).await
     }
 
-    async fn start_with(admin_password_stands: bool) -> World {
+    async fn start_with(admin_password_is_chosen: bool) -> World {
         elpis_console_assets::install_from("../../..".as_ref()).unwrap();
         let db = TestDb::fresh().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -134,7 +134,7 @@ impl World {
         let listen = free_address();
         let config = ConsoleConfig {
             listen,
-            admin_password_is_chosen: admin_password_stands,
+            admin_password_is_chosen,
             // Nothing listens on this port.
             update_url: Some("http://127.0.0.1:1/elpis.iso".into()),
             has_screen: true,

@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn results_are_recorded_however_long_the_database_is_slow() {
         let retries = |error| [Duration::ZERO, RECORD_TIMEOUT].map(|elapsed| should_retry(&error, elapsed));
-        let timeout = StoreError::Timeout { seconds: 10, doing: "committing" };
+        let timeout = StoreError::Timeout { seconds: 10, activity: "committing" };
         assert_eq!(retries(CommitError::Unknown(timeout)), [true, true]);
         assert_eq!(retries(CommitError::NotCommitted(StoreError::Moved)), [true, false]);
         assert_eq!(retries(CommitError::Fenced), [false, false]);
