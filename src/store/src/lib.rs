@@ -71,15 +71,13 @@ pub use admin::storage::{DailyGrowth, GrowthModel, PartitionSize, SampleSizes};
 pub use admin::users::commands::{AddUser, DeleteUser, SetPassword, SetUserTimeZone};
 pub use admin::users::{User, UserAccess, UserTimeZones};
 pub use admin::{
-    access, api_tokens, audit_integrity as audit_chain, credentials, identity_providers, menu_links, news,
-    pinning, plugins, secrets, sign_in, sql,
+    access, api_tokens, audit_integrity, credentials, identity_providers, menu_links, news, pinning, plugins,
+    secrets, sign_in, sql,
 };
 pub use collection::checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
-pub use collection::export::commands::{
-    DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget, find_export_target,
-};
+pub use collection::export::commands::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget};
 pub use collection::run_history::{RunHistoryReport, unpack_runs};
-pub use collection::sync::commands::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote, find_sync_remote};
+pub use collection::sync::commands::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote};
 pub use collection::sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 pub use collection::{
     admission, agent_config, agent_files, agent_review, discovery, enrollment, export, mibs, policies,

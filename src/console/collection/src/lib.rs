@@ -19,12 +19,14 @@ mod templates;
 
 use elpis_console_core::feature::Feature;
 
+/// Menu entries and configuration sections with equal positions keep this order.
 pub static FEATURES: &[&Feature] = &[
     &admission::FEATURE,
     &agent_config::FEATURE,
     &agent_inventory::FEATURE,
     &checks::FEATURE,
     &collections::FEATURE,
+    &templates::FEATURE,
     &discovery::FEATURE,
     &enrollment::FEATURE,
     &export::FEATURE,
@@ -33,5 +35,4 @@ pub static FEATURES: &[&Feature] = &[
     &run_history::FEATURE,
     &snmp::FEATURE,
     &sync::FEATURE,
-    &templates::FEATURE,
 ];

@@ -12,11 +12,12 @@ mod widgets;
 
 use elpis_console_core::feature::Feature;
 
+/// Menu entries and configuration sections with equal positions keep this order.
 pub static FEATURES: &[&Feature] = &[
+    &reports::FEATURE,
     &dashboards::FEATURE,
     &maps::FEATURE,
     &report_schedules::FEATURE,
-    &reports::FEATURE,
     &share_links::FEATURE,
     &shared_pages::FEATURE,
 ];

@@ -1,4 +1,4 @@
-//! Widgets, in three layers: a validated [`definition`], [`load`]ing into plain [`data`], and [`html`] rendering.
+//! Widgets, in three layers: a validated definition, [`load`]ing into plain data, and [`html`] rendering.
 
 pub(crate) mod form;
 pub(crate) mod html;

@@ -17,6 +17,21 @@ use elpis_monitor::setting::{FieldType, Setting, apply_changes, format_bool, par
 use elpis_monitor::{GroupId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 
+/// An agent group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// The group's id.
+    pub id: GroupId,
+    /// The group's name.
+    pub name: String,
+    /// The parent group; 0 = none.
+    pub parent: GroupId,
+    /// The password that a new agent must supply to join the group; empty = none.
+    pub password: Secret,
+    /// Whether alerts are disabled for the group.
+    pub disabled: bool,
+}
+
 statements! {
     LOCK_GROUP = "SELECT id_group, name, parent, password, disabled, description FROM tgroup WHERE id_group=? FOR UPDATE";
     GROUP_NAME = "SELECT name FROM tgroup WHERE id_group=?";
@@ -366,19 +381,4 @@ impl Command for DeleteGroup {
             AuditChange::new(AuditAction::Deleted, "group", id.0, &self.0).with_values(values),
         ))
     }
-}
-
-/// An agent group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
-    /// The group's id.
-    pub id: GroupId,
-    /// The group's name.
-    pub name: String,
-    /// The parent group; 0 = none.
-    pub parent: GroupId,
-    /// The password that a new agent must supply to join the group; empty = none.
-    pub password: Secret,
-    /// Whether alerts are disabled for the group.
-    pub disabled: bool,
 }

@@ -14,6 +14,9 @@ use elpis_monitor::Event;
 use serde::de::DeserializeOwned;
 use sqlx::mysql::MySqlRow;
 
+/// The name of the job that reports as the built-in agent.
+pub const SELF_MONITORING_JOB: &str = "self-monitoring";
+
 /// The result of a run that did not finish.
 pub const INTERRUPTED: &str = "it was ended midway: its worker stopped, or the job went to another node";
 
@@ -164,7 +167,7 @@ impl Store {
     #[boxed]
     pub async fn record_events(&self, w: &Writer, events: &[Event], saved: &str) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "writing events", |c| {
-            crate::db::events::events(c, events).await?;
+            crate::db::events::insert(c, events).await?;
             sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(saved).execute(&mut *c).await?;
             Ok(())
         })?)
@@ -231,6 +234,3 @@ impl Store {
         })
     }
 }
-
-/// The name of the job that reports as the built-in agent.
-pub const SELF_MONITORING_JOB: &str = "self-monitoring";

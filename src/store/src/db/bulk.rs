@@ -4,6 +4,10 @@ use crate::StoreError;
 use sqlx::mysql::{MySqlArguments, MySqlConnection};
 use sqlx::{Arguments, AssertSqlSafe, Encode, MySql, Type};
 
+/// Number of keys per query. Shorter lists are padded by repeating the last key, so that only a few distinct
+/// statements are prepared.
+pub(crate) const KEYS_PER_QUERY: usize = 256;
+
 /// The allowed row counts of a statement. For idempotent statements, a remainder is padded by repeating its
 /// last row.
 const ROW_COUNTS: [usize; 11] = [1000, 512, 256, 128, 64, 32, 16, 8, 4, 2, 1];
@@ -127,10 +131,6 @@ impl From<sqlx::error::BoxDynError> for StoreError {
         StoreError::Sql(sqlx::Error::Encode(error))
     }
 }
-
-/// Number of keys per query. Shorter lists are padded by repeating the last key, so that only a few distinct
-/// statements are prepared.
-pub(crate) const KEYS_PER_QUERY: usize = 256;
 
 pub(crate) fn in_list_sql(head: &str, column: &str, keys: usize) -> String {
     let open = if column.is_empty() { "" } else { " IN (" };

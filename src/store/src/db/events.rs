@@ -26,7 +26,7 @@ statements! {
 
 /// Inserts events in order. An event that validates earlier events also validates those before it in the same
 /// batch.
-pub(crate) async fn events(c: &mut MySqlConnection, events: &[Event]) -> Result<(), sqlx::Error> {
+pub(crate) async fn insert(c: &mut MySqlConnection, events: &[Event]) -> Result<(), sqlx::Error> {
     let validation::Validations { by_event, modules, agents } = validation::validations(events);
     if !agents.is_empty() {
         let agents: Vec<(u32, i64)> = agents.into_iter().map(|(agent, time)| (agent.0, time)).collect();

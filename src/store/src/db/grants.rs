@@ -3,6 +3,24 @@
 
 use crate::DbRole::{Console, Data, Network, Worker};
 
+/// The purpose of an account. Its privileges are those that the role's SQL statements need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum DbRole {
+    /// Data server.
+    Data,
+    /// Network server of version 0.1.0. Later versions do not use the database.
+    Network,
+    /// Worker, which runs cluster-wide jobs such as the purge.
+    Worker,
+    /// Console.
+    Console,
+}
+
+impl DbRole {
+    /// All roles.
+    pub const ALL: [DbRole; 4] = [DbRole::Data, DbRole::Network, DbRole::Worker, DbRole::Console];
+}
+
 /// Tables, each with the privileges of the roles that use it: S = select, I = insert, U = update, D = delete, P = manage
 /// partitions.
 pub(crate) type Grants = &'static [(&'static str, &'static [(DbRole, &'static str)])];
@@ -91,22 +109,4 @@ pub(crate) fn privileges(role: DbRole) -> Vec<(&'static str, &'static str)> {
             letters.chars().flat_map(sql_privileges).map(move |privilege| (table, *privilege))
         })
         .collect()
-}
-
-/// The purpose of an account. Its privileges are those that the role's SQL statements need.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum DbRole {
-    /// Data server.
-    Data,
-    /// Network server of version 0.1.0. Later versions do not use the database.
-    Network,
-    /// Worker, which runs cluster-wide jobs such as the purge.
-    Worker,
-    /// Console.
-    Console,
-}
-
-impl DbRole {
-    /// All roles.
-    pub const ALL: [DbRole; 4] = [DbRole::Data, DbRole::Network, DbRole::Worker, DbRole::Console];
 }

@@ -11,8 +11,13 @@ use crate::{DbRole, Endpoint, StoreError, boxed};
 use sqlx::ConnectOptions;
 use sqlx::mysql::MySqlConnection;
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Duration;
+
+statements! {
+    SCHEMA_VERSION = "SELECT CAST(MAX(version) AS SIGNED) FROM _sqlx_migrations WHERE success";
+}
 
 /// The record holds a fingerprint and, after `@`, the server's time of writing.
 const WRITE_RECORD: &str = "INSERT INTO tconfig (token, value) VALUES ('schema_complete', CONCAT(?, '@', UTC_TIMESTAMP(6))) \
@@ -24,7 +29,7 @@ const READ_AGE: &str = "SELECT TIMESTAMPDIFF(MICROSECOND, SUBSTRING_INDEX(value,
 static FINGERPRINT: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = crc32fast::Hasher::new();
     for role in DbRole::ALL {
-        for (table, privileges) in grants_of(role) {
+        for (table, privileges) in grants_of(role).collect::<BTreeSet<_>>() {
             hasher.update(format!("{role:?} {table} {privileges}\n").as_bytes());
         }
     }
@@ -41,8 +46,7 @@ tokio::task_local! {
 #[boxed]
 pub async fn record_schema_complete(admin: &Endpoint) -> Result<(), StoreError> {
     let mut conn = admin.options()?.connect().await?;
-    let version: Option<i64> =
-        sqlx::query_scalar(crate::db::schema_state::SCHEMA_VERSION).fetch_one(&mut conn).await?;
+    let version: Option<i64> = sqlx::query_scalar(SCHEMA_VERSION).fetch_one(&mut conn).await?;
     let latest = elpis_migrations::MAIN.last().map(|(version, ..)| *version);
     if version == latest && time_since_completion(&mut conn).await?.is_none() {
         sqlx::query(WRITE_RECORD).bind(&*FINGERPRINT).execute(&mut conn).await?;
@@ -88,8 +92,4 @@ fn tolerate(error: &sqlx::Error, numbers: &[u16]) -> bool {
     let message = error.as_database_error().map(|error| error.message().to_owned());
     number(error).is_some_and(|number| numbers.contains(&number))
         && TOLERATED.try_with(|tolerated| tolerated.set(message)).is_ok()
-}
-
-statements! {
-    SCHEMA_VERSION = "SELECT CAST(MAX(version) AS SIGNED) FROM _sqlx_migrations WHERE success";
 }

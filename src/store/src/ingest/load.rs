@@ -3,6 +3,7 @@
 
 use crate::db::bulk::{KEYS_PER_QUERY, in_list_sql, pad_keys};
 use crate::db::columns::{self, Reader, agent_columns, module_columns, state_columns};
+#[cfg(feature = "testdb")]
 use crate::db::global_settings::SETTINGS;
 use crate::db::pool::run;
 use crate::{LastSamples, LoadedAgent, ServerKind, Store, StoreError, boxed};

@@ -127,7 +127,7 @@ impl Store {
         let state = serde_json::to_string(state).map_err(invalid)?;
         Ok(fenced!(self, w, "recording the cluster's health", |c| {
             if let Some((period, event)) = outage {
-                crate::db::events::events(c, std::slice::from_ref(event)).await?;
+                crate::db::events::insert(c, std::slice::from_ref(event)).await?;
                 crate::monitoring::availability::record_monitoring_outage(c, period).await?;
             }
             sqlx::query(SAVE_JOB_STATE).bind(SELF_MONITORING_JOB).bind(&state).execute(&mut *c).await?;

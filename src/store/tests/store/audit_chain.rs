@@ -1,9 +1,9 @@
 //! Tests of the audit log's hash chain: each kind of tampering, and each legitimate discontinuity.
 
-use elpis_store::audit_chain::FindingKind::{
+use elpis_store::audit_integrity::FindingKind::{
     Deleted, Forged, Inserted, Missing, Modified, Recomputed, Truncated, Unconfirmed,
 };
-use elpis_store::audit_chain::{
+use elpis_store::audit_integrity::{
     AUDIT_JOB, AcceptBreak, ChainKey, Extent, FindingKind, SignedHead, Verification,
 };
 use elpis_store::testdb::TestDb;

@@ -6,7 +6,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_log_forwarder::{Client, Message};
 use elpis_monitor::setting::FieldType;
-use elpis_store::audit_chain::AuditJobState;
+use elpis_store::audit_integrity::AuditJobState;
 use elpis_store::{AUDIT_STREAM_SETTINGS, AuditStreamSettings, CommandResult, SetAuditStream};
 use jiff::Timestamp;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use elpis_console_core::auth::{Caller, node_error};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::format::count_of;
 use elpis_node_api::{AuditHead, AuditSeal, read_audit_seal};
-use elpis_store::audit_chain::{
+use elpis_store::audit_integrity::{
     AcceptBreak, ChainKey, Checkpoint, Extent, Finding, SignedHead, Verification,
 };
 use tokio::sync::Semaphore;

@@ -23,7 +23,7 @@ const FILE_KEYS: [schema::Key; 2] = [
 pub(super) static SECTIONS: &[Section] = &[Section {
     key: "plugins",
     help: "Uploaded plugins that checks run",
-    position: 27,
+    position: 28,
     // Each change checks its own permission too, so that an administrator can apply an export.
     permissions: (View, EditChecks),
     schema: || schema::named_list(schema::keys(PLUGIN_SETTINGS).chain(FILE_KEYS)),

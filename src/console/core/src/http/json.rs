@@ -15,6 +15,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+/// Response header that is set if the history database was unreachable, so older samples or events may be
+/// missing.
+pub const HISTORY_UNREACHABLE_HEADER: HeaderName = HeaderName::from_static("x-history-away");
+
 /// Maximum size of a request body, in bytes.
 pub const MAX_BODY_BYTES: usize = 4 << 20;
 /// Maximum number of events or samples in one response.
@@ -137,7 +141,3 @@ pub fn changed_object(change: AuditChange) -> ChangedObject {
         summary,
     }
 }
-
-/// Response header that is set if the history database was unreachable, so older samples or events may be
-/// missing.
-pub const HISTORY_UNREACHABLE_HEADER: HeaderName = HeaderName::from_static("x-history-away");

@@ -8,7 +8,7 @@ use crate::http::error::ApiError;
 use aws_lc_rs::digest;
 use elpis_node_api::Method;
 use elpis_store::AuditContext;
-use elpis_store::audit_chain::RETENTION_S;
+use elpis_store::audit_integrity::RETENTION_S;
 use elpis_tasks::Next;
 use serde::Deserialize;
 use std::collections::HashSet;

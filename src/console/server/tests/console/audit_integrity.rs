@@ -5,7 +5,7 @@ use crate::support::node::World;
 use crate::support::web::WebClient;
 use elpis_node_api::{AuditHead, AuditSeal};
 use elpis_store::Writer;
-use elpis_store::audit_chain::{AUDIT_JOB, ChainKey, SignedHead};
+use elpis_store::audit_integrity::{AUDIT_JOB, ChainKey, SignedHead};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};

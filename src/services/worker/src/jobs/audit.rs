@@ -15,7 +15,7 @@ mod syslog;
 
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_node_api::AUDIT_CHAIN_LEVEL;
-use elpis_store::audit_chain::{AUDIT_JOB, AuditJobState, ChainKey};
+use elpis_store::audit_integrity::{AUDIT_JOB, AuditJobState, ChainKey};
 use futures_util::future::BoxFuture;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::fake::{ME, query_number, wait_until};
 use crate::{World, start_worker};
 use elpis_node_api::{AuditSeal, DatabaseRecovery, Job};
-use elpis_store::audit_chain::{AcceptBreak, AuditJobState, ChainKey, Extent, SignedHead, Verification};
+use elpis_store::audit_integrity::{AcceptBreak, AuditJobState, ChainKey, Extent, SignedHead, Verification};
 use elpis_store::testdb::WRAPPING_KEY;
 use elpis_store::{SetAuditStream, SettingsUpdate};
 use elpis_worker::jobs;

@@ -7,7 +7,6 @@ use elpis_node_api::Job;
 use elpis_store::export::ExportStatus;
 use elpis_store::{
     AddGroup, DeleteExportTarget, RestoredNotifications, ResumeAfterRestore, SaveExportTarget,
-    find_export_target,
 };
 use elpis_tentacle::audit::AuditDestination;
 use elpis_tentacle::files::{FileSettings, Filters};
@@ -31,7 +30,14 @@ impl World {
     }
 
     async fn export_status(&self, name: &str) -> ExportStatus {
-        find_export_target(&self.store.export_targets().await.unwrap(), name).unwrap().status.clone()
+        self.store
+            .export_targets()
+            .await
+            .unwrap()
+            .into_iter()
+            .find(|row| row.target.name == name)
+            .unwrap()
+            .status
     }
 
     /// Waits until a target's queue is empty and its counts of sent, refused, skipped and dropped samples are these.

@@ -67,7 +67,7 @@ async fn record(c: &mut MySqlConnection, uses: &[ApiTokenUse], now: i64) -> Resu
     if sqlx::query(MARK_WARNED).bind(ids).execute(&mut *c).await?.rows_affected() > 0 {
         let events: Vec<Event> =
             expiring.iter().map(|(_, user, name, expires)| expiry_event(user, name, *expires, now)).collect();
-        crate::db::events::events(c, &events).await?;
+        crate::db::events::insert(c, &events).await?;
     }
     Ok(())
 }

@@ -182,8 +182,8 @@ async fn require_no_outside_use(c: &mut MySqlConnection, id: u32) -> Result<(), 
     if !scope.is_limited() {
         return Ok(());
     }
-    let targets = super::read::credential_uses(c, Some(id), &Scope::All).await?;
-    if targets != super::read::credential_uses(c, Some(id), &scope.write).await? {
+    let targets = super::read::remote_target_uses(c, Some(id), &Scope::All).await?;
+    if targets != super::read::remote_target_uses(c, Some(id), &scope.write).await? {
         return Err(denied("remote targets outside your groups use this credential").into());
     }
     let all = read::uses(c, Some(id), &Scope::All).await?;
@@ -296,7 +296,7 @@ impl Command for DeleteCredential {
             return Err(in_use(&name, count, "check", &names));
         }
         if let Some((count, targets)) =
-            super::read::credential_uses(c, Some(id), &Scope::All).await?.remove(&id)
+            super::read::remote_target_uses(c, Some(id), &Scope::All).await?.remove(&id)
         {
             let names: Vec<String> =
                 targets.iter().map(|one| format!("{} on {}", one.protocol.label(), one.alias)).collect();

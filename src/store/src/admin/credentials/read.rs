@@ -15,6 +15,9 @@ use elpis_remote_protocol::Protocol;
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeSet, HashMap};
 
+/// Number of targets that are listed for one credential.
+const MAX_LISTED_TARGETS: u32 = 20;
+
 /// Number of checks that are listed for one credential.
 const MAX_LISTED_CHECKS: u32 = 20;
 
@@ -238,7 +241,7 @@ async fn list(c: &mut MySqlConnection, scope: &Scope) -> Result<Vec<CredentialRo
     let credentials = empty_if_outdated(fetch(c, ALL_CREDENTIALS, None).await)?;
     let credentials = within(c, credentials, scope).await?;
     let mut uses = if credentials.is_empty() { HashMap::new() } else { uses(c, None, scope).await? };
-    let mut targets = crate::admin::credentials::read::credential_uses(c, None, scope).await?;
+    let mut targets = remote_target_uses(c, None, scope).await?;
     let row = |credential: Credential| {
         let (check_count, checks) = uses.remove(&credential.id).unwrap_or_default();
         let (remote_target_count, remote_targets) = targets.remove(&credential.id).unwrap_or_default();
@@ -270,11 +273,8 @@ pub(crate) fn decode_protocol(name: &str) -> Result<Protocol, sqlx::Error> {
     })
 }
 
-/// Number of targets that are listed for one credential.
-const MAX_LISTED_TARGETS: u32 = 20;
-
 /// Returns the number of targets in `scope` and the first of them, for each credential that has any or `only` for one.
-pub(crate) async fn credential_uses(
+pub(crate) async fn remote_target_uses(
     c: &mut MySqlConnection,
     only: Option<u32>,
     scope: &Scope,

@@ -32,7 +32,7 @@ async fn record(c: &mut MySqlConnection, has_old_node: bool, now: i64) -> Result
     keys::lock(c).await?;
     if has_old_node && !is_reported(c).await? {
         let event = system_event(OLD_NODE_WARNING.to_owned(), now);
-        crate::db::events::events(c, &[Event { severity: Severity::Critical, validated: false, ..event }])
+        crate::db::events::insert(c, &[Event { severity: Severity::Critical, validated: false, ..event }])
             .await?;
     }
     sqlx::query(SET_OLD_NODE_REPORTED).bind(if has_old_node { "1" } else { "" }).execute(c).await?;

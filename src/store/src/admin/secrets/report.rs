@@ -104,7 +104,7 @@ impl<C: Command> Command for WithEvent<C> {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<C::Output>, TxAbort> {
         let applied = self.command.apply(c, now).await?;
         if !applied.affected.is_empty() {
-            crate::db::events::events(c, &[system_event(self.text.clone(), now)]).await?;
+            crate::db::events::insert(c, &[system_event(self.text.clone(), now)]).await?;
         }
         Ok(applied)
     }

@@ -153,7 +153,7 @@ impl Store {
         let events =
             [Event { severity: Severity::Warning, validated: false, ..system_event(text.to_owned(), now) }];
         Ok(fenced!(self, w, "raising a lockout event", |c| {
-            crate::db::events::events(c, &events).await?;
+            crate::db::events::insert(c, &events).await?;
             Ok(())
         })?)
     }

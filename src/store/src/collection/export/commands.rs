@@ -189,7 +189,7 @@ pub static EXPORT_SETTINGS: &[Setting<ExportTarget>] = &[
 ///
 /// # Errors
 /// If there is none.
-pub fn find_export_target<'a>(
+fn find_export_target<'a>(
     rows: &'a [ExportTargetRow],
     name: &str,
 ) -> Result<&'a ExportTargetRow, StoreError> {

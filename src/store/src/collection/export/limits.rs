@@ -162,7 +162,7 @@ impl Store {
                 sqlx::query(COUNT_DROPPED).bind(samples).bind(target).execute(&mut *c).await?;
                 let claim = sqlx::query(CLAIM_EVENT).bind(now).bind(target).bind(now - EVENT_INTERVAL_S);
                 if claim.execute(&mut *c).await?.rows_affected() > 0 {
-                    crate::db::events::events(c, &[queue.drop_event(now)]).await?;
+                    crate::db::events::insert(c, &[queue.drop_event(now)]).await?;
                 }
             }
             Ok(rows)

@@ -194,7 +194,7 @@ async fn write_plans(
     write_items(c, agents, created).await?;
     write_memberships(c, agents).await?;
     let events: Vec<Event> = agents.iter().filter_map(|agent| vanished_rows_event(agent, now)).collect();
-    crate::db::events::events(c, &events).await?;
+    crate::db::events::insert(c, &events).await?;
     let stale = agents.iter().flat_map(|agent| agent.stale_walks().map(|key| (agent.id, key)));
     super::walks::delete(c, &stale.collect::<Vec<_>>()).await?;
     Ok(true)

@@ -70,7 +70,7 @@ async fn write_status(
         }
     }
     sqlx::query(SET_ERRORS).bind(json!(changed).to_string()).execute(&mut *c).await?;
-    crate::db::events::events(c, &events).await?;
+    crate::db::events::insert(c, &events).await?;
     sqlx::query(MARK_APPLIED).bind(now).execute(&mut *c).await?;
     sqlx::query(DELETE_RELEASED).execute(&mut *c).await?;
     Ok(())

@@ -34,7 +34,7 @@ pub static SYNC_SETTINGS: &[Setting<SyncRemote>] = &[
         "port",
         "Port",
         FieldType::Number,
-        "TCP port of the remote's Tentacle server",
+        "TCP port of the remote's Tentacle server, which must run with -I",
         |r| r.port.to_string(),
         |r, input| r.port = u16::try_from(parse_u32(input, 1, 65_535)?).unwrap_or_default()
     ),
@@ -116,7 +116,7 @@ pub static SYNC_SETTINGS: &[Setting<SyncRemote>] = &[
 ///
 /// # Errors
 /// If there is none.
-pub fn find_sync_remote<'a>(rows: &'a [SyncRemoteRow], name: &str) -> Result<&'a SyncRemoteRow, StoreError> {
+fn find_sync_remote<'a>(rows: &'a [SyncRemoteRow], name: &str) -> Result<&'a SyncRemoteRow, StoreError> {
     let found = rows.iter().find(|row| normalize_name(&row.remote.name) == normalize_name(name.trim()));
     found.ok_or_else(|| StoreError::NotFound(format!("sync remote {name:?}; `elpis sync list` shows them")))
 }

@@ -11,6 +11,9 @@ use elpis_monitor::setting::{AGENT_SETTINGS, Setting, module_settings};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
+/// What responses contain in place of a value that may be a secret. Submitting it leaves the value unchanged.
+pub const HIDDEN_VALUE: &str = "(hidden)";
+
 statements! {
     MODULES = concat!("SELECT ", module_columns!(), " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id");
@@ -97,6 +100,3 @@ pub(super) async fn add_to_created(
     }
     Ok(())
 }
-
-/// What responses contain in place of a value that may be a secret. Submitting it leaves the value unchanged.
-pub const HIDDEN_VALUE: &str = "(hidden)";

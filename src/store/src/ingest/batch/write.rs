@@ -4,7 +4,7 @@ use super::{AgentUpdate, Batch, ModuleUpdate, Row};
 use crate::StoreError;
 use crate::db::bulk::{finite, truncate};
 use crate::db::changes::write::RESCHEDULE;
-use crate::db::events::events;
+use crate::db::events;
 use crate::db::statements::statements;
 use crate::db::states::Contact;
 use crate::db::states::write::{MAX_TEXT_CHARS, StateRow, counts, states};
@@ -210,7 +210,7 @@ impl<'a> Prepared<'a> {
         crate::monitoring::agents::info::write(c, &self.b.agent_infos, self.missed_infos).await?;
         CLEAR_FORCED.run(c, &self.clear_forced, |_| 8, |q, module| q.add(module.0)).await?;
         crate::db::changes::write::schedule(c, &self.b.schedules).await?;
-        events(c, &self.b.events).await?;
+        events::insert(c, &self.b.events).await?;
         Box::pin(self.b.status_history.write(c)).await?;
         crate::monitoring::alerts::write(c, &self.b.alerts).await?;
         self.b.admission.write(c).await?;

@@ -1,7 +1,9 @@
 //! Creates agents and modules, many in one transaction.
 
 use crate::db::bulk::{Binder, Bulk, KEYS_PER_QUERY, in_list_sql, pad_keys, truncate};
-use crate::db::changes::write::{CHANGES, SCHEDULE, record_change, schedule};
+#[cfg(feature = "testdb")]
+use crate::db::changes::write::{CHANGES, SCHEDULE};
+use crate::db::changes::write::{record_change, schedule};
 use crate::db::columns::{
     self, MODULE_PLACEHOLDERS, Reader, agent_columns, bind_module, module_columns, module_names,
 };
@@ -284,7 +286,7 @@ pub(crate) async fn insert_agents(
         COUNT_ROWS.run(c, &new, |_| 8, |q, agent| q.add(agent.id.0)).await?;
         record_change(c, new.iter().copied()).await?;
         let events: Vec<Event> = new.iter().map(|agent| new_agent_event(agent, by, now)).collect();
-        crate::db::events::events(c, &events).await?;
+        crate::db::events::insert(c, &events).await?;
     }
     let id = |agent: &Agent| existing.get(name_key(&agent.name)).map(|stored| stored.id);
     let ids: Option<Vec<AgentId>> = agents.iter().map(id).collect();

@@ -15,6 +15,8 @@ use elpis_monitor::{GroupId, Severity};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+pub(crate) const AGENTS_PREFIX: &str = "policy:";
+
 /// Increments the revision. Must run with every change to the data that this module reads.
 pub(crate) const BUMP_REVISION: &str = "INSERT INTO tconfig (token, value) VALUES ('alerts_revision', '1') \
     ON DUPLICATE KEY UPDATE value=CAST(value AS UNSIGNED)+1";
@@ -160,7 +162,7 @@ pub(crate) async fn load_alerting(
         Err(error) if is_schema_outdated(&error) => {}
         added => added?,
     }
-    crate::monitoring::alerts::rules::resolve_policy_agents(c, &mut rules).await?;
+    resolve_policy_agents(c, &mut rules).await?;
     Ok(Some(AlertingConfig {
         revision,
         rules,
@@ -207,8 +209,6 @@ pub(crate) async fn resolve_policy_agents(
     }
     Ok(())
 }
-
-pub(crate) const AGENTS_PREFIX: &str = "policy:";
 
 #[cfg(test)]
 mod tests {

@@ -87,9 +87,8 @@ where
 
 impl Store {
     /// Returns the time and type of a module's latest state events in a range, in ascending order.
-    /// The events before the range determine its initial
-    /// state. The last state event before the archive boundary stays in the main database, so a range after
-    /// the boundary does not need the history database.
+    /// The events before the range determine its initial state. The last state event before the archive boundary
+    /// stays in the main database, so a range after the boundary does not need the history database.
     pub(crate) async fn state_events_in(
         &self,
         module: ModuleId,

@@ -194,7 +194,7 @@ impl Command for ForceAlert {
         let outbox_rows: Vec<NewNotification> = outbox_rows
             .map(|(queued_ms, notification)| NewNotification::from_notification(notification, queued_ms))
             .collect();
-        crate::db::events::events(c, &Vec::from_iter(event)).await?;
+        crate::db::events::insert(c, &Vec::from_iter(event)).await?;
         alerts::enqueue_notifications(c, &outbox_rows).await?;
         Ok(Applied::single(channels, target.audit_change(AuditAction::Run)))
     }

@@ -152,7 +152,7 @@ impl Command for Acknowledge {
                 status: *status,
             });
         }
-        crate::db::events::events(c, &events).await?;
+        crate::db::events::insert(c, &events).await?;
         record_agent_changes(c, &problems).await?;
         let affected = |one: &ProblemModule| {
             AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)

@@ -133,7 +133,7 @@ async fn record(c: &mut MySqlConnection, update: &TrapNodeUpdate<'_>, now: i64) 
         events.push(StormNotice { source, dropped, since_ms: 0 }.event(node, now));
     }
     events.extend((newly_lost > 0).then(|| loss_event(node, newly_lost, now)));
-    Ok(crate::db::events::events(c, &events).await?)
+    Ok(crate::db::events::insert(c, &events).await?)
 }
 
 impl Store {

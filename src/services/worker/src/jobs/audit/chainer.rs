@@ -2,7 +2,7 @@
 
 use super::{ACCEPTED, Context, RECOVERED, Restart, TICK, raft_head};
 use crate::job::JobError;
-use elpis_store::audit_chain::Position;
+use elpis_store::audit_integrity::Position;
 use elpis_tasks::Next;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -3,7 +3,7 @@
 use super::{Context, TICK, raft_head, state};
 use crate::job::JobError;
 use elpis_monitor::Severity;
-use elpis_store::audit_chain::{CheckpointEvent, Extent, Position, SignedHead};
+use elpis_store::audit_integrity::{CheckpointEvent, Extent, Position, SignedHead};
 use jiff::Timestamp;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::sleep;

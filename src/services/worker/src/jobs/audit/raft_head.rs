@@ -3,7 +3,7 @@
 use super::Context;
 use crate::job::JobError;
 use elpis_node_api::{AuditHead, AuditSealUpdate, DatabaseRecovery, read_audit_seal, write_audit_seal};
-use elpis_store::audit_chain::SignedHead;
+use elpis_store::audit_integrity::SignedHead;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

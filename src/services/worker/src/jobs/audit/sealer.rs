@@ -3,7 +3,7 @@
 
 use super::{ACCEPTED, Context, RECOVERED, Restart, TICK, raft_head};
 use crate::job::JobError;
-use elpis_store::audit_chain::{AuditJobState, Extent, Position, SignedHead, Verification};
+use elpis_store::audit_integrity::{AuditJobState, Extent, Position, SignedHead, Verification};
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::sleep;
 

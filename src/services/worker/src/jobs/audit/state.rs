@@ -4,7 +4,7 @@ use super::{Context, TICK};
 use crate::job::JobError;
 use crate::jobs::events::event;
 use elpis_monitor::{Event, Severity};
-use elpis_store::audit_chain::AuditJobState;
+use elpis_store::audit_integrity::AuditJobState;
 use std::convert::Infallible;
 use tokio::time::sleep;
 

@@ -1,7 +1,7 @@
 //! Formats links as syslog messages. Performs no I/O.
 
 use elpis_log_forwarder::{MAX_MESSAGE_BYTES, Message};
-use elpis_store::audit_chain::ExportedLink;
+use elpis_store::audit_integrity::ExportedLink;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The modules for the audit log's integrity and its stream. Performs no I/O.
 
 use super::report::{Report, boolean};
-use elpis_store::audit_chain::AuditJobState;
+use elpis_store::audit_integrity::AuditJobState;
 
 /// Seconds that the job may need to catch up after an outage, or the stream to recover from a failure.
 const GRACE_S: i64 = 90;

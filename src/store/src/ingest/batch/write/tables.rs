@@ -1,7 +1,9 @@
 //! The bulk statements of a batch.
 
 use crate::db::bulk::Bulk;
+#[cfg(feature = "testdb")]
 use crate::db::events::EVENTS;
+#[cfg(feature = "testdb")]
 use crate::db::states::write::{COUNTS, STATES};
 
 pub(super) const REPORTS: Bulk = Bulk {
