@@ -11,7 +11,7 @@ mod list;
 pub use config::section;
 pub use deletion::{delete_by_api, delete_by_form};
 pub use description::{Description, Operations, ResourcePages, Routes, pages};
-pub use form::{Draft, FormContent, setting_fields};
+pub use form::{Draft, FormContent};
 
 use crate::app::App;
 use crate::auth::Caller;
@@ -24,9 +24,9 @@ use crate::ui::layout::{View, breadcrumbs};
 use crate::ui::list::Column;
 use bytes::Bytes;
 use elpis_monitor::setting::{FieldType, Setting};
-use elpis_monitor::time::{format_optional_instant, parse_optional_instant};
+use elpis_monitor::time::format_optional_instant;
 use elpis_monitor::{SettingValues, normalize_name};
-use elpis_store::{AnyCommand, CommandResult, SaveMode, ScopedStore, StoreError};
+use elpis_store::{AnyCommand, CommandResult, SaveMode, ScopedStore, StoreError, ensure_unchanged};
 use maud::{Markup, html};
 use serde::Serialize;
 
@@ -142,7 +142,7 @@ pub trait Resource: Sized + 'static {
 
     /// Renders the form's content, without the name of a new object. `row` is `None` for such an object.
     fn form(view: &View, form: &FormState, object: &Self::Object, _row: Option<&Self::Row>) -> FormContent {
-        setting_fields(view, form, Self::SETTINGS, object).into()
+        form::setting_fields(view, form, Self::SETTINGS, object).into()
     }
 
     /// Saves a form. `input` also has the fields that are no settings.
@@ -174,8 +174,13 @@ pub async fn save<R: Resource>(
     app: &App,
     mut save: Save,
 ) -> Result<CommandResult<()>, ApiError> {
-    R::validate(&save, &R::load(&caller.store(app)?).await?, app).await?;
-    let expected = std::mem::take(&mut save.expected);
+    let (rows, expected) = (R::load(&caller.store(app)?).await?, std::mem::take(&mut save.expected));
+    // The command repeats this check atomically. Here it precedes the validation, because a form that is shown again
+    // with an error expects the current values.
+    if let Some((name, stored)) = rows.iter().find(|row| R::is_same(&R::key(row), &save.key)).map(R::parts) {
+        ensure_unchanged(&format!("the {} {name}", R::DESCRIPTION.noun), &expected, R::SETTINGS, stored)?;
+    }
+    R::validate(&save, &rows, app).await?;
     let result = Box::pin(caller.execute(app, &R::save_command(save)?.expecting(expected))).await?;
     R::changed(app).await;
     Ok(result)
@@ -191,8 +196,9 @@ fn resolve_times<R: Resource>(
     values: &mut SettingValues,
     parse: impl Fn(&str, &str) -> Result<i64, ApiError>,
 ) -> Result<(), ApiError> {
+    let is_never = |text: &str| ["", "never"].iter().any(|word| text.trim().eq_ignore_ascii_case(word));
     for name in time_settings::<R>() {
-        if let Some(value) = values.get_mut(name).filter(|value| parse_optional_instant(value) != Ok(0)) {
+        if let Some(value) = values.get_mut(name).filter(|value| !is_never(value)) {
             *value = format_optional_instant(parse(name, value)?);
         }
     }

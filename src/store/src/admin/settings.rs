@@ -610,9 +610,7 @@ impl Command for SetGeneral {
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let before = read(c).await?;
-        let value =
-            |name: &str| GENERAL_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
-        self.0.ensure_unchanged("the general settings", value)?;
+        self.0.ensure_unchanged("the general settings", GENERAL_SETTINGS, &before)?;
         let mut after = before.clone();
         let changed =
             apply_changes(GENERAL_SETTINGS, &mut after, &self.0.values).map_err(StoreError::invalid)?;

@@ -65,7 +65,7 @@ use crate::db::audit;
 use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
-use elpis_monitor::setting::SettingChange;
+use elpis_monitor::setting::{Setting, SettingChange};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
 
@@ -251,25 +251,40 @@ impl<Id> SettingsUpdate<Id> {
         (to_clear, values.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
 
-    /// Fails if a setting no longer has its expected value, which means that it was changed concurrently.
-    pub(crate) fn ensure_unchanged(
+    /// Calls [`ensure_unchanged`] with this update's expected values.
+    pub(crate) fn ensure_unchanged<T>(
         &self,
         subject: &str,
-        current: impl Fn(&str) -> Option<String>,
+        settings: &[Setting<T>],
+        stored: &T,
     ) -> Result<(), StoreError> {
-        let conflict = self
-            .expected
-            .iter()
-            .find(|(name, value)| current(name).is_some_and(|current| current != **value));
-        match conflict {
-            None => Ok(()),
-            Some((name, _)) => Err(StoreError::Conflict(format!(
-                "{subject} changed in the meantime: {name} is now {:?}; nothing was saved, review the \
-                 current values and try again",
-                current(name).unwrap_or_default()
-            ))),
+        ensure_unchanged(subject, &self.expected, settings, stored)
+    }
+}
+
+/// Fails if a setting no longer has its expected value, which means that it was changed concurrently. A stored secret is
+/// neither compared nor quoted. Forms expect a value only if there was no secret, so it is always a conflict.
+pub fn ensure_unchanged<T>(
+    subject: &str,
+    expected: &SettingValues,
+    settings: &[Setting<T>],
+    stored: &T,
+) -> Result<(), StoreError> {
+    for (setting, expected) in settings.iter().filter_map(|one| Some((one, expected.get(one.name)?))) {
+        let value = (setting.get)(stored);
+        let value = if setting.field_type.hides(&value) { audit::values::HIDDEN_VALUE } else { &value };
+        if value != expected {
+            return Err(concurrent_change(subject, setting.name, value));
         }
     }
+    Ok(())
+}
+
+fn concurrent_change(subject: &str, setting: &str, value: &str) -> StoreError {
+    StoreError::Conflict(format!(
+        "{subject} changed in the meantime: {setting} is now {value:?}; nothing was saved, review the current values \
+         and try again"
+    ))
 }
 
 /// Formats IDs as a JSON array for `JSON_TABLE`. They are sorted, because rows are locked in key order.

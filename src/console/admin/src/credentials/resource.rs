@@ -166,6 +166,8 @@ impl Resource for Credentials {
         mut save: Save,
         input: &FormState,
     ) -> Result<CommandResult<()>, ApiError> {
+        // The field is always empty at first, whatever is stored.
+        save.expected.remove("secret");
         let refuse = |why: &str| Err(Invalid::field(PRIVATE_KEY, why).into());
         match input.get(PRIVATE_KEY) {
             "" => resource::save::<Self>(&view.caller, app, save).await,

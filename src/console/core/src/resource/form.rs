@@ -50,7 +50,12 @@ impl From<Markup> for FormContent {
 }
 
 /// Renders the usual field for each setting.
-pub fn setting_fields<T>(view: &View, form: &FormState, settings: &[Setting<T>], object: &T) -> Markup {
+pub(super) fn setting_fields<T>(
+    view: &View,
+    form: &FormState,
+    settings: &[Setting<T>],
+    object: &T,
+) -> Markup {
     html! { @for setting in settings {
         @if setting.field_type == FieldType::Time {
             @let hint = format!("{} ({}).", setting.help, zone_name(&view.zone));
@@ -118,7 +123,7 @@ fn render_page<R: Resource>(
 /// Returns the settings that the user has edited, and their values when the form was opened. One that is submitted
 /// without such a value counts as edited.
 fn edits<R: Resource>(view: &View, input: &SettingValues) -> (SettingValues, SettingValues) {
-    let (mut values, expected) = changed_values(input);
+    let (mut values, mut expected) = changed_values(input);
     for name in R::SETTINGS.iter().map(|setting| setting.name) {
         match (input.get(name), input.get(&format!("{ORIGINAL_PREFIX}{name}"))) {
             (Some(value), None) => drop(values.insert(name.to_owned(), value.clone())),
@@ -130,6 +135,7 @@ fn edits<R: Resource>(view: &View, input: &SettingValues) -> (SettingValues, Set
             _ => {}
         }
     }
+    expected.retain(|name, _| values.contains_key(name));
     (values, expected)
 }
 

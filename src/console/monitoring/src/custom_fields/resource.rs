@@ -11,7 +11,7 @@ use elpis_console_core::ui::View;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::list::Column;
 use elpis_monitor::SettingValues;
-use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition, is_same_name};
+use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition};
 use elpis_monitor::setting::{FieldType, Setting, apply_changes};
 use elpis_store::custom_fields::{DefineCustomField, DeleteCustomField};
 use elpis_store::{AnyCommand, ScopedStore};
@@ -49,10 +49,6 @@ impl Resource for Definitions {
 
     fn parts(row: &FieldDefinition) -> (&str, &FieldDefinition) {
         (&row.name, row)
-    }
-
-    fn is_same(a: &str, b: &str) -> bool {
-        is_same_name(a, b)
     }
 
     fn describe(row: &FieldDefinition, _: &App) -> api::CustomField {

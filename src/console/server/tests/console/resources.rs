@@ -70,6 +70,9 @@ async fn a_form_saves_only_what_was_edited() {
         [&json!("Renamed"), &json!("Edited"), &expires_at]
     );
 
+    let invalid = web.post(path, &format!("{unedited}&text={}", "a".repeat(1001))).await;
+    assert_eq!(invalid.status, 409, "a validation error must not hide the conflict");
+
     let without_originals = format!("csrf={}&title=Posted&expires=", input_value(&page, "csrf"));
     assert_eq!(web.post(path, &without_originals).await.status, 303);
     let item = stored().await;
@@ -91,4 +94,28 @@ async fn an_objects_name_does_not_select_the_field_of_an_error() {
     );
     let refused = web.post(&path, &form).await.text;
     assert!(refused.contains(r#"id="e-interval""#) && !refused.contains(r#"id="e-unit""#), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_conflict_does_not_reveal_a_stored_secret() {
+    let world = World::start().await;
+    let mut web = WebClient::signed_in(&world).await;
+    let remote = json!({ "name": "one", "address": "127.0.0.1" });
+    let target = json!({ "name": "one", "protocol": "tentacle", "address": "127.0.0.1" });
+    for (method, api, mut body, path, setting) in [
+        ("PATCH", "settings", json!({}), "/settings/general", "agents_password"),
+        ("POST", "sync/remotes", remote, "/sync/one/edit", "password"),
+        ("POST", "export/targets", target, "/export/one/edit", "secret"),
+    ] {
+        body[setting] = "hush-stored".into();
+        ok(&world, method, api, body).await;
+        let csrf = input_value(&web.get(path).await.text, "csrf");
+        // The form was opened before the secret was set, or contains a correct guess.
+        for original in ["", "hush-stored"] {
+            let refused =
+                web.post(path, &format!("csrf={csrf}&was.{setting}={original}&{setting}=another")).await;
+            assert_eq!(refused.status, 409, "{path}: {}", refused.text);
+            assert!(!refused.text.contains("hush-stored"), "{path}: {}", refused.text);
+        }
+    }
 }

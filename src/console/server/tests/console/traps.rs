@@ -241,9 +241,8 @@ async fn a_trap_becomes_a_rule_and_a_filter() {
     let filter = &get(&world, "trap-filters").await[0];
     assert_eq!(filter["pattern"], r"^192\.0\.2\.9\t\.1\.3\.6\.1\.4\.1\.32473\.0\.7(\t|$)");
     let (csrf, name) = (input_value(&page, "csrf"), url_encode(filter["name"].as_str().unwrap()));
-    let invalid = web
-        .post(&format!("/trap-filters/edit?name={name}"), &format!("csrf={csrf}&was.pattern=a&pattern=("))
-        .await;
+    let invalid =
+        web.post(&format!("/trap-filters/edit?name={name}"), &format!("csrf={csrf}&pattern=(")).await;
     assert!(invalid.status == 400 && invalid.text.contains("id=\"e-pattern\""), "{}", invalid.text);
     assert_eq!(
         web.post(&format!("/trap-filters/delete?name={name}"), &format!("csrf={csrf}")).await.status,

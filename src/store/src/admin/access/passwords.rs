@@ -177,10 +177,7 @@ impl Command for SetPasswordPolicy {
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let mut policy = read_policy(c).await?;
-        let current = |name: &str| {
-            PASSWORD_POLICY_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&policy))
-        };
-        self.0.ensure_unchanged("the password policy", current)?;
+        self.0.ensure_unchanged("the password policy", PASSWORD_POLICY_SETTINGS, &policy)?;
         let changed = apply_changes(PASSWORD_POLICY_SETTINGS, &mut policy, &self.0.values)
             .map_err(StoreError::invalid)?;
         if changed.is_empty() {

@@ -134,10 +134,7 @@ impl SetAuditStream {
         &self,
         stored: &AuditStreamSettings,
     ) -> Result<(AuditStreamSettings, Vec<SettingChange>), StoreError> {
-        let current = |name: &str| {
-            AUDIT_STREAM_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(stored))
-        };
-        self.0.ensure_unchanged("the audit stream's settings", current)?;
+        self.0.ensure_unchanged("the audit stream's settings", AUDIT_STREAM_SETTINGS, stored)?;
         let mut settings = stored.clone();
         let changes = apply_changes(AUDIT_STREAM_SETTINGS, &mut settings, &self.0.values)
             .map_err(StoreError::invalid)?;

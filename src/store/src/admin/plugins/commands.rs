@@ -96,9 +96,7 @@ impl SavePlugin {
             None => Plugin { name: name.clone(), ..Plugin::default() },
             Some(stored) => stored.clone(),
         };
-        let current =
-            |key: &str| PLUGIN_SETTINGS.iter().find(|one| one.name == key).map(|one| (one.get)(&plugin));
-        self.update.ensure_unchanged(&format!("the plugin {name}"), current)?;
+        self.update.ensure_unchanged(&format!("the plugin {name}"), PLUGIN_SETTINGS, &plugin)?;
         let changes = apply_changes(PLUGIN_SETTINGS, &mut plugin, &self.update.values);
         let errors = [
             validate_name(name).err().map(|why| format!("name: {why}")),

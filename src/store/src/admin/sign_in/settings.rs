@@ -194,9 +194,7 @@ impl Command for SetSignIn {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         sqlx::query(LOCK_SETTINGS).execute(&mut *c).await?;
         let mut settings = read(c).await?;
-        self.0.ensure_unchanged("the sign-in settings", |name| {
-            SIGN_IN_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&settings))
-        })?;
+        self.0.ensure_unchanged("the sign-in settings", SIGN_IN_SETTINGS, &settings)?;
         let changes =
             apply_changes(SIGN_IN_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::invalid)?;
         if changes.is_empty() {

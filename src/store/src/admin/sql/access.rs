@@ -220,10 +220,7 @@ impl Command for SetSqlAccess {
         let stored: Option<String> = sqlx::query_scalar(LOCK_SETTINGS).fetch_optional(&mut *c).await?;
         let mut settings: SqlSettings =
             stored.map(|text| parse(SETTINGS_TOKEN, &text)).transpose()?.unwrap_or_default();
-        let current = |name: &str| {
-            SQL_ACCESS_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&settings))
-        };
-        self.0.ensure_unchanged(AUDIT_NAME, current)?;
+        self.0.ensure_unchanged(AUDIT_NAME, SQL_ACCESS_SETTINGS, &settings)?;
         let changes =
             apply_changes(SQL_ACCESS_SETTINGS, &mut settings, &self.0.values).map_err(StoreError::invalid)?;
         if changes.is_empty() {

@@ -1,6 +1,6 @@
 //! A command of any type, with conflict detection.
 
-use super::{Applied, AuditAction, AuditChange, Command, DynCommand, GroupTargets, SettingsUpdate};
+use super::{Applied, AuditAction, AuditChange, Command, DynCommand, GroupTargets, concurrent_change};
 use crate::StoreError;
 use crate::db::transaction::TxAbort;
 use elpis_monitor::SettingValues;
@@ -29,12 +29,12 @@ impl AnyCommand {
 
     fn ensure_expected(&self, change: &AuditChange) -> Result<(), StoreError> {
         // Both values of a secret are recorded alike.
-        let old_value = |setting: &str| {
-            let found = change.changes.iter().find(|(name, old, new)| name == setting && old != new);
-            found.map(|(_, old, _)| old.clone())
-        };
-        let update = SettingsUpdate::<()> { expected: self.expected.clone(), ..SettingsUpdate::default() };
-        update.ensure_unchanged(&format!("the {} {}", change.kind, change.name), old_value)
+        for (name, old, _) in change.changes.iter().filter(|(_, old, new)| old != new) {
+            if self.expected.get(name).is_some_and(|expected| expected != old) {
+                return Err(concurrent_change(&format!("the {} {}", change.kind, change.name), name, old));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -179,9 +179,7 @@ pub(crate) async fn update_agents(
             agent,
         };
         let subject = format!("agent {}", before.agent.alias);
-        let value =
-            |name: &str| AGENT_SETTINGS.iter().find(|one| one.name == name).map(|one| (one.get)(&before));
-        update.ensure_unchanged(&subject, value)?;
+        update.ensure_unchanged(&subject, AGENT_SETTINGS, &before)?;
         let (cleared, values) = update.split(&["interval", "parent"]);
         let is_set = |name: &str| values.get(name).is_some_and(|value| !value.trim().is_empty());
         if is_parent_hidden && (is_set("parent") || is_set("cascade_module")) {

@@ -165,9 +165,7 @@ impl Command for SetIncident {
         let id = self.update.id;
         let audit = lock(c, id).await?;
         let old = read::incident(c, id, &Scope::All).await?;
-        self.update.ensure_unchanged(&format!("incident {id}"), |name| {
-            INCIDENT_SETTINGS.iter().find(|setting| setting.name == name).map(|setting| (setting.get)(&old))
-        })?;
+        self.update.ensure_unchanged(&format!("incident {id}"), INCIDENT_SETTINGS, &old)?;
         let mut new = old.clone();
         let changes =
             apply_changes(INCIDENT_SETTINGS, &mut new, &self.update.values).map_err(StoreError::invalid)?;

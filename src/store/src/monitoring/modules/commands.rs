@@ -180,14 +180,15 @@ pub(crate) async fn update_modules(
             continue;
         };
         let subject = format!("module {} of {}", before.name, agent.alias);
-        // A conflict's message quotes the current value.
-        let value = |name: &str| {
-            module_settings().iter().find(|one| one.name == name).map(|one| displayed_value(one, before))
+        update.ensure_unchanged(&subject, module_settings(), before)?;
+        let is_hidden = |name: &str| {
+            module_settings()
+                .iter()
+                .any(|one| one.name == name && displayed_value(one, before) == HIDDEN_VALUE)
         };
-        update.ensure_unchanged(&subject, value)?;
         let (cleared, mut values) = update.split(&REPORTED_SETTINGS);
         // A client may submit the settings that it has read.
-        values.retain(|name, input| *input != HIDDEN_VALUE || value(name).as_deref() != Some(HIDDEN_VALUE));
+        values.retain(|name, input| *input != HIDDEN_VALUE || !is_hidden(name));
         let mut module = before.clone();
         let changed = budget
             .run(|| apply_changes(module_settings(), &mut module, &values))
