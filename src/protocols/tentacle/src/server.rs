@@ -27,16 +27,16 @@ use crate::spool::{Intake, Limits, Spool, SpoolError};
 use crate::tls::NodeKey;
 use agent_auth::{AgentAuth, AuthWatcher};
 use elpis_node_api::{ClusterMap, NodeId, Progress, Role};
+use elpis_tasks::{Next, Tasks};
 use elpis_tls::{CertResolver, TlsError};
 use rejections::{Rejection, RejectionReporter};
 use replica_store::ReplicaStore;
 use replication::Replicator;
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
@@ -227,6 +227,8 @@ async fn run_until_stopped(
     let spool = Spool::open(&config.spool, config.spool_limits.clone())?;
     let intake = Arc::new(Intake::open_at(spool, cluster.node, (cluster.now_ms)())?);
     let tasks = TaskTracker::new();
+    let progress = config.progress.clone();
+    let background = Tasks::new(move |errors| progress.set_task_error(errors));
     let certificate = match &config.tls {
         Some(tls) => {
             let resolver = CertResolver::open(&tls.cert, &tls.key, tls.custom_cert.clone())?;
@@ -237,7 +239,7 @@ async fn run_until_stopped(
     };
     let auth_watcher = AuthWatcher::open(&config, certificate).await.map_err(ServerError::AgentAuth)?;
     let (auth_sender, auth) = watch::channel(auth_watcher.current()?);
-    tasks.spawn(auth_watcher.run(auth_sender, stop.clone()));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(auth_watcher.run(auth_sender, background.clone())));
     let listener = match has_role(&cluster, &cluster.map()) {
         true => Some(bind(config.listen).await?),
         false => None,
@@ -267,7 +269,7 @@ async fn run_until_stopped(
         None => None,
     };
     let replicator = Replicator::new(cluster.clone(), intake.clone(), peers);
-    tasks.spawn(clean_up_journal(intake.clone(), stop.clone()));
+    tasks.spawn(clean_up_journal(intake.clone(), background, stop.clone()));
     tasks.spawn(metrics::publish(intake.clone(), cluster.clone(), config.progress.clone(), stop.clone()));
     let (gateway, audit_stop) = (Gateway::new(config.session_limits.clone()), CancellationToken::new());
     let destination = AuditDestination::File(config.audit_log.clone());
@@ -377,19 +379,16 @@ async fn serve_agents(
 }
 
 /// Periodically removes journal segments to keep the journal small.
-async fn clean_up_journal(intake: Arc<Intake>, stop: CancellationToken) {
-    let mut last_error = String::new();
-    while stop.run_until_cancelled(tokio::time::sleep(JOURNAL_CLEANUP_INTERVAL)).await.is_some() {
+async fn clean_up_journal(intake: Arc<Intake>, background: Tasks, stop: CancellationToken) {
+    let mut task = background.start("clean up the spool journal", JOURNAL_CLEANUP_INTERVAL);
+    let mut result = Ok(Next::Interval);
+    // A step is not cancelled, because the last cleanup must not run beside it.
+    while stop.run_until_cancelled(task.finish_step(result)).await.is_some() {
         let intake = intake.clone();
-        let result = tokio::task::spawn_blocking(move || intake.clean_up(false)).await;
-        let failure = result.map_or_else(
-            |error| error.to_string(),
-            |result| result.map_or_else(|error| error.to_string(), |()| String::new()),
-        );
-        if !failure.is_empty() && failure != last_error {
-            tracing::warn!(error = failure, "cannot clean up the spool journal; it keeps growing");
-        }
-        last_error = failure;
+        result = match tokio::task::spawn_blocking(move || intake.clean_up(false)).await {
+            Ok(cleaned) => cleaned.map(|()| Next::Interval).map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
     }
 }
 

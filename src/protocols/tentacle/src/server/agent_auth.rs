@@ -3,13 +3,13 @@
 
 use super::ServerConfig;
 use crate::tls::{Authorities, ServerTls, TlsVersions};
+use elpis_tasks::{Next, Tasks};
 use elpis_tls::{CertResolver, TlsError};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -79,31 +79,55 @@ impl AuthWatcher {
         Ok(AgentAuth { password, tls: tls.transpose()? })
     }
 
-    /// Publishes changes until `stop` is cancelled.
-    pub(super) async fn run(mut self, auth: watch::Sender<AgentAuth>, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            let mut has_changed = false;
-            for result in [self.password.reload().await, self.authorities.reload().await] {
-                match result {
-                    Ok(is_new) => has_changed |= is_new,
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot read the agents' password or certificate authorities");
-                    }
-                }
-            }
-            match has_changed.then(|| self.current()) {
-                Some(Ok(current)) => {
-                    let requires_certificate = current.tls.as_ref().is_some_and(|tls| tls.verifies_clients);
-                    tracing::info!(
-                        requires_password = current.password.is_some(),
-                        requires_certificate,
-                        "agent authentication changed"
-                    );
-                    auth.send_replace(current);
-                }
-                Some(Err(error)) => tracing::error!(%error, "cannot apply the changed agent authentication"),
-                None => {}
-            }
+    /// Publishes changes until it is dropped.
+    pub(super) async fn run(mut self, auth: watch::Sender<AgentAuth>, tasks: Tasks) {
+        let mut task = tasks.start("apply the agents' password and certificate authorities", POLL_INTERVAL);
+        let mut is_outdated = false;
+        loop {
+            // A change to one file applies even if the other is unreadable.
+            let [password, authorities] = [self.password.reload().await, self.authorities.reload().await];
+            is_outdated |= matches!(password, Ok(true)) || matches!(authorities, Ok(true));
+            let published = if is_outdated { self.publish(&auth).map_err(io::Error::other) } else { Ok(()) };
+            is_outdated = published.is_err();
+            task.finish_step(published.and(password).and(authorities).map(|_| Next::Interval)).await;
         }
+    }
+
+    fn publish(&self, auth: &watch::Sender<AgentAuth>) -> Result<(), TlsError> {
+        let current = self.current()?;
+        let requires_certificate = current.tls.as_ref().is_some_and(|tls| tls.verifies_clients);
+        tracing::info!(
+            requires_password = current.password.is_some(),
+            requires_certificate,
+            "agent authentication changed"
+        );
+        auth.send_replace(current);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_unreadable_password_is_reported_and_the_previous_one_remains() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("password");
+        std::fs::write(&path, b"\xff").unwrap();
+        let watcher = AuthWatcher {
+            password: FileSetting { path: Some(path.clone()), value: "one".to_owned() },
+            authorities: FileSetting { path: None, value: String::new() },
+            certificate: None,
+        };
+        let (auth_sender, auth) = watch::channel(watcher.current().unwrap());
+        let (error_sender, mut errors) = watch::channel(String::new());
+        tokio::spawn(watcher.run(auth_sender, Tasks::new(move |text| drop(error_sender.send_replace(text)))));
+
+        errors.wait_for(|text| text.starts_with("cannot apply the agents' password")).await.unwrap();
+        assert_eq!(auth.borrow().password.as_deref(), Some("one"));
+        std::fs::write(&path, "two").unwrap();
+        errors.wait_for(String::is_empty).await.unwrap();
+        assert_eq!(auth.borrow().password.as_deref(), Some("two"));
     }
 }
