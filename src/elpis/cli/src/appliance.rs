@@ -19,7 +19,6 @@ mod usb_config;
 mod util;
 
 use crate::cli::Appliance;
-use crate::commands::secret;
 use crate::interfaces::{addresses, first_wired, main_address};
 use crate::locate::ClusterClient;
 use anyhow::{Context, Result, bail};
@@ -82,8 +81,10 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
                         Ok(())
                     }
                     Appliance::Install { disk, erase, encrypt, passphrase_file } => {
-                        let passphrase =
-                            passphrase_file.as_ref().map(|file| secret::read_new(file)).transpose()?;
+                        let passphrase = passphrase_file
+                            .as_ref()
+                            .map(|file| crate::commands::secret_input::read_new(file))
+                            .transpose()?;
                         let manual_unlock = passphrase.as_ref().map(|_| UnlockMethod::Passphrase);
                         let encrypt = manual_unlock.or(encrypt.then_some(UnlockMethod::Tpm));
                         let target = InstallTarget { disk: disk.clone(), erase: *erase, encrypt };
@@ -103,7 +104,10 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
                     Appliance::WriteDisk { choice: target } => install::write_disk(target),
                     Appliance::OpenDisk => unlock::unlock_at_boot(),
                     Appliance::Unlock { key_file } => {
-                        println!("{}", unlock::request(&secret::read(key_file.as_deref())?)?);
+                        println!(
+                            "{}",
+                            unlock::request(&crate::commands::secret_input::read(key_file.as_deref())?)?
+                        );
                         Ok(())
                     }
                     Appliance::RecoveryKey => unlock::show_recovery_key(|key| println!("{key}")),

@@ -6,7 +6,7 @@ mod alerts;
 mod api_tokens;
 mod appliance;
 mod audit_integrity;
-mod backup;
+mod backups;
 mod cluster;
 mod compat;
 #[cfg(test)]
@@ -17,7 +17,6 @@ mod dashboards;
 mod derived;
 mod dev;
 mod discovery;
-mod encryption;
 pub(crate) mod enrollment;
 mod export;
 pub(crate) mod generated;
@@ -40,6 +39,7 @@ pub(crate) mod remote_access;
 mod report_schedules;
 mod reports;
 mod saved_graphs;
+mod secrets;
 mod settings;
 mod share_links;
 mod sign_in;
@@ -57,7 +57,7 @@ pub(crate) use alerts::{
 pub(crate) use api_tokens::TokenCommand;
 pub(crate) use appliance::Appliance;
 pub(crate) use audit_integrity::{AuditIntegrityCommand, AuditStreamCommand};
-pub(crate) use backup::{Backup, RemoteCredentials};
+pub(crate) use backups::{Backup, RemoteCredentials};
 pub(crate) use cluster::{
     AddressAction, Adopt, Certificate, Cluster, Database, DatabaseArgs, Init, Join, LogLevel, NodeAction,
     NodeCommand, Purge, Recover, Retention, Update,
@@ -72,7 +72,6 @@ pub(crate) use dashboards::{DashboardCommand, WidgetCommand, WidgetOptions};
 pub(crate) use derived::{DerivedCommand, PredictionOptions, ServiceOptions, SyntheticOptions};
 pub(crate) use dev::{Demo, Dev, Feed, Up};
 pub(crate) use discovery::{DiscoveryCommand, HostOptions};
-pub(crate) use encryption::SecretCommand;
 pub(crate) use export::ExportCommand;
 pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
@@ -93,6 +92,7 @@ pub(crate) use reports::{
     GenerateOptions, OutputOptions, ReportCommand, ReportFormat, ReportItemCommand, ReportOptions, SlaOptions,
 };
 pub(crate) use saved_graphs::GraphCommand;
+pub(crate) use secrets::SecretCommand;
 pub(crate) use settings::Settings;
 pub(crate) use share_links::ShareCommand;
 pub(crate) use sign_in::{SessionCommand, SignInCommand, UserSignInCommand};

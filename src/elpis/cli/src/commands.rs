@@ -2,13 +2,16 @@
 
 mod admission;
 mod agent_config;
+mod agents;
 mod alerts;
 pub(crate) mod api;
 mod api_tokens;
+mod audit;
 mod audit_integrity;
-pub(crate) mod backup;
+pub(crate) mod backups;
 mod certificate;
 mod check_test;
+pub(crate) mod checks;
 pub(crate) mod cluster;
 mod config;
 mod credentials;
@@ -17,34 +20,42 @@ mod dashboards;
 mod database;
 mod derived;
 mod discovery;
-mod drill;
+mod downtimes;
+mod drills;
 mod edit;
-mod encryption;
 mod enrollment;
+mod events;
 mod export;
 pub(crate) mod external_database;
 mod generated;
+mod groups;
 mod history;
 mod housekeeping;
 mod identity_providers;
 mod incidents;
+mod jobs;
 mod maps;
 mod mibs;
-pub(crate) mod monitor;
+mod modules;
 mod on_call;
 mod overview;
 mod paging;
-mod pins;
+mod pinning;
 mod plugins;
 mod policies;
 mod problem_table;
+mod problems;
 pub(crate) mod recover;
 mod remote_access;
 mod report_schedules;
 mod reports;
+mod retention;
 mod roles;
+pub(crate) mod run_history;
 mod saved_graphs;
-pub(crate) mod secret;
+pub(crate) mod secret_input;
+mod secrets;
+mod settings;
 mod share_links;
 mod sign_in;
 mod snmp;
@@ -104,21 +115,21 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         }
         Command::Cluster(command) => block_on(cluster::cluster(&locate()?, scope, command))?,
         Command::Join(join) => block_on(cluster::join(&locate()?, scope, join))?,
-        Command::Agent(command) => block_on(monitor::agent(&locate()?, scope, command))?,
-        Command::Module(command) => block_on(monitor::module(&locate()?, scope, command))?,
-        Command::Check(command) => block_on(monitor::check(&locate()?, scope, command))?,
+        Command::Agent(command) => block_on(agents::agent(&locate()?, scope, command))?,
+        Command::Module(command) => block_on(modules::module(&locate()?, scope, command))?,
+        Command::Check(command) => block_on(checks::check(&locate()?, scope, command))?,
         Command::Update { subcommand: command } => block_on(update::run(&locate()?, scope, command))?,
         Command::Certificate { subcommand: command } => {
             block_on(certificate::run(&locate()?, scope, command))?
         }
-        Command::Secret(command) => block_on(encryption::run(&locate()?, scope, command))?,
-        Command::Group(command) => block_on(edit::group(&locate()?, scope, command))?,
+        Command::Secret(command) => block_on(secrets::run(&locate()?, scope, command))?,
+        Command::Group(command) => block_on(groups::group(&locate()?, scope, command))?,
         Command::Settings { subcommand: command } => {
-            block_on(edit::global_settings(&locate()?, scope, command))?
+            block_on(settings::global_settings(&locate()?, scope, command))?
         }
         Command::Config(command) => block_on(config::run(&locate()?, scope, command))?,
-        Command::Audit(command) => block_on(edit::audit(&locate()?, scope, command))?,
-        Command::Job(command) => block_on(monitor::job(&locate()?, scope, command))?,
+        Command::Audit(command) => block_on(audit::audit(&locate()?, scope, command))?,
+        Command::Job(command) => block_on(jobs::job(&locate()?, scope, command))?,
         Command::Housekeeping(cli::Housekeeping::Run(command)) => {
             block_on(housekeeping::run(&locate()?, scope, command))?
         }
@@ -128,9 +139,9 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::Session(command) => block_on(sign_in::session(&locate()?, scope, command))?,
         Command::SignIn { subcommand: command } => block_on(sign_in::settings(&locate()?, scope, command))?,
         Command::Token(command) => block_on(api_tokens::run(&locate()?, scope, command))?,
-        Command::Problem(command) => block_on(alerts::problem(&locate()?, scope, command))?,
+        Command::Problem(command) => block_on(problems::problem(&locate()?, scope, command))?,
         Command::Alert(command) => block_on(alerts::alert(&locate()?, scope, command))?,
-        Command::Downtime(command) => block_on(alerts::downtime(&locate()?, scope, command))?,
+        Command::Downtime(command) => block_on(downtimes::downtime(&locate()?, scope, command))?,
         Command::OnCall(command) => block_on(on_call::run(&locate()?, scope, command))?,
         Command::IdentityProvider(command) => block_on(identity_providers::run(&locate()?, scope, command))?,
         Command::Discovery(command) => block_on(discovery::run(&locate()?, scope, command))?,
@@ -153,8 +164,8 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::History(command) => block_on(history::run(&locate()?, scope, command))?,
         Command::Trap(command) => block_on(traps::run(&locate()?, scope, command))?,
         Command::Remote(command) => block_on(remote_access::run(&locate()?, scope, command))?,
-        Command::Event(command) => block_on(monitor::event(&locate()?, scope, command))?,
-        Command::RunHistory(command) => block_on(monitor::run_history(&locate()?, scope, command))?,
+        Command::Event(command) => block_on(events::event(&locate()?, scope, command))?,
+        Command::RunHistory(command) => block_on(run_history::run_history(&locate()?, scope, command))?,
         Command::Database(cli::Database::Migrate(database_args)) => {
             block_on(database::run_migrate(&database_args, scope.json))?
         }
@@ -166,7 +177,7 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         }
         Command::Database(cli::Database::Adopt(adopt)) => block_on(recover::adopt(&locate()?, scope, adopt))?,
         Command::Database(cli::Database::Retention(retention)) => {
-            block_on(monitor::retention(&locate()?, scope, &retention))?
+            block_on(retention::retention(&locate()?, scope, &retention))?
         }
         Command::Database(cli::Database::Sql(options)) => {
             block_on(sql::session(&locate()?, scope, &options))?
@@ -177,7 +188,7 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::Database(cli::Database::Purge(purge)) => {
             block_on(database::purge(&locate()?, scope, &purge))?
         }
-        Command::Backup(command) => block_on(backup::run(scope, command))?,
+        Command::Backup(command) => block_on(backups::run(scope, command))?,
         Command::TentacleClient(command) => block_on(tentacle::run(scope, command))?,
         Command::SupportBundle(options) => block_on(crate::bundle::create(scope, &options))?,
         Command::Node(node) => run::node(node.daemon),

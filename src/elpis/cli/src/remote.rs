@@ -1,7 +1,6 @@
 //! Sends a command's requests to a remote console over TLS, with an API token.
 
 use crate::cli::{GlobalOptions, RemoteOptions};
-use crate::commands::secret;
 use crate::locate::RequestOutcome;
 use anyhow::{Context, Result, bail, ensure};
 use elpis_monitor::format::ellipsize;
@@ -207,7 +206,7 @@ fn parse_origin(text: &str) -> Result<String> {
 
 fn read_authorization(file: Option<&Path>) -> Result<HeaderValue> {
     let token = match file {
-        Some(file) => secret::read(Some(file)).context("cannot read the API token")?,
+        Some(file) => crate::commands::secret_input::read(Some(file)).context("cannot read the API token")?,
         None => std::env::var(TOKEN_VARIABLE).unwrap_or_default(),
     };
     ensure!(

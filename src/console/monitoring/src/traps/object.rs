@@ -5,7 +5,7 @@ use crate::alerts::service::is_same_name;
 use elpis_api::traps::Trap;
 use elpis_console_collection::mibs;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::resource::{Description, Operations, Resource, Routes};
+use elpis_console_core::resource::{Description, Operations, Routes};
 use elpis_mib::{MibIndex, is_name};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;

@@ -1,12 +1,10 @@
-//! `elpis alert`, `elpis problem` and `elpis downtime`: alert rules, notification channels, acknowledgements
-//! and downtimes.
+//! `elpis alert …`.
 
 use super::api::{parse, with_query};
 use super::table::{print_list, print_outcome, print_table};
 use super::{edit, time};
 use crate::cli::{
-    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, Downtime, GlobalOptions,
-    NotificationFilter, Problem,
+    Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, GlobalOptions, NotificationFilter,
 };
 use crate::locate::ClusterClient;
 use crate::output::{self, cell};
@@ -15,16 +13,9 @@ use elpis_api::alerts::{
     AlertCommand, AlertSetup, ModeRequest, ModuleAlert, Notification, NotificationQuery, QueuedTest, Rule,
     TestChannelRequest,
 };
-use elpis_api::cluster::Health;
-use elpis_api::downtimes::{
-    AddedDowntime, DowntimeChanges, DowntimeRequest, ExtendRequest, ExtendedDowntime,
-};
-use elpis_api::problems::{self, AckRequest, Acknowledged, ProblemListQuery};
-use elpis_api::time::TimeInput;
 use elpis_api::url_encode;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
-use std::collections::HashSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -274,172 +265,5 @@ async fn test_channels(
         results.len() - delivered,
         results.len()
     );
-    Ok(())
-}
-
-/// Reads all pages of the problem list.
-pub(super) async fn fetch_all_problems(cluster: &ClusterClient, filter: ProblemListQuery) -> Result<Value> {
-    const PAGE_SIZE: u32 = 1_000;
-    let (mut problems, mut ids) = (Vec::new(), HashSet::new());
-    for offset in (0..).step_by(PAGE_SIZE as usize) {
-        let query = ProblemListQuery { limit: Some(PAGE_SIZE), offset: Some(offset), ..filter.clone() };
-        let path = with_query("/api/v1/problems", &query);
-        let page = cluster.call_api(Method::GET, &path, None).await?;
-        let (page, before) = (page.as_array().map_or(&[][..], Vec::as_slice), problems.len());
-        // New problems push others onto the next page, and the console of an earlier release always returns the first one.
-        for row in page {
-            if ids.insert(parse::<problems::Problem>(row)?.id) {
-                problems.push(row.clone());
-            }
-        }
-        if page.len() < PAGE_SIZE as usize || problems.len() == before {
-            break;
-        }
-    }
-    Ok(problems.into())
-}
-
-pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, command: Problem) -> Result<()> {
-    let path = |id: u64| format!("/api/v1/problems/{id}/ack");
-    match command {
-        Problem::List { search, severity, group, state, page } => {
-            let filter = ProblemListQuery { search, severity, group, state, ..ProblemListQuery::default() };
-            let if_empty =
-                if filter == ProblemListQuery::default() { "no problems" } else { "no matching problems" };
-            let mut problems = fetch_all_problems(cluster, filter).await?;
-            problems.as_array_mut().into_iter().for_each(|rows| page.select(rows));
-            if !scope.json {
-                problems
-                    .as_array_mut()
-                    .into_iter()
-                    .flatten()
-                    .try_for_each(super::problem_table::add_display_fields)?;
-            }
-            let columns = [
-                "id",
-                "status",
-                "agent",
-                "module",
-                "shown",
-                "limit",
-                "priority",
-                "timestamp",
-                "acknowledged_by",
-                "suppressed_by",
-                "told",
-                "next",
-            ];
-            print_list(scope, &problems, &columns, page.empty_message(if_empty));
-            // A console of an earlier version does not have this route.
-            if let Ok(health) = cluster.call_api(Method::GET, "/api/v1/health", None).await
-                && let Ok(Health { monitoring: false, reason }) = parse(&health)
-            {
-                eprintln!(
-                    "elpis: warning: this list may be out of date: {}",
-                    output::sanitize(&reason.unwrap_or_default())
-                );
-            }
-        }
-        Problem::Ack { ids, note, length, until } => {
-            let body = json!(AckRequest { note, until: until.into(), length: length.into() });
-            let mut responses = Vec::new();
-            for id in &ids {
-                responses.push(cluster.call_api(Method::POST, &path(*id), Some(&body)).await?);
-            }
-            let summary =
-                responses.last().map(parse::<Acknowledged>).transpose()?.unwrap_or_default().summary;
-            print_outcome(
-                scope,
-                &json!(responses),
-                &format!("{} acknowledged: {summary}", format_problem_count(ids.len())),
-            );
-        }
-        Problem::Unack { ids } => {
-            let mut responses = Vec::new();
-            for id in &ids {
-                responses.push(cluster.call_api(Method::DELETE, &path(*id), None).await?);
-            }
-            print_outcome(
-                scope,
-                &json!(responses),
-                &format!("{} unacknowledged", format_problem_count(ids.len())),
-            );
-        }
-    }
-    Ok(())
-}
-
-fn format_problem_count(n: usize) -> String {
-    if n == 1 { "1 problem".to_owned() } else { format!("{n} problems") }
-}
-
-pub(super) async fn downtime(
-    cluster: &ClusterClient,
-    scope: &GlobalOptions,
-    command: Downtime,
-) -> Result<()> {
-    let path = "/api/v1/downtimes";
-    match command {
-        Downtime::List(page) => {
-            let mut downtimes = page.fetch(cluster, path).await?;
-            for row in downtimes.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
-                // Consoles of earlier releases do not send these fields.
-                for field in ["start", "end"] {
-                    row[field] = row[field].as_i64().map(time::format_utc).into();
-                }
-            }
-            let columns = [
-                "id", "status", "agent", "module", "group", "start", "end", "every", "reason", "user",
-                "summary",
-            ];
-            print_list(scope, &downtimes, &columns, page.empty_message("no downtimes are scheduled"));
-        }
-        Downtime::Add { agent, module, group, length, from, every, reason, dry_run } => {
-            let (length, from) = (TimeInput(length), from.into());
-            let body = json!(DowntimeRequest { agent, module, group, length, from, every, reason, dry_run });
-            let scheduled = cluster.call_api(Method::POST, path, Some(&body)).await?;
-            let AddedDowntime { id, summary } = parse(&scheduled)?;
-            let text = match dry_run {
-                true => format!("a downtime would be scheduled {summary}"),
-                false => format!("downtime {id} scheduled {summary}. `elpis downtime end {id}` ends it"),
-            };
-            print_outcome(scope, &scheduled, &text);
-        }
-        Downtime::Set { id, agent, module, group, length, from, every, reason, dry_run } => {
-            let (length, from) = (length.into(), from.into());
-            let body = json!(DowntimeChanges { agent, module, group, length, from, every, reason, dry_run });
-            let changes = cluster.call_api(Method::PATCH, &format!("{path}/{id}"), Some(&body)).await?;
-            edit::print_changes(scope, &changes, dry_run)?;
-        }
-        Downtime::Extend { id, by } => {
-            let body = json!(ExtendRequest { by: TimeInput(by) });
-            let response =
-                cluster.call_api(Method::POST, &format!("{path}/{id}/extend"), Some(&body)).await?;
-            let ExtendedDowntime { id: extended, summary, .. } = parse(&response)?;
-            let text = match extended == id {
-                true => format!("downtime {id} now lasts {summary}"),
-                false => format!(
-                    "this occurrence is now downtime {extended} and lasts {summary}. Later ones are unchanged"
-                ),
-            };
-            print_outcome(scope, &response, &text);
-        }
-        Downtime::End { id, occurrence: true } => {
-            let ended = cluster.call_api(Method::DELETE, &format!("{path}/{id}/occurrence"), None).await?;
-            print_outcome(
-                scope,
-                &ended,
-                &format!("this occurrence of downtime {id} ended; later ones are unchanged"),
-            );
-        }
-        Downtime::End { id, occurrence: false } => {
-            let all: Vec<elpis_api::downtimes::Downtime> =
-                parse(&cluster.call_api(Method::GET, path, None).await?)?;
-            let is_series = all.iter().any(|one| one.id == id && !one.every.is_empty());
-            let ended = cluster.call_api(Method::DELETE, &format!("{path}/{id}"), None).await?;
-            let series = if is_series { ", with all its future occurrences" } else { "" };
-            print_outcome(scope, &ended, &format!("downtime {id} ended{series}"));
-        }
-    }
     Ok(())
 }

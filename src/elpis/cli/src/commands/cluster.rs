@@ -1,7 +1,7 @@
 //! `elpis cluster …`, `elpis join` and `elpis node drain|undrain|remove`. These use `node.sock` and work
 //! without the database, except for `elpis cluster servers` and `elpis node pins`.
 
-use super::{drill, external_database, pins, status};
+use super::{drills, external_database, pinning, status};
 use crate::cli::{AddressAction, Cluster, DatabaseArgs, GlobalOptions, Init, Join, LogLevel, NodeAction};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -27,9 +27,9 @@ pub(super) async fn cluster(cluster: &ClusterClient, scope: &GlobalOptions, comm
         Cluster::Address(command) => address(cluster, scope, command).await,
         Cluster::Profile { profile } => self::profile(cluster, scope, profile).await,
         Cluster::Roles { node, roles } => self::roles(cluster, scope, node.zip(roles)).await,
-        Cluster::Drill { node, abrupt } => drill::run(cluster, scope, DrillRequest { node, abrupt }).await,
-        Cluster::Drills { id: Some(id), .. } => drill::show(cluster, scope, id).await,
-        Cluster::Drills { id: None, page } => drill::list(cluster, scope, page).await,
+        Cluster::Drill { node, abrupt } => drills::run(cluster, scope, DrillRequest { node, abrupt }).await,
+        Cluster::Drills { id: Some(id), .. } => drills::show(cluster, scope, id).await,
+        Cluster::Drills { id: None, page } => drills::list(cluster, scope, page).await,
         Cluster::Recover(recover) => super::recover::recover(cluster, scope, recover).await,
         Cluster::Servers => {
             let servers = cluster.call_api(Method::GET, "/api/v1/servers", None).await?;
@@ -300,10 +300,10 @@ pub(super) async fn node(cluster: &ClusterClient, scope: &GlobalOptions, command
         NodeAction::Undrain { node } => ("undrain", node, "is accepting work again"),
         NodeAction::Remove { node } => ("remove", node, "was removed from the cluster"),
         NodeAction::Replace { node } => return replace(cluster, scope, &node).await,
-        NodeAction::Pins => return pins::list(cluster, scope).await,
+        NodeAction::Pins => return pinning::list(cluster, scope).await,
         NodeAction::LogLevel(command) => return log_level(cluster, scope, command).await,
     };
-    let pin_warning = if path == "remove" { pins::removal_warning(cluster, &node).await } else { None };
+    let pin_warning = if path == "remove" { pinning::removal_warning(cluster, &node).await } else { None };
     let path = format!("/v1/node/{path}");
     let response = cluster.call_node(Method::POST, &path, Some(&json!({ "node": node }))).await?;
     print_result(scope, &response, &format!("{node} {text}"));

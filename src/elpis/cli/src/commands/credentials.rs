@@ -1,7 +1,7 @@
 //! `elpis credential …`: manages the named credentials that checks refer to.
 
 use super::edit::setting_values;
-use super::secret;
+use super::secret_input;
 use super::table::print_outcome;
 use crate::cli::{CredentialCommand, GlobalOptions};
 use crate::locate::ClusterClient;
@@ -19,7 +19,7 @@ pub(super) async fn run(
         CredentialCommand::Add { name, targets, secret_file, settings } => {
             let mut body = setting_values(&settings)?;
             (body["name"], body["targets"]) = (name.as_str().into(), targets.into());
-            body["secret"] = secret::read_new(&secret_file)?.into();
+            body["secret"] = secret_input::read_new(&secret_file)?.into();
             let added = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
             // Only a private key may have several lines.
             let usage = match body["secret"].as_str().is_some_and(|secret| secret.contains('\n')) {

@@ -1,29 +1,27 @@
-//! Commands that change the configuration (settings of one or many objects, groups), and
-//! the audit log.
+//! What the commands that change settings share.
 
-use super::api::{parse, with_query};
-use super::table::{print_list, print_outcome, truncate_cell};
-use super::{secret, time};
-use crate::cli::{Audit, GlobalOptions, Group, Settings, SettingsAction};
+use super::api::parse;
+use super::secret_input;
+use super::table::truncate_cell;
+use crate::cli::{GlobalOptions, Settings};
 use crate::locate::ClusterClient;
 use crate::output;
-use anyhow::{Context, Result, ensure};
-use elpis_api::audit::{AuditEntry, AuditQuery, Undone};
+use anyhow::{Result, ensure};
 use elpis_api::common::{BulkChanges, ChangedObject, ChangesWithNotice};
 use elpis_api::modules::BulkSetRequest;
-use elpis_api::url_encode;
 use elpis_monitor::setting::compat::current_name;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
+use std::io::IsTerminal;
 
 /// Maximum number of changed objects that are listed.
-const MAX_LISTED_OBJECTS: usize = 20;
+pub(super) const MAX_LISTED_OBJECTS: usize = 20;
 
 /// Returns the setting values given as options, with secrets read from their files.
 pub(super) fn setting_values<O>(settings: &Settings<O>) -> Result<Value> {
     let mut values = json!(settings.values);
     for (name, file) in &settings.files {
-        values[name] = secret::read_new(file)?.into();
+        values[name] = secret_input::read_new(file)?.into();
     }
     Ok(values)
 }
@@ -147,7 +145,7 @@ fn describe_changes(object: &ChangedObject) -> String {
 }
 
 /// Prints the first few objects, each with its changes.
-fn print_objects(objects: &[ChangedObject], max_objects: usize) {
+pub(super) fn print_objects(objects: &[ChangedObject], max_objects: usize) {
     for object in objects.iter().take(max_objects) {
         let owner = if object.agent.is_empty() { String::new() } else { format!(" of {}", object.agent) };
         let changes = describe_changes(object);
@@ -162,40 +160,6 @@ fn print_objects(objects: &[ChangedObject], max_objects: usize) {
             output::print_line(&output::sanitize(&format!("    {}", object.summary)));
         }
     }
-}
-
-pub(super) async fn group(cluster: &ClusterClient, scope: &GlobalOptions, command: Group) -> Result<()> {
-    let path = |name: &str| format!("/api/v1/groups/{}", url_encode(name));
-    match command {
-        Group::Add { name, settings } => {
-            let mut body = setting_values(&settings)?;
-            body["name"] = name.as_str().into();
-            let added = cluster.call_api(Method::POST, "/api/v1/groups", Some(&body)).await?;
-            print_outcome(scope, &added, &format!("group {name} added"));
-        }
-        Group::Set { group, settings } => {
-            let response =
-                cluster.call_api(Method::PATCH, &path(&group), Some(&setting_values(&settings)?)).await?;
-            print_changes(scope, &response, false)?;
-        }
-    }
-    Ok(())
-}
-
-pub(super) async fn global_settings(
-    cluster: &ClusterClient,
-    scope: &GlobalOptions,
-    command: Option<SettingsAction>,
-) -> Result<()> {
-    let path = "/api/v1/settings";
-    match command {
-        None => print_settings(scope, &cluster.call_api(Method::GET, path, None).await?),
-        Some(SettingsAction::Set { settings }) => {
-            let settings = required_setting_values(&settings)?;
-            print_changes(scope, &cluster.call_api(Method::PATCH, path, Some(&settings)).await?, false)?;
-        }
-    }
-    Ok(())
 }
 
 /// Prints settings and their values, using the names of the command-line options.
@@ -214,56 +178,17 @@ pub(super) fn print_settings(scope: &GlobalOptions, settings: &Value) {
     output::print(&output::table(&["setting", "value"], &rows, "no settings"));
 }
 
-pub(super) async fn audit(cluster: &ClusterClient, scope: &GlobalOptions, command: Audit) -> Result<()> {
-    match command {
-        Audit::List { user, object, rejected, search, from, to, page } => {
-            let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
-            let (from, to, rejected) = (from.into(), to.into(), rejected.then_some(true));
-            let query = AuditQuery { user, object, rejected, search, from, to, ..AuditQuery::default() };
-            let path = with_query("/api/v1/audit", &query);
-            let mut rows = page.fetch_log(cluster, &path, 1_000).await?;
-            for row in rows.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
-                row["operation"] = elpis_console::command_name(&parse::<AuditEntry>(row)?.operation).into();
-            }
-            print_list(
-                scope,
-                &rows,
-                &["id", "timestamp", "user", "means", "operation", "refused", "summary"],
-                page.empty_message("no audit log entries"),
-            );
-        }
-        Audit::Show { id } => {
-            let objects = cluster.call_api(Method::GET, &format!("/api/v1/audit/{id}"), None).await?;
-            if scope.json {
-                output::print_json(&objects);
-                return Ok(());
-            }
-            let objects: Vec<ChangedObject> = parse(&objects)?;
-            let query =
-                AuditQuery { before: Some(id.saturating_add(1)), limit: Some(1), ..AuditQuery::default() };
-            let entries: Vec<AuditEntry> =
-                parse(&cluster.call_api(Method::GET, &with_query("/api/v1/audit", &query), None).await?)?;
-            let entry = entries.first().with_context(|| format!("audit entry {id} not found"))?;
-            let time = time::format_utc(entry.timestamp);
-            let rejected = if entry.refused { ", rejected" } else { "" };
-            let operation = elpis_console::command_name(&entry.operation);
-            let text = format!("{time} {} ({}): {operation}{rejected}", entry.user, entry.source);
-            output::print_line(&output::sanitize(&text));
-            match objects.is_empty() {
-                true => output::print_line(&output::sanitize(&format!("  {}", entry.summary))),
-                false => print_objects(&objects, MAX_LISTED_OBJECTS),
-            }
-        }
-        Audit::Integrity(command) => super::audit_integrity::run(cluster, scope, command).await?,
-        Audit::Undo { id } => {
-            let response =
-                cluster.call_api(Method::POST, &format!("/api/v1/audit/{id}/undo"), Some(&json!({}))).await?;
-            print_changes(scope, &response, false)?;
-            if !scope.json && parse::<Undone>(&response)?.secrets_unchanged {
-                output::print_line("passwords and SNMP communities were not reverted");
-            }
-        }
+/// Prints what is about to be deleted. In a terminal, prompts for confirmation unless `yes` is set.
+pub(super) fn confirm_deletion(description: &str, yes: bool) -> Result<()> {
+    let description = output::sanitize(description);
+    if yes || !std::io::stdin().is_terminal() {
+        eprintln!("deleting {description}");
+        return Ok(());
     }
+    eprint!("Delete {description}? [y/N] ");
+    let mut input = String::new();
+    std::io::stdin().read_line(&mut input)?;
+    ensure!(matches!(input.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was deleted");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Checks and prepares an external database for `elpis cluster init`, `elpis cluster database` and `elpis dev up`.
 
-use super::secret;
+use super::secret_input;
 use crate::cli::DatabaseArgs;
 use crate::output;
 use anyhow::{Result, anyhow, ensure};
@@ -25,7 +25,7 @@ pub(crate) fn admin_endpoint(args: &DatabaseArgs) -> Result<Endpoint> {
     for warning in warnings {
         output::print_error(&format!("warning: in the database URL, {warning}"));
     }
-    let entered = secret::read(args.password_file.as_deref())?;
+    let entered = secret_input::read(args.password_file.as_deref())?;
     let password = if entered.is_empty() { password } else { Secret::new(entered) };
     Ok(Endpoint { epoch: 0, url, user: args.user.clone(), password })
 }

@@ -3,7 +3,7 @@
 use super::cluster::print_result;
 use super::edit::{print_changes, required_setting_values, setting_values};
 use super::table::print_outcome;
-use super::{api, secret, time};
+use super::{api, secret_input, time};
 use crate::cli::{GlobalOptions, ProviderCommand};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -97,7 +97,8 @@ pub(super) async fn run(
             print_changes(scope, &changes.map_err(|error| name_secret_option(&error))?, false)?;
         }
         ProviderCommand::Test { name, user, password_file, external_group } => {
-            let password = password_file.map(|file| secret::read(Some(&file))).transpose()?.map(SecretString);
+            let password =
+                password_file.map(|file| secret_input::read(Some(&file))).transpose()?.map(SecretString);
             let request =
                 ProviderTestRequest { user: user.unwrap_or_default(), password, groups: external_group };
             let response = cluster

@@ -1,7 +1,7 @@
 //! `elpis status`: cluster health and problem counts on one screen.
 
-use super::alerts::fetch_all_problems;
 use super::api::parse;
+use super::problems::fetch_all_problems;
 use crate::cli::GlobalOptions;
 use crate::locate::ClusterClient;
 use crate::output::{self, cell, sanitize};

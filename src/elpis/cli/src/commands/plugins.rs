@@ -1,8 +1,7 @@
 //! `elpis plugin …`: manages the programs that the nodes run for checks.
 
 use super::api::parse;
-use super::edit::{print_changes, print_notice, setting_values};
-use super::monitor::confirm_deletion;
+use super::edit::{confirm_deletion, print_changes, print_notice, setting_values};
 use super::table::print_outcome;
 use super::upload::read_base64;
 use crate::cli::{GlobalOptions, PluginCommand, Settings};

@@ -2,7 +2,7 @@
 
 use super::api::parse;
 use super::check_test::print_notice;
-use super::secret;
+use super::secret_input;
 use super::table::{print_outcome, print_table, truncate_cell};
 use crate::cli::{GlobalOptions, SnmpBrowse, SnmpCommand};
 use crate::locate::ClusterClient;
@@ -63,7 +63,7 @@ fn print_warnings(scope: &GlobalOptions, warnings: &[String]) {
 
 /// Returns the secret in a file, or else the reference to a credential, if either is given.
 fn read_secret(file: Option<&Path>, credential: Option<&str>) -> Result<Option<SecretString>> {
-    let text = file.map(|file| secret::read(Some(file))).transpose()?;
+    let text = file.map(|file| secret_input::read(Some(file))).transpose()?;
     Ok(text.or_else(|| credential.map(|name| format!("${{credential:{name}}}"))).map(SecretString))
 }
 

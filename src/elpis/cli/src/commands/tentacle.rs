@@ -1,6 +1,6 @@
 //! `elpis tentacle-client`: sends and fetches files.
 
-use super::secret;
+use super::secret_input;
 use crate::cli::{GlobalOptions, TentacleClient, TentacleTarget};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -36,7 +36,7 @@ fn client_config(scope: &GlobalOptions, target: TentacleTarget) -> Result<Client
     let authorities = target.ca.as_ref().map(read_authorities).transpose()?;
     let tls =
         (target.tls || authorities.is_some()).then(|| ClientTls { authorities, ..ClientTls::default() });
-    let password = target.password_file.map(|file| secret::read(Some(&file))).transpose()?;
+    let password = target.password_file.map(|file| secret_input::read(Some(&file))).transpose()?;
     Ok(ClientConfig { tls, password, ..ClientConfig::new(address, idle) })
 }
 

@@ -1,8 +1,8 @@
 //! `elpis trap …`: lists and acknowledges SNMP traps, and manages their rules, filters, users and settings.
 
+use super::agents::agent_filter;
 use super::api::{parse, with_query};
 use super::edit::{print_changes, print_settings, required_setting_values, setting_values};
-use super::monitor::agent_filter;
 use super::table::{print_list, print_outcome, print_table, truncate_cell};
 use super::{alerts, time};
 use crate::cli::{

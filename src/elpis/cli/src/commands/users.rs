@@ -2,7 +2,7 @@
 
 use super::api::parse;
 use super::edit::{print_changes, setting_values};
-use super::secret;
+use super::secret_input;
 use super::table::{print_list, print_outcome, print_table};
 use crate::cli::{GlobalOptions, GrantOptions, PageOptions, User};
 use crate::locate::ClusterClient;
@@ -26,7 +26,8 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
         User::SignIn(command) => super::sign_in::user(cluster, scope, command).await?,
         User::Show { name } => show(cluster, scope, &name).await?,
         User::Add { name, role, group, password_file } => {
-            let password = password_file.map(|file| secret::read_new(&file)).transpose()?.map(SecretString);
+            let password =
+                password_file.map(|file| secret_input::read_new(&file)).transpose()?.map(SecretString);
             let grant = describe_grant(&role, group.as_deref());
             let request = AddUserRequest {
                 name: name.clone(),
@@ -65,7 +66,8 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
             password_policy(cluster, scope, &setting_values(&settings)?).await?;
         }
         User::ResetPassword { name, password_file } => {
-            let password = password_file.map(|file| secret::read_new(&file)).transpose()?.map(SecretString);
+            let password =
+                password_file.map(|file| secret_input::read_new(&file)).transpose()?.map(SecretString);
             let body = json!(ResetPasswordRequest { password });
             let path = format!("/api/v1/users/{}/password", url_encode(&name));
             let response = cluster.call_api(Method::POST, &path, Some(&body)).await?;

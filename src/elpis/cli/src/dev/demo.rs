@@ -13,7 +13,6 @@ use super::up::{self, Progress};
 use super::{cluster_dir, control};
 use crate::cli::{Demo, GlobalOptions, Up};
 use crate::commands::api::parse;
-use crate::commands::monitor;
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail};
@@ -83,7 +82,9 @@ async fn run_rounds(
     // never as a success.
     sleep(Duration::from_secs(u64::from(options.interval) + 2)).await;
     let end = Timestamp::now().as_second() - i64::from(options.interval);
-    let run_history = monitor::fetch_run_history(&cluster, Some(started), Some(end.max(started + 1))).await?;
+    let run_history =
+        crate::commands::run_history::fetch_run_history(&cluster, Some(started), Some(end.max(started + 1)))
+            .await?;
     print_verdict(scope, &rounds, &run_history)
 }
 
@@ -98,7 +99,7 @@ async fn add_checks(layout: &Layout, cluster: &ClusterClient, options: &Demo) ->
         interval_s: Some(options.interval).into(),
         ..AddCheckRequest::default()
     });
-    monitor::add_checks_in_bulk(cluster, checks.collect()).await?;
+    crate::commands::checks::add_checks_in_bulk(cluster, checks.collect()).await?;
     Ok(())
 }
 
@@ -109,7 +110,8 @@ async fn wait_for_results(cluster: &ClusterClient, from: i64, count: u64, interv
     loop {
         // Without an explicit end time, the run history omits the last 30 s.
         let now = Timestamp::now().as_second() + 1;
-        let run_history = monitor::fetch_run_history(cluster, Some(from), Some(now)).await;
+        let run_history =
+            crate::commands::run_history::fetch_run_history(cluster, Some(from), Some(now)).await;
         let run_history = run_history.and_then(|response| parse::<RunHistoryReport>(&response));
         let recorded = run_history.as_ref().map_or(0, |report| report.recorded);
         if recorded >= count {

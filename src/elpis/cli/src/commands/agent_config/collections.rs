@@ -3,7 +3,7 @@
 use crate::cli::GlobalOptions;
 use crate::cli::agent_config::{CollectionCommand, CollectionFileName};
 use crate::commands::api::parse;
-use crate::commands::monitor::confirm_deletion;
+use crate::commands::edit::confirm_deletion;
 use crate::commands::table::print_outcome;
 use crate::commands::upload::read_base64;
 use crate::locate::ClusterClient;

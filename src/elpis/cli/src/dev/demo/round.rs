@@ -1,8 +1,8 @@
 //! One round of the demo: kills a node, waits for its shards to be reassigned, and restarts it.
 
-use super::super::layout::Layout;
-use super::super::{control, process};
 use crate::commands::status::timestamp_ms;
+use crate::dev::layout::Layout;
+use crate::dev::{control, process};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, bail, ensure};

@@ -7,7 +7,7 @@ mod runner;
 
 pub(crate) use runner::backup_runner;
 
-use super::{edit, secret, time};
+use super::{edit, secret_input, time};
 use crate::cli::{self, GlobalOptions};
 use crate::locate::{ClusterClient, LocalNode};
 use crate::output;
@@ -170,7 +170,7 @@ async fn open_destination(
             secret_key: credentials
                 .s3_secret_key_file
                 .as_deref()
-                .map_or(Ok(String::new()), |file| secret::read(Some(file)))?,
+                .map_or(Ok(String::new()), |file| secret_input::read(Some(file)))?,
             sftp_key: credentials.sftp_key_file.as_deref().map_or(Ok(String::new()), read_key_file)?,
             sftp_host_key: credentials.sftp_host_key.clone().unwrap_or_default(),
             outbound: outbound_settings(node).await,

@@ -1,0 +1,168 @@
+//! `elpis check …`.
+
+use super::api::parse;
+use super::check_test::print_notice;
+use super::table::print_outcome;
+use super::{check_test, edit, text_file};
+use crate::cli::{Check, CheckAdd, CheckFiles, GlobalOptions};
+use crate::locate::ClusterClient;
+use anyhow::Result;
+use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, TestCheckRequest};
+use elpis_monitor::format::count_of;
+use elpis_monitor::time::format_duration;
+use elpis_node_api::Method;
+use serde_json::json;
+use std::path::Path;
+
+/// Maximum size of a file of checks in bytes.
+const MAX_CHECKS_FILE_BYTES: u64 = 4 << 20;
+
+/// Maximum number of checks in one bulk request.
+const MAX_CHECKS_PER_REQUEST: usize = 5_000;
+
+pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, command: Check) -> Result<()> {
+    match command {
+        Check::Set { pattern, agent, settings, dry_run } => {
+            let settings = edit::setting_values(&settings)?;
+            let selector = edit::ModuleSelector { name: pattern, agent, checks: true, expect_single: false };
+            edit::set_modules(cluster, scope, selector, settings, dry_run).await?;
+        }
+        Check::Test { check, agent, files } => {
+            let AddCheckRequest { script, ca, .. } = read_check_files(&files)?;
+            check_test::run(cluster, scope, TestCheckRequest { check, agent, script, ca }).await?;
+        }
+        Check::Add(CheckAdd { from: Some(file), agent, interval, existing_agent, files, .. }) => {
+            let documents = read_check_files(&files)?;
+            let request = |check| AddCheckRequest {
+                check,
+                agent: agent.clone(),
+                interval_s: interval.into(),
+                existing_agent,
+                ..documents.clone()
+            };
+            let result =
+                add_checks_in_bulk(cluster, read_checks(&file)?.into_iter().map(request).collect()).await?;
+            let AddedChecks { added: total, new, .. } = result;
+            let text = match total - new {
+                0 => format!("{} added{}", count_of(new, "check"), interval_suffix(interval)),
+                existing => format!(
+                    "{} added; {existing} already existed and {} not changed",
+                    count_of(new, "check"),
+                    if existing == 1 { "was" } else { "were" }
+                ),
+            };
+            print_outcome(scope, &json!(result), &text);
+            if !result.created_agents.is_empty() {
+                let names = elpis_monitor::format::ellipsize(&result.created_agents.join(", "), 300);
+                print_notice(scope, &format!("Agents that did not exist and were created: {names}"));
+            }
+        }
+        Check::Add(CheckAdd { check, agent, name, interval, existing_agent, files, .. }) => {
+            let check = check.unwrap_or_default();
+            let body = json!(AddCheckRequest {
+                check,
+                agent,
+                name,
+                interval_s: interval.into(),
+                existing_agent,
+                ..read_check_files(&files)?
+            });
+            let added = cluster.call_api(Method::POST, "/api/v1/checks", Some(&body)).await?;
+            let AddedCheck { id, agent, name, new, notice, also_added, .. } = parse(&added)?;
+            let text = match new {
+                false if !also_added.is_empty() => {
+                    format!("check {id} ({name}) of agent {agent} already exists")
+                }
+                false => {
+                    format!("check {id} ({name}) of agent {agent} already exists; nothing was changed")
+                }
+                true => format!("check {id} ({name}) added to agent {agent}{}", interval_suffix(interval)),
+            };
+            print_outcome(scope, &added, &text);
+            also_added.iter().for_each(|name| print_notice(scope, &format!("also added: {name}")));
+            print_notice(scope, &notice);
+        }
+    }
+    Ok(())
+}
+
+/// Returns a request that has only the contents of the files.
+fn read_check_files(files: &CheckFiles) -> Result<AddCheckRequest> {
+    let read = |file: &Option<std::path::PathBuf>| {
+        file.as_deref().map(|file| text_file::read(file, MAX_CHECKS_FILE_BYTES))
+    };
+    Ok(AddCheckRequest {
+        script: read(&files.script).transpose()?,
+        ca: read(&files.ca).transpose()?,
+        ..Default::default()
+    })
+}
+
+/// Formats the parsed `--interval` as a suffix for a confirmation message.
+fn interval_suffix(interval_s: Option<u32>) -> String {
+    interval_s.map_or_else(String::new, |seconds| format!(", to run every {}", format_duration(seconds)))
+}
+
+/// Adds checks in bulk. Returns how many of them now exist, and how many of those are new.
+pub(crate) async fn add_checks_in_bulk(
+    cluster: &ClusterClient,
+    checks: Vec<AddCheckRequest>,
+) -> Result<AddedChecks> {
+    let mut total = AddedChecks::default();
+    for batch in checks.chunks(MAX_CHECKS_PER_REQUEST) {
+        let body = json!(BulkAddRequest { checks: batch.to_vec() });
+        let AddedChecks { added, new, created_agents } =
+            parse(&cluster.call_api(Method::POST, "/api/v1/checks/bulk", Some(&body)).await?)?;
+        total.added += added;
+        total.new += new;
+        total.created_agents.extend(created_agents);
+    }
+    Ok(total)
+}
+
+/// Reads checks from a file, one per line. Empty lines and lines that start with `#` are skipped.
+fn read_checks(file: &Path) -> Result<Vec<String>> {
+    Ok(parse_checks(&text_file::read(file, MAX_CHECKS_FILE_BYTES)?))
+}
+
+/// Parses a list of checks, skipping comments. Undoes the curly quotes of word processors and the quotes that
+/// spreadsheets put around a whole line.
+fn parse_checks(text: &str) -> Vec<String> {
+    let normalized = text.replace(['\u{201c}', '\u{201d}', '\u{201e}'], "\"").replace('\u{a0}', " ");
+    let lines =
+        normalized.split(['\n', '\r']).map(|line| line.trim().trim_end_matches([';', ',']).trim_end());
+    let unquote = |line: &str| match line.strip_prefix('"').and_then(|line| line.strip_suffix('"')) {
+        Some(inner) => inner.replace("\"\"", "\""),
+        None => line.to_owned(),
+    };
+    lines.map(unquote).filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_check_lists_from_editors_and_spreadsheets() {
+        let expected = ["tcp a:1", "tcp b:2 expect \"x y\""];
+        let text = "tcp a:1\r\n\r\n# mail\r\ntcp b:2 expect \u{201c}x y\u{201d}\r\n";
+        for text in [text, "tcp a:1;\n\"tcp b:2 expect \"\"x y\"\"\""] {
+            assert_eq!(parse_checks(text), expected);
+        }
+    }
+
+    #[test]
+    fn request_body_omits_unset_options() {
+        let request = AddCheckRequest { check: "tcp a:1".into(), ..AddCheckRequest::default() };
+        assert_eq!(json!(request), json!({ "check": "tcp a:1" }));
+        let (agent, name) = (Some("b".into()), Some("c".into()));
+        let request = AddCheckRequest {
+            check: "ping a".into(),
+            agent,
+            name,
+            interval_s: Some(5).into(),
+            ..AddCheckRequest::default()
+        };
+        assert_eq!(json!(request), json!({ "check": "ping a", "agent": "b", "name": "c", "interval_s": 5 }));
+    }
+}
