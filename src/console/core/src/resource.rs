@@ -23,6 +23,7 @@ use crate::ui::form::FormState;
 use crate::ui::layout::{View, breadcrumbs};
 use crate::ui::list::Column;
 use bytes::Bytes;
+use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_monitor::time::format_optional_instant;
 use elpis_monitor::{SettingValues, normalize_name};
@@ -184,6 +185,11 @@ pub async fn save<R: Resource>(
     let result = Box::pin(caller.execute(app, &R::save_command(save)?.expecting(expected))).await?;
     R::changed(app).await;
     Ok(result)
+}
+
+/// Requests and files are parsed into released keys, such as `service` for `type`, which no resource has ever had.
+fn with_current_names<R: Resource>(values: SettingValues) -> SettingValues {
+    values.into_iter().map(|(key, value)| (R::setting_name(current_name(&key)).to_owned(), value)).collect()
 }
 
 /// Returns the names of the settings that hold a time.

@@ -1,6 +1,6 @@
 //! The API handlers and parameters of a resource.
 
-use super::{Resource, Save, find, require_future, resolve_times, save, time_settings};
+use super::{Resource, Save, find, require_future, resolve_times, save, time_settings, with_current_names};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
@@ -64,8 +64,7 @@ async fn change<R: Resource>(
     mode: SaveMode,
     body: &Bytes,
 ) -> ApiResult {
-    let rename = |(key, value): (String, String)| (R::setting_name(&key).to_owned(), value);
-    let mut values: SettingValues = R::parse_request(body)?.into_iter().map(rename).collect();
+    let mut values = with_current_names::<R>(R::parse_request(body)?);
     let key = key.or_else(|| values.remove(R::DESCRIPTION.name_key)).unwrap_or_default();
     if !time_settings::<R>().is_empty() {
         let clock = ClusterClock::read(&caller.store(app)?, app.now()).await?;

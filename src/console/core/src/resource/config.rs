@@ -1,6 +1,6 @@
 //! A resource's section of configuration files.
 
-use super::{Resource, Save, resolve_times};
+use super::{Resource, Save, resolve_times, with_current_names};
 use crate::config::{Exporter, Plan, Section, schema};
 use crate::http::error::ApiError;
 use elpis_store::SaveMode;
@@ -44,7 +44,8 @@ async fn plan_items<R: Resource>(plan: &mut Plan, value: Value) -> Result<(), Ap
         let object =
             object.into_iter().map(|(key, value)| (R::setting_name(&key).to_owned(), value)).collect();
         // Unchanged values are passed on too: an earlier section may change them, and a secret may authorize a change.
-        let mut values = plan.values(&subject, R::SETTINGS, row.map(|row| R::parts(row).1), object);
+        let values = plan.values(&subject, R::SETTINGS, row.map(|row| R::parts(row).1), object);
+        let mut values = with_current_names::<R>(values);
         if R::SETTINGS.iter().any(|setting| setting.name == name_key) {
             values.insert(name_key.to_owned(), name.clone());
         }

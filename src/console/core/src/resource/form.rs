@@ -6,7 +6,7 @@ use crate::app::App;
 use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
-use crate::ui::form::{FormState, ORIGINAL_PREFIX, changed_values};
+use crate::ui::form::{FormState, ORIGINAL_PREFIX, changed_values, default_input};
 use crate::ui::layout::LiveUpdate;
 use crate::ui::list::ListQuery;
 use crate::ui::{ErrorPage, View, flash};
@@ -49,8 +49,8 @@ impl From<Markup> for FormContent {
     }
 }
 
-/// Renders the usual field for each setting.
-pub(super) fn setting_fields<T>(
+/// Renders the usual field for each setting. One that rejects empty input is required.
+pub(super) fn setting_fields<T: Clone>(
     view: &View,
     form: &FormState,
     settings: &[Setting<T>],
@@ -60,6 +60,8 @@ pub(super) fn setting_fields<T>(
         @if setting.field_type == FieldType::Time {
             @let hint = format!("{} ({}).", setting.help, zone_name(&view.zone));
             (form.setting_with(setting, &(setting.get)(object), |field| field.hint(&hint).date_time()))
+        } @else if (setting.set)(&mut object.clone(), "").is_err() {
+            (form.setting_with(setting, &(setting.get)(object), |field| default_input(setting, field.required())))
         } @else { (form.setting(setting, object)) }
     } }
 }

@@ -52,8 +52,8 @@ async fn a_form_does_not_overwrite_a_concurrent_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_form_saves_only_what_was_edited() {
     let world = World::start().await;
-    let mut web = WebClient::signed_in(&world).await;
     ok(&world, "PATCH", "settings", json!({ "timezone": "Asia/Kolkata" })).await;
+    let mut web = WebClient::signed_in(&world).await;
     ok(&world, "POST", "news", json!({ "title": "One", "expires": "2090-01-01T00:00:42Z" })).await;
     let path = "/settings/news/1/edit";
     let page = web.get(path).await.text;

@@ -34,7 +34,7 @@ pub static SYNC_SETTINGS: &[Setting<SyncRemote>] = &[
         "port",
         "Port",
         FieldType::Number,
-        "TCP port of the remote's Tentacle server, which must run with -I",
+        "TCP port of the remote's Tentacle server",
         |r| r.port.to_string(),
         |r, input| r.port = u16::try_from(parse_u32(input, 1, 65_535)?).unwrap_or_default()
     ),
@@ -42,7 +42,7 @@ pub static SYNC_SETTINGS: &[Setting<SyncRemote>] = &[
         "address",
         "Address",
         FieldType::Text,
-        "Host name or IP address of the remote's Tentacle server",
+        "Host name or IP address of the remote's Tentacle server, which must run with -I. It may end with :PORT",
         |r| r.address.clone(),
         |r, input| r.address = parse_address(input)?.0
     ),
