@@ -30,6 +30,7 @@ mod tests {
 
     #[test]
     fn every_page_links_to_an_existing_section() {
+        elpis_console_assets::install_from("../../..".as_ref()).unwrap();
         for feature in crate::features::FEATURES.iter() {
             for page in feature.all_pages().filter(|page| page.path != "/suggestions") {
                 let target = page.manual.unwrap_or(feature.manual);
@@ -43,6 +44,7 @@ mod tests {
 
     #[test]
     fn embeds_every_page_for_operators() {
+        elpis_console_assets::install_from("../../..".as_ref()).unwrap();
         for directory in ["getting-started", "how-to", "reference"] {
             for entry in std::fs::read_dir(format!("../../../docs/{directory}")).unwrap() {
                 let name = format!("{directory}/{}", entry.unwrap().path().file_stem().unwrap().display());

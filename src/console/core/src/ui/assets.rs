@@ -17,8 +17,6 @@ const ICON_FILE: &str = "icon.svg";
 
 /// Returns the embedded files below a directory of the repository, such as `docs/`, with their paths relative to it.
 pub fn files_in(directory: &'static str) -> impl Iterator<Item = elpis_console_assets::File> {
-    #[cfg(test)]
-    tests::install();
     let files = elpis_console_assets::files().iter();
     files.filter_map(move |(path, text)| Some((path.strip_prefix(directory)?, *text)))
 }
@@ -129,12 +127,9 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    pub(super) fn install() {
-        elpis_console_assets::install_from("../../..".as_ref()).unwrap();
-    }
-
     #[test]
     fn every_listed_file_exists_and_every_file_is_listed() {
+        elpis_console_assets::install_from("../../..".as_ref()).unwrap();
         let listed = [STYLES, SCRIPTS, GRAPH_FILE_STYLES, REPORT_FILE_STYLES, &[ICON_FILE]].concat();
         let existing = files_in(WEB).map(|(path, _)| path).filter(|path| !path.starts_with("remote/"));
         assert_eq!(BTreeSet::from_iter(listed), existing.collect());

@@ -94,6 +94,7 @@ mod tests {
 
     #[test]
     fn resolves_links_and_anchors_and_escapes_html() {
+        elpis_console_assets::install_from("../../..".as_ref()).unwrap();
         let markdown =
             "# A `b`, c\n\n[1](../reference/time.md#time-zone) [2](../../CHANGELOG.md) <b>\n\n## A b c\n";
         let page = render("how-to/alerts", markdown);

@@ -53,6 +53,7 @@ fn steps_align_with_sample_times() {
 
 #[test]
 fn svg_file_is_standalone_and_escaped() {
+    elpis_console_assets::install_from("../../..".as_ref()).unwrap();
     let mark = Marker { at: 60, class: "critical", is_alert: true, text: "a & b <\u{2}script>".into() };
     let lines = [line("", vec![flat(0, 3600, 5.0)])];
     let marks = [mark];
