@@ -29,7 +29,8 @@ operations! {
             "no worker has picked up a job yet"));
     RUN = op!("job run", POST "/api/v1/jobs/{name}/run", ManageCluster, api::run, || vec![path("name", "Job name")],
         "Run a job now, on its assigned node")
-        .response::<JobRun>();
+        .response::<JobRun>()
+        .cli(Cli::message("job {name} will start in a few seconds; `elpis job list` shows its status"));
     RUN_HOUSEKEEPING = op!("maintenance run", POST "/api/v1/housekeeping", ManageCluster, api::run_housekeeping, NO_PARAMS,
         "Run the hourly housekeeping now; the job list shows the result")
         .body::<HousekeepingRequest>().response::<HousekeepingRun>();

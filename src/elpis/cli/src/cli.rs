@@ -80,7 +80,7 @@ pub(crate) use incidents::{IncidentCommand, IncidentFields, IncidentLinks, Incid
 pub(crate) use maps::{MapCommand, MapItemOptions, MapOptions};
 pub(crate) use mibs::MibCommand;
 pub(crate) use monitor::{
-    Agent, Audit, Check, CheckAdd, CheckFiles, Config, Event, Group, Job, Module, RunHistory, SettingsAction,
+    Agent, Audit, Check, CheckAdd, CheckFiles, Config, Event, Group, Module, RunHistory, SettingsAction,
 };
 pub(crate) use on_call::{OnCall, OnCallOverride};
 pub(crate) use paging::PageOptions;
@@ -300,9 +300,6 @@ pub(crate) enum Command {
     /// Count scheduled check runs that completed, were missed or ran twice
     #[command(subcommand)]
     RunHistory(RunHistory),
-    /// List and run cluster-wide background jobs
-    #[command(subcommand)]
-    Job(Job),
     /// Delete expired data and downsample old samples now, instead of at the next hourly run
     #[command(subcommand)]
     Housekeeping(Housekeeping),

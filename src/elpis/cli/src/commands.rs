@@ -33,7 +33,6 @@ mod history;
 mod housekeeping;
 mod identity_providers;
 mod incidents;
-mod jobs;
 mod maps;
 mod mibs;
 mod modules;
@@ -129,7 +128,6 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         }
         Command::Config(command) => block_on(config::run(&locate()?, scope, command))?,
         Command::Audit(command) => block_on(audit::audit(&locate()?, scope, command))?,
-        Command::Job(command) => block_on(jobs::job(&locate()?, scope, command))?,
         Command::Housekeeping(cli::Housekeeping::Run(command)) => {
             block_on(housekeeping::run(&locate()?, scope, command))?
         }

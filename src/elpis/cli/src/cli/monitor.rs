@@ -357,12 +357,6 @@ pub(crate) enum RunHistory {
     },
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum Job {
-    /// Run a job now on its assigned node. It starts within a few seconds
-    Run { name: String },
-}
-
 /// Parses an ID, written as `12` or `id:12`.
 pub(super) fn id(input: &str) -> Result<u64, String> {
     let number = input.strip_prefix("id:").unwrap_or(input);

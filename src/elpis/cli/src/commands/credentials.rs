@@ -1,4 +1,4 @@
-//! `elpis credential …`: manages the named credentials that checks refer to.
+//! `elpis credential add`. The other subcommands are generated.
 
 use super::edit::setting_values;
 use super::secret_input;
