@@ -64,6 +64,11 @@ fn user_filter(config: &Config, condition: &str) -> String {
     format!("(&{condition}{class}{})", config.user_filter)
 }
 
+/// Returns a filter that matches every user. In Active Directory, groups and computers have account names too.
+pub(super) fn all_users_filter(config: &Config) -> String {
+    user_filter(config, &format!("({}=*)", config.user_attribute))
+}
+
 pub(super) fn name_filter(config: &Config, candidates: &[(&str, String)]) -> String {
     let terms = candidates.iter().map(|(attribute, name)| format!("({attribute}={})", ldap_escape(name)));
     user_filter(config, &format!("(|{})", terms.collect::<String>()))

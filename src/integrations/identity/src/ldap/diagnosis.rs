@@ -35,8 +35,7 @@ async fn connect(server: &Server, trust: &Trust) -> Result<(Connection, String),
 async fn test_service_account(connection: &mut Connection, config: &Config) -> Result<((), String), String> {
     bind_service(connection, config).await.map_err(|failure| failure.reason)?;
     let (attribute, base) = (&config.user_attribute, &config.base_dn);
-    let entries =
-        search_users(connection, config, &format!("(&({attribute}=*){})", config.user_filter)).await?;
+    let entries = search_users(connection, config, &account::all_users_filter(config)).await?;
     let entry = entries.first().ok_or_else(|| {
         format!(
             "no entry in {base} has the attribute {attribute} and matches the user filter; check these settings and \

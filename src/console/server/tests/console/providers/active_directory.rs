@@ -56,6 +56,11 @@ async fn identity_active_directory_with_samba() {
     wait_until("the disabled user is signed out", async || session_user(&mut kim).await.is_none()).await;
     assert!(test(PASSWORD).await.to_string().contains("the account is disabled (Active Directory code 533)"));
 
+    let only_a_group = json!({ "user_filter": "(cn=Operators)", "secret": PASSWORD });
+    ok(&world, "PATCH", "identity-providers/corp", only_a_group).await;
+    let result = test("").await.to_string();
+    assert!(result.contains("has the attribute sAMAccountName"), "a group counts as a user: {result}");
+
     let clear_text = json!({ "servers": format!("ldap://{plain}"), "clear_text": true, "secret": PASSWORD });
     ok(&world, "PATCH", "identity-providers/corp", clear_text).await;
     assert!(test("").await.to_string().contains("requires encryption"));
