@@ -5,6 +5,7 @@ mod actions;
 mod binlog_purge;
 mod disk_guard;
 mod fsync;
+mod log_rotation;
 mod mount_wait;
 mod observe;
 mod report_guard;
@@ -35,6 +36,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 use verification::Verification;
 use write_probe::WriteProbe;
 
@@ -188,6 +190,7 @@ impl Supervisor {
         channels: &mut SupervisorChannels,
         mut write_results: mpsc::Receiver<(u16, WriteResult)>,
     ) {
+        let _rotation = AbortOnDropHandle::new(tokio::spawn(log_rotation::run(self.folder.log_file())));
         loop {
             let task = channels.tasks.borrow_and_update().clone().unwrap_or_default();
             self.disk.step(self.is_running_as_primary(&task.command), self.is_healthy()).await;
