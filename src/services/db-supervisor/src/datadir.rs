@@ -99,7 +99,7 @@ impl DatabaseDir {
 
     /// Returns the contents of `my.cnf`. Commits survive a power failure, the server always starts as a
     /// read-only replica, and the proxy is its only network access. The database supervisor purges binary
-    /// logs; the server's own 14-day expiry is a fallback for an unsupervised server.
+    /// logs by position. The server's own expiry is off, because a wrong clock would trigger it.
     ///
     /// A binary log is limited to 1/40 of the disk, because only whole logs can be purged. The system
     /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
@@ -116,7 +116,7 @@ impl DatabaseDir {
              skip-networking\nskip-name-resolve\nskip-slave-start\nread-only=ON\nevent-scheduler=OFF\n\
              log-bin=binlog\nlog-slave-updates=ON\nrelay-log=relay\n\
              binlog-format=ROW\nbinlog-row-image=FULL\nbinlog-annotate-row-events=OFF\n\
-             binlog-expire-logs-seconds=1209600\nmax-binlog-size={log_mib}M\nsync-binlog=1\n\
+             binlog-expire-logs-seconds=0\nmax-binlog-size={log_mib}M\nsync-binlog=1\n\
              gtid-domain-id=0\ngtid-strict-mode=ON\n\
              rpl-semi-sync-slave-enabled=ON\nrpl-semi-sync-master-enabled=OFF\n\
              rpl-semi-sync-master-wait-point=AFTER_SYNC\nrpl-semi-sync-master-timeout=18446744073709551615\n\

@@ -204,7 +204,10 @@ async fn entry(from: &Destination, id: &str, files: &FileSizes) -> Result<Backup
 /// # Errors
 /// If the destination cannot be read or modified.
 pub async fn prune(from: &Destination, uuid: &str, node: &Path) -> Result<usize, Error> {
-    let own = list(from).await?.0.into_iter().filter(|entry| entry.manifest.uuid == uuid);
+    let now = jiff::Timestamp::now().as_second();
+    let own = list(from).await?.0.into_iter().filter(|entry| {
+        entry.manifest.uuid == uuid && !super::retention::is_from_future(entry.manifest.at, now)
+    });
     let (mut verified, unverified): (Vec<BackupEntry>, Vec<BackupEntry>) =
         own.partition(|entry| entry.verified_at.is_some());
     let kept =

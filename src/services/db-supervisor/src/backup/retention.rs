@@ -8,9 +8,28 @@ const DAY_SECS: i64 = 86_400;
 const DAILY_BACKUPS: usize = 7;
 const WEEKLY_BACKUPS: usize = 4;
 const MONTHLY_BACKUPS: usize = 12;
+/// The longest time between two weekly backups.
+const MAX_PAUSE_SECS: i64 = 8 * DAY_SECS;
 
-/// Returns the times of the backups to keep.
+/// Returns whether a backup is dated in the future. It then neither counts as the newest one nor expires.
+pub(super) fn is_from_future(created: i64, now: i64) -> bool {
+    created > now + 600
+}
+
+/// Returns the times of the backups to keep. After a long pause, which may be a wrong clock, the new backups replace
+/// no earlier ones until they span a week.
 pub(super) fn retained(created: &[i64]) -> BTreeSet<i64> {
+    let newest = created.iter().copied().max().unwrap_or(0);
+    let (recent, earlier): (Vec<i64>, Vec<i64>) = created.iter().partition(|at| is_recent(**at, newest));
+    let pause_s = recent.iter().min().zip(earlier.iter().max()).map(|(first, last)| first - last);
+    if pause_s > Some(MAX_PAUSE_SECS) {
+        &newest_per_period(&recent) | &newest_per_period(&earlier)
+    } else {
+        newest_per_period(created)
+    }
+}
+
+fn newest_per_period(created: &[i64]) -> BTreeSet<i64> {
     // 1 January 1970 was a Thursday, and weeks start on Monday.
     let week = |at: i64| (at.div_euclid(DAY_SECS) + 3).div_euclid(7);
     let month = |at: i64| {
@@ -44,6 +63,25 @@ mod tests {
 
     fn at(text: &str) -> i64 {
         text.parse::<jiff::Timestamp>().unwrap().as_second()
+    }
+
+    #[test]
+    fn backups_with_a_clock_that_is_ahead_replace_no_others() {
+        let before = retained(&(0..500).map(|day| day * DAY_SECS).collect::<Vec<_>>());
+        let after = |days: i64| {
+            retained(
+                &before
+                    .iter()
+                    .copied()
+                    .chain((0..days).map(|day| (900 + day) * DAY_SECS))
+                    .collect::<Vec<_>>(),
+            )
+        };
+        assert!(after(1).is_superset(&before) && after(7).is_superset(&before));
+        assert!(
+            after(8).len() <= DAILY_BACKUPS + WEEKLY_BACKUPS + MONTHLY_BACKUPS
+                && !after(8).is_superset(&before)
+        );
     }
 
     #[test]

@@ -5,6 +5,7 @@ use super::history::{
     FailedCopy, HistoryUpload, PruneScope, add_coverage, back_up_history, is_copy_due, prune_history,
 };
 use super::local_node::{back_up, cluster_key, cluster_uuid, recipients};
+use super::retention::is_from_future;
 use super::{ArchiveStatus, BackupEntry, Destination, Gtid, mount_check};
 use crate::Error;
 use elpis_node_api::{BackupInfo, BackupState};
@@ -91,14 +92,16 @@ pub async fn run_scheduled(
     }
     let list_own_backups = async || -> Result<Vec<BackupEntry>, Error> {
         let mut entries = super::list(destination).await?.0;
-        entries.retain(|entry| entry.manifest.uuid == uuid);
+        let now = jiff::Timestamp::now().as_second();
+        entries.retain(|entry| entry.manifest.uuid == uuid && !is_from_future(entry.manifest.at, now));
         Ok(entries)
     };
     let newest = |entries: &[BackupEntry]| {
         entries.iter().find(|entry| entry.verified_at.is_some()).map_or(0, |entry| entry.manifest.at)
     };
     let mut entries = list_own_backups().await?;
-    if entries.is_empty() {
+    if entries.is_empty() && super::list(destination).await?.0.iter().all(|entry| entry.manifest.uuid != uuid)
+    {
         mount_check::check_never_used(data, destination, location).await?;
     }
     let (last, now) = (newest(&entries), jiff::Timestamp::now().as_second());
