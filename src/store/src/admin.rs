@@ -51,7 +51,7 @@ const CORE: Entity = Entity {
         Worker: jobs::STATEMENTS, retention::purge::STATEMENTS, retention::purge::module_ranges::STATEMENTS,
             retention::purge::deleted_modules::STATEMENTS, retention::purge::manual::job::STATEMENTS,
             retention::downsample::STATEMENTS, retention::downsample::settings::READ_SETTINGS,
-            retention::purge::partitions::LIST, retention::READ_RETENTION,
+            retention::purge::partitions::LIST, retention::READ_RETENTION, retention::lag::STATEMENTS,
             history::settings::READ_HISTORY_SETTINGS, history::settings::READ_HISTORY_PASSWORD,
             servers::STATEMENTS, history::archiver::test_statements(), retention::downsample::sql_texts(),
             retention::purge::sql_texts(), servers::sql_texts(), settings::remote::STATEMENTS;

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod bulk;
 pub(crate) mod changes;
 pub(crate) mod check_parameters;
+pub(crate) mod clock;
 pub(crate) mod columns;
 pub(crate) mod command;
 pub(crate) mod dialect;
@@ -31,6 +32,7 @@ pub(crate) mod states;
 pub(crate) mod timezone;
 pub(crate) mod transaction;
 
+use crate::db::clock::Rewind;
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
 
@@ -47,5 +49,20 @@ pub(crate) const ENTITY: Entity = Entity {
             changes::STATEMENTS, agent_overrides::operator_statements(), events::EVENTS,
             states::write::STATES, states::write::COUNTS, schema_state::STATEMENTS;
     },
+    rewinds: &[
+        Rewind::State(
+            crate::DbRole::Worker,
+            "UPDATE tagent SET last_contact=?, last_remote_contact=LEAST(last_remote_contact, ?) WHERE last_contact>?+60",
+        ),
+        Rewind::State(
+            crate::DbRole::Worker,
+            "UPDATE tserver SET keepalive=?, laststart=0 WHERE keepalive>?+60",
+        ),
+        Rewind::State(
+            crate::DbRole::Worker,
+            "UPDATE tmessage SET due_ms=?*1000, tried_ms=LEAST(tried_ms, ?*1000), queued_ms=LEAST(queued_ms, ?*1000) \
+             WHERE state IN ('queued', 'claimed', 'handing') AND (GREATEST(queued_ms, tried_ms)>(?+60)*1000 OR due_ms>(?+32*86400)*1000)",
+        ),
+    ],
     ..Entity::EMPTY
 };

@@ -60,6 +60,7 @@ pub use admin::jobs::{INTERRUPTED, JobRow, JobState, SELF_MONITORING_JOB};
 pub use admin::retention::downsample::{
     CompactionOutcome, CompactionSettings, CompactionSkipReason, SetCompaction,
 };
+pub use admin::retention::lag::RetentionLag;
 pub use admin::retention::purge::PurgeOutcome;
 pub use admin::retention::purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
 pub use admin::retention::{Retention, SetRetention, SetRetentionPolicy};
@@ -91,6 +92,7 @@ pub use db::audit::erase::{AuditSearch, ErasedAuditEntry};
 pub use db::audit::values::HIDDEN_VALUE;
 pub use db::audit::{AuditContext, AuditFilter, AuditRow};
 pub use db::changes::Changes;
+pub use db::clock::ConfirmTime;
 pub use db::command::*;
 pub use db::dialect::Dialect;
 pub use db::endpoint::{Endpoint, NormalizedUrl, Secret, normalize_url};

@@ -6,7 +6,7 @@ use crate::{admin, collection, config, db, ingest, monitoring, recovery, remote,
 /// Returns all entities. Cascades run in this order, which is therefore also that of their locks.
 pub(crate) fn entities() -> impl Iterator<Item = &'static Entity> {
     static AREAS: &[&[Entity]] = &[
-        &[db::ENTITY],
+        &[db::ENTITY, db::clock::ENTITY],
         admin::ENTITIES,
         monitoring::ENTITIES,
         collection::ENTITIES,

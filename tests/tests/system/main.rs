@@ -9,6 +9,7 @@ mod architecture;
 mod background_tasks;
 mod browser;
 mod bundle;
+mod clock;
 mod database;
 mod deb;
 mod demo_estate;

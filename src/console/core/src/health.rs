@@ -196,7 +196,8 @@ impl Observation<'_> {
         if let Some(node) = nodes.iter().find(|node| node.shards > 0 && !node.health_error.is_empty()) {
             return Some(Fault::NotStoring(node.name.clone()));
         }
-        let is_fresh = state.as_ref().is_some_and(|state| self.now - state.stored_at <= MAX_REPORT_AGE_S);
+        let is_fresh =
+            state.as_ref().is_some_and(|state| (self.now - state.stored_at).abs() <= MAX_REPORT_AGE_S);
         (self.expects_reports && !is_fresh).then_some(Fault::NoReport)
     }
 }

@@ -8,6 +8,7 @@ mod audit_sync;
 mod certificates;
 mod drill_runs;
 mod encryption;
+mod future_times;
 mod plugin_files;
 
 pub(crate) use certificates::report_certificate_expiry;
@@ -33,6 +34,7 @@ pub(crate) async fn run(app: &App, db: &SystemDb, config: &ConsoleConfig) {
         certificates::back_up(app, db, shared_dir),
         drill_runs::run(app, &db.store),
         Box::pin(encryption::run(app, db)),
+        future_times::run(app, db),
         plugin_files::run(app, &db.store, &config.plugin_dir),
     );
 }

@@ -12,6 +12,7 @@ pub mod alert;
 mod auto_disable;
 pub mod channel;
 pub mod check;
+pub mod clock;
 mod clock_skew;
 pub mod cron;
 pub mod custom_field;

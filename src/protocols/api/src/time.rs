@@ -92,3 +92,23 @@ pub struct ResolvedTime {
     /// The range as text; empty if it has neither start nor end.
     pub summary: String,
 }
+
+/// A jump of cluster time that no operator has confirmed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ClockStep {
+    /// The last time before the jump, in Unix seconds.
+    pub from: i64,
+    /// The first time after it, in Unix seconds.
+    pub to: i64,
+    /// What happened, its effect, and what to do.
+    pub description: String,
+}
+
+/// The result of confirming cluster time.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfirmedTime {
+    /// The time that was confirmed, in Unix seconds.
+    pub now: i64,
+}

@@ -31,7 +31,7 @@ pub use exposition::{Exposition, MetricFamily};
 pub use heartbeat::Progress;
 pub use http::{NodeApiError, download, file_body, long_post, request, request_text, upload};
 pub use hyper::{HeaderMap, Method};
-pub use lease_guard::LeaseGuard;
+pub use lease_guard::{ClockSteps, LeaseGuard};
 pub use metrics::{Bottleneck, RateMeter, ServiceHealth, ServiceMetrics};
 pub use role::{Role, RoleSelection, RoleSpec};
 pub use types::*;

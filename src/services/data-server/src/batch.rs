@@ -1,5 +1,6 @@
 //! Builds a batch of database writes from evaluation outcomes. No I/O.
 
+use elpis_monitor::clock::ClockHistory;
 use elpis_monitor::export::Sample;
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, Event, Module, ModuleId, ModuleState, Outcome, SampleKey, StatusCounts, Value,
@@ -120,6 +121,13 @@ impl BatchBuilder {
         }
         self.events.extend(events);
         state
+    }
+
+    /// Adds a state whose times were in the future.
+    pub fn add_rewound_state(&mut self, module: &Module, state: ModuleState, now: i64) {
+        self.status_history.set_status(module.id, now, state.status);
+        self.states.save_rewound(module, state);
+        self.record_contact(module.agent, ServerKind::of(module), None);
     }
 
     /// Adds an accepted sample's time and value for the export targets, if there are any.
@@ -299,6 +307,16 @@ pub struct SealedBatch {
 }
 
 impl SealedBatch {
+    /// Keeps the batch from replacing what was recorded before the clock was set back.
+    pub fn protect_history(&mut self, clock: &ClockHistory) {
+        let until = clock.recorded_until();
+        self.batch.status_history.postpone_to(until);
+        if clock.now() < until {
+            let rows = self.batch.rows.iter().take(self.new_sample_count);
+            self.occupied_seconds.extend(rows.map(|row| (row.module, row.utimestamp)));
+        }
+    }
+
     /// Shifts the ordinals of new samples past those of the samples already stored in the same second.
     pub fn shift_ordinals(&mut self, next: &HashMap<(ModuleId, i64), u16>) {
         for row in self.batch.rows.iter_mut().take(self.new_sample_count) {

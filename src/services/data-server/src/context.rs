@@ -8,8 +8,9 @@ use crate::lag::SpoolMetrics;
 use crate::{ExitReason, ServerError};
 use elpis_monitor::AgentId;
 use elpis_monitor::alert::CascadeNode;
-use elpis_node_api::{ClusterMap, Database, NodeApiError, NodeClient, Role};
-use elpis_store::{AlertingConfig, Endpoint, Routing, Secret, Store, Writer};
+use elpis_monitor::clock::ClockHistory;
+use elpis_node_api::{ClockSteps, ClusterMap, Database, NodeApiError, NodeClient, Role};
+use elpis_store::{AlertingConfig, CommitError, Endpoint, Routing, Secret, Store, Writer};
 use elpis_tasks::Tasks;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -46,6 +47,10 @@ pub(crate) struct ServerContext {
     /// The store's number of primary changes when the session began.
     primary_changes: AtomicU64,
     raised_fences: Mutex<RaisedFences>,
+    /// The history of cluster time, as this process last recorded it.
+    pub(crate) clock: Mutex<ClockHistory>,
+    /// The steps of cluster time when the session began.
+    clock_steps: Mutex<ClockSteps>,
 }
 
 /// The action to take after a session has ended.
@@ -136,6 +141,8 @@ impl ServerContext {
                         database_epoch,
                         primary_changes: AtomicU64::new(0),
                         raised_fences: Mutex::default(),
+                        clock: Mutex::default(),
+                        clock_steps: Mutex::default(),
                     };
                 }
                 Err(error) => {
@@ -175,23 +182,45 @@ impl ServerContext {
             if self.primary_changes.swap(primary_changes, Ordering::Relaxed) != primary_changes {
                 *self.raised_fences.lock() = RaisedFences::default();
             }
+            *self.clock_steps.lock() = self.link.lease_guard().clock_steps();
             self.health.begin("register");
             let registered = match self.switch_database_if_changed().await {
                 Ok(()) => self.store.register(&writer).await,
                 failed => failed,
             };
-            match registered {
+            // Nothing may be written before it is known whether the clock was set back.
+            let recorded = match registered {
+                Ok(()) => self.record_time(&writer).await,
+                Err(error) => Err(CommitError::NotCommitted(error)),
+            };
+            match recorded {
                 Ok(()) => {
                     self.health.succeeded("register");
                     tracing::info!(session, incarnation = writer.incarnation, "fence row registered");
                     return writer;
                 }
-                Err(error) => {
+                Err(CommitError::Fenced | CommitError::NoLease) => {
+                    self.health.succeeded("register");
+                    sleep(RETRY_DELAY).await;
+                }
+                Err(CommitError::NotCommitted(error) | CommitError::Unknown(error)) => {
                     self.health.failed("register", &error);
                     sleep(RETRY_DELAY).await;
                 }
             }
         }
+    }
+
+    /// Adds the current time to the stored history of cluster time.
+    pub(crate) async fn record_time(&self, writer: &Writer) -> Result<(), CommitError> {
+        let clock = self.store.record_time(writer, self.link.cluster_now_ms().div_euclid(1000)).await?;
+        *self.clock.lock() = clock;
+        Ok(())
+    }
+
+    /// Returns whether cluster time has jumped during this session, which invalidates the times in memory.
+    pub(crate) fn has_clock_stepped(&self) -> bool {
+        self.link.lease_guard().clock_steps() != *self.clock_steps.lock()
     }
 
     /// Returns whether the map specifies a database epoch other than the one in use.
@@ -215,11 +244,12 @@ impl ServerContext {
         Ok(())
     }
 
-    /// Returns whether the writer's session has ended, or the database or its accounts have changed.
+    /// Returns whether the writer's session has ended, cluster time has jumped, or the database or its accounts have changed.
     pub(crate) fn is_session_over(&self, writer: &Writer) -> bool {
         self.link.lease_guard().lease().session != writer.session
             || self.has_database_changed(&self.link.map().borrow())
             || self.has_external_primary_changed()
+            || self.has_clock_stepped()
     }
 
     /// Reads the state that is needed before any shard is loaded: the last change sequence number, the

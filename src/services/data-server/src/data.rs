@@ -12,6 +12,7 @@ mod bad_files;
 mod built_in;
 mod change_feed;
 mod checks;
+mod clock;
 mod compounds;
 mod convert;
 mod crashes;
@@ -184,6 +185,8 @@ impl Server {
         }
         let syncing = self.intake.clone().sync_forever(context.clone(), writer.clone());
         tokio::task::spawn_local(run_in_session(session.clone(), syncing));
+        let recording = clock::record_running_time(context.clone(), writer.clone());
+        tokio::task::spawn_local(run_in_session(session.clone(), recording));
         let stopping = CancellationToken::new();
         tokio::task::spawn_local(run_in_session(
             session.clone(),

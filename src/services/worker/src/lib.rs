@@ -78,6 +78,7 @@ pub async fn run(
     }
     let mut running: BTreeMap<String, JobHandle> = BTreeMap::new();
     let mut maps = link.map();
+    let mut backward_steps = 0;
     let superseded = loop {
         progress.bump();
         let map = maps.borrow_and_update().clone();
@@ -88,7 +89,10 @@ pub async fn run(
         // A cancelled job may take a moment to stop. It is not restarted until it has.
         let epoch_of =
             |name: &str| assigned.get(jobs.iter().find(|job| job.name() == name)?.assignment()).copied();
-        running.retain(|name, handle| handle.reconcile(epoch_of(name)));
+        // Jobs start afresh when the clock is set back, because the times in their memory are then in the future.
+        let steps = link.lease_guard().clock_steps().backward;
+        let is_time_steady = std::mem::replace(&mut backward_steps, steps) == steps;
+        running.retain(|name, handle| handle.reconcile(epoch_of(name).filter(|_| is_time_steady)));
         let unknown = assigned.keys().find(|name| jobs.iter().all(|job| job.name() != **name));
         let text =
             |name: &&str| format!("this version of Elpis does not support the job {name}; update this node");

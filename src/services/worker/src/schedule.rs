@@ -1,5 +1,6 @@
 //! Decides when a job runs next. Performs no I/O. Times are cluster time in Unix seconds.
 
+use elpis_monitor::clock::TOLERANCE_S;
 use elpis_store::{JobRow, JobState};
 
 /// Minimum delay after a takeover, in seconds, because the previous node may still be stopping the job.
@@ -31,7 +32,7 @@ pub(crate) fn next_step(now: i64, assigned_at: i64, schedule: &Schedule, last: &
     let due = match last.state {
         _ if last.requested_at != 0 => assigned_at + MIN_TAKEOVER_DELAY_S,
         // The last start was recorded with a wrong clock, so the job would never become due.
-        _ if last.started > now + schedule.interval_s => {
+        _ if last.started > now + schedule.interval_s.min(TOLERANCE_S) => {
             assigned_at + schedule.takeover_delay_s.max(MIN_TAKEOVER_DELAY_S)
         }
         state => {

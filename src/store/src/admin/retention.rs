@@ -1,6 +1,8 @@
 //! Retention settings, stored in `tconfig` and applied by the purge job.
 
+mod cutoffs;
 pub(crate) mod downsample;
+pub(crate) mod lag;
 pub(crate) mod purge;
 
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};

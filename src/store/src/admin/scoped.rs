@@ -22,6 +22,7 @@ impl ScopedStore {
         general_settings() -> Result<GeneralSettings>;
         history_progress(history: &HistorySettings) -> Result<HistoryProgress>;
         history_settings() -> Result<HistorySettings>;
+        clock(now: i64) -> Result<elpis_monitor::clock::ClockHistory>;
         host_name() -> Result<String>;
         jobs() -> Result<Vec<JobRow>>;
         retention() -> Result<Retention>;

@@ -18,6 +18,7 @@ pub use settings::{SIGN_IN_SETTINGS, SetSignIn, SignInSettings};
 
 use crate::DbRole::Console;
 use crate::StoreError;
+use crate::db::clock::Rewind;
 use crate::db::entity::Entity;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::{by_role, statements};
@@ -39,6 +40,11 @@ pub(crate) const ENTITY: Entity = Entity {
         Console: STATEMENTS, factor_commands::STATEMENTS, factors::STATEMENTS, lockout_list::STATEMENTS,
             lockouts::STATEMENTS, session_list::STATEMENTS, sessions::STATEMENTS, settings::STATEMENTS;
     },
+    rewinds: &[
+        // A lockout lasts at most a day.
+        Rewind::State(Console, "DELETE FROM tsign_in_failure WHERE expires>?+86400+60"),
+        Rewind::Records(Console, "DELETE FROM tsession WHERE created>?+60"),
+    ],
     ..Entity::EMPTY
 };
 

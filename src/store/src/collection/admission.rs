@@ -2,6 +2,7 @@
 //! and the purge job use them. The operator's side is in [`crate::collection::agent_review`].
 
 use crate::DbRole::{Console, Data, Worker};
+use crate::db::clock::Rewind;
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
 
@@ -60,7 +61,7 @@ pub struct HeldUsage {
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[
         ("tagent_address_change", &[(Data, "SID"), (Worker, "SD"), (Console, "S")]),
-        ("tagent_inventory", &[(Data, "SIUD"), (Worker, "SD"), (Console, "S")]),
+        ("tagent_inventory", &[(Data, "SIUD"), (Worker, "SUD"), (Console, "S")]),
         ("tagent_log", &[(Data, "I"), (Worker, "SD"), (Console, "S")]),
         ("tagent_pending", &[(Data, "SIUD"), (Worker, "SD"), (Console, "SUD")]),
         ("tgroup_password_required", &[(Data, "S"), (Console, "SID")]),
@@ -72,5 +73,6 @@ pub(crate) const ENTITY: Entity = Entity {
     },
     expiry: &expiry::BY_AGE,
     orphans: &expiry::ORPHANS,
+    rewinds: &[Rewind::Records(Worker, "UPDATE tagent_inventory SET utimestamp=? WHERE utimestamp>?+86400")],
     ..Entity::EMPTY
 };

@@ -26,6 +26,7 @@ pub use snmp_access::SnmpAccess;
 pub use tasks::{ScanProgress, ScanState, Task, TaskStatus};
 
 use crate::DbRole::{Console, Worker};
+use crate::db::clock::Rewind;
 use crate::db::entity::{Cascade, Entity, names_in_group};
 use crate::db::statements::by_role;
 use crate::db::transaction::TxAbort;
@@ -48,6 +49,10 @@ pub(crate) const ENTITY: Entity = Entity {
     },
     group_references: Some(|c, group| names_in_group(c, commands::NAMES_IN_GROUP, group)),
     cascade: Some(|c, change| Box::pin(cascade(c, change))),
+    rewinds: &[Rewind::State(
+        Worker,
+        "UPDATE tdiscovery_task SET next_scan=? WHERE next_scan>?+scan_interval+60",
+    )],
     ..Entity::EMPTY
 };
 

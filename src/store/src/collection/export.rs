@@ -17,6 +17,7 @@ pub(crate) use target::read;
 pub use target::{ExportHealth, ExportStatus, ExportTarget, ExportTargetRow, LAG_WARNING_S};
 
 use crate::DbRole::{Console, Data, Worker};
+use crate::db::clock::Rewind;
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
 
@@ -37,5 +38,10 @@ pub(crate) const ENTITY: Entity = Entity {
         Console: target::STATEMENTS, commands::STATEMENTS;
     },
     group_references: Some(|c, group| Box::pin(target::names_in_group(c, group))),
+    rewinds: &[Rewind::State(
+        Worker,
+        "UPDATE texport_state SET measured_at=0, drop_event_at=0, updated_at=LEAST(updated_at, ?), last_sent=LEAST(last_sent, ?), \
+             failing_since=LEAST(failing_since, ?) WHERE GREATEST(measured_at, drop_event_at, updated_at, last_sent, failing_since)>?+60",
+    )],
     ..Entity::EMPTY
 };

@@ -1,5 +1,6 @@
 //! The description of an entity. It is all that an area knows about the areas after it.
 
+use super::clock::Rewind;
 use super::grants::Grants;
 use super::schema_state::or_default_before_migration;
 use super::statements::{ByRole, by_role};
@@ -24,6 +25,8 @@ pub(crate) struct Entity {
     pub(crate) expiry: &'static [(&'static str, &'static str, u32)],
     /// Rows whose owner no longer exists: the table, and a DELETE that takes a limit.
     pub(crate) orphans: &'static [(&'static str, &'static str)],
+    /// Resets the times that a wrong clock has left in the future.
+    pub(crate) rewinds: &'static [Rewind],
     /// Describes the objects that prevent the deletion of a group.
     pub(crate) group_references: Option<fn(&mut MySqlConnection, GroupId) -> Names<'_>>,
     /// Follows a change to another entity, in the same transaction. An error refuses that change.
@@ -37,6 +40,7 @@ impl Entity {
         statements: by_role! {},
         expiry: &[],
         orphans: &[],
+        rewinds: &[],
         group_references: None,
         cascade: None,
     };

@@ -205,6 +205,12 @@ impl States {
         self.rows.insert(module, (agent, state));
     }
 
+    /// Saves a state whose times were set back. The values row is rewritten too, because its later time would win.
+    pub fn save_rewound(&mut self, module: &Module, state: ModuleState) {
+        self.changed.insert((module.agent, ServerKind::of(module).number()), u16::MAX.into());
+        self.save(module.agent, module.id, state);
+    }
+
     /// Saves a state in which only the numeric value and its storage time changed.
     pub fn save_value(&mut self, module: &Module, state: ModuleState) {
         if self.rows.contains_key(&module.id) || parse_scaled(&state.data).is_none() {

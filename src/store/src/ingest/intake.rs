@@ -22,17 +22,18 @@ statements! {
     CRASHES = "SELECT report_key, id_crash, utimestamp FROM treport_crash WHERE utimestamp>=? \
         ORDER BY utimestamp DESC LIMIT 10000";
     EXPIRE_CRASHES = "DELETE FROM treport_crash WHERE utimestamp<?";
-    EXPIRE_HITS = "DELETE FROM tlimit_hit WHERE expires<?";
+    /// A hit lasts about two days at most, so a later expiry is from a clock that was ahead.
+    EXPIRE_HITS = "DELETE FROM tlimit_hit WHERE expires-? NOT BETWEEN 0 AND 3*86400";
     /// Row 0 holds no count. Locking it serializes the nodes.
     LOCK_NEW_AGENTS = "INSERT INTO tagent_creation (id_minute, agents) VALUES (0, 0) ON DUPLICATE KEY UPDATE agents=0";
-    EXPIRE_NEW_AGENTS = "DELETE FROM tagent_creation WHERE id_minute>0 AND id_minute<=?";
+    EXPIRE_NEW_AGENTS = "DELETE FROM tagent_creation WHERE id_minute>0 AND id_minute NOT BETWEEN ? AND ?";
     NEW_AGENTS = "SELECT CAST(COALESCE(SUM(agents), 0) AS UNSIGNED) FROM tagent_creation";
     COUNT_NEW_AGENTS = "INSERT INTO tagent_creation (id_minute, agents) VALUES (?, ?) \
         ON DUPLICATE KEY UPDATE agents=agents+VALUES(agents)";
 }
 
 /// Reads the current limit hits. Used by the worker.
-pub(crate) const LIMIT_HITS: &str = "SELECT id_agent, agent_name, limit_value, expires FROM tlimit_hit WHERE expires>=? ORDER BY id_agent LIMIT 1000";
+pub(crate) const LIMIT_HITS: &str = "SELECT id_agent, agent_name, limit_value, expires FROM tlimit_hit WHERE expires-? BETWEEN 0 AND 3*86400 ORDER BY id_agent LIMIT 1000";
 
 const ADD_CRASHES: Bulk = Bulk {
     head: "INSERT IGNORE INTO treport_crash (report_key, id_crash, utimestamp) VALUES ",
@@ -206,7 +207,7 @@ async fn record(
 async fn reserve(c: &mut MySqlConnection, requested: u32, limit: u32, now: i64) -> Result<u32, sqlx::Error> {
     let minute = now.div_euclid(60);
     sqlx::query(LOCK_NEW_AGENTS).execute(&mut *c).await?;
-    sqlx::query(EXPIRE_NEW_AGENTS).bind(minute - 60).execute(&mut *c).await?;
+    sqlx::query(EXPIRE_NEW_AGENTS).bind(minute - 59).bind(minute + 2).execute(&mut *c).await?;
     let created: u64 = sqlx::query_scalar(NEW_AGENTS).fetch_one(&mut *c).await?;
     let granted = requested.min(limit.saturating_sub(u32::try_from(created).unwrap_or(u32::MAX)));
     sqlx::query(COUNT_NEW_AGENTS).bind(minute).bind(granted).execute(&mut *c).await?;

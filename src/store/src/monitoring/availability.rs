@@ -15,6 +15,7 @@ pub use write::StatusHistoryChanges;
 pub(crate) use write::{record_monitoring_outage, save_downtime_version};
 
 use crate::DbRole::{Console, Data, Worker};
+use crate::db::clock::Rewind;
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
 
@@ -33,5 +34,14 @@ pub(crate) const ENTITY: Entity = Entity {
         Console: disabled::STATEMENTS, write::INSERT_DOWNTIME_VERSION, read::DOWNTIMES, read::OUTAGES,
             selection::MODULE_NAMES, read::changes_sql(), read::late_sql();
     },
+    rewinds: &[
+        // A step forward was recorded as an outage, which ends with its correction.
+        Rewind::Records(
+            Worker,
+            "INSERT IGNORE INTO tmonitoring_outage (date_from, date_to) \
+             SELECT o.date_from, ? FROM tmonitoring_outage o WHERE o.date_from<? AND o.date_to>?+60",
+        ),
+        Rewind::Records(Worker, "DELETE FROM tmonitoring_outage WHERE date_to>?+60"),
+    ],
     ..Entity::EMPTY
 };

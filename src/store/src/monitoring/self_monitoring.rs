@@ -56,9 +56,9 @@ pub struct SelfMonitoringState {
 }
 
 impl SelfMonitoringState {
-    /// Returns the seconds since the last proof that results are being stored.
+    /// Returns the seconds since the last proof that results are being stored. One from the future counts as that old.
     pub fn age_s(&self, now: i64) -> i64 {
-        now - self.stored_at.max(self.started_at)
+        (now - if self.stored_at > 0 { self.stored_at } else { self.started_at }).abs()
     }
 }
 

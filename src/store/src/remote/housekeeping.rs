@@ -8,9 +8,9 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, PurgeOutcome, Store, Writer, boxed};
+use elpis_monitor::clock::ClockHistory;
 use sqlx::mysql::MySqlConnection;
 
-const DAY: i64 = 86_400;
 const LOST_REASON: &str =
     "its console stopped reporting it, because the node failed or the database was restored";
 
@@ -70,16 +70,16 @@ impl Store {
     pub(crate) async fn purge_remote_sessions(
         &self,
         w: &Writer,
-        now: i64,
+        clock: &ClockHistory,
         purged: &mut PurgeOutcome,
     ) -> Result<(), CommitError> {
         let settings = self.remote_settings().await.map_err(CommitError::NotCommitted)?;
-        let cutoff = now - i64::from(settings.retention_days) * DAY;
+        let cutoff = clock.cutoff_days(settings.retention_days);
         // Recordings are found through their sessions, so those must remain until all chunks are deleted.
         if self.delete(w, "tremote_recording", OLD_RECORDINGS, &[cutoff], purged).await? {
             self.delete(w, "tremote_session", OLD_SESSIONS, &[cutoff], purged).await?;
         }
-        self.delete(w, "tremote_gateway", OLD_GATEWAYS, &[now - 7 * DAY], purged).await?;
+        self.delete(w, "tremote_gateway", OLD_GATEWAYS, &[clock.cutoff_days(7)], purged).await?;
         self.delete(w, "tremote_target", ORPHANED_TARGETS, &[], purged).await.map(drop)
     }
 }

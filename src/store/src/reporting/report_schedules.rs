@@ -22,6 +22,7 @@ pub use read::{Requester, Run, ScheduleStatus, not_found};
 pub use report_name::portable_report_name;
 
 use crate::DbRole::{Console, Worker};
+use crate::db::clock::Rewind;
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
 use calendar::Recurrence;
@@ -44,6 +45,19 @@ pub(crate) const ENTITY: Entity = Entity {
         Worker: planning::STATEMENTS, delivery::STATEMENTS;
         Console: read::STATEMENTS, commands::STATEMENTS, generation::STATEMENTS, planning::IS_IN_USE;
     },
+    expiry: &[("treport_run", planning::DELETE_OLD_RUNS, planning::RUN_RETENTION_DAYS)],
+    rewinds: &[
+        // Without its key, a premature run does not replace the real one of its period.
+        Rewind::Records(
+            Worker,
+            "UPDATE treport_run SET period_key=NULL, created=?, due=? WHERE created>?+86400",
+        ),
+        Rewind::Records(
+            Worker,
+            "UPDATE treport_schedule SET next_run=? \
+             WHERE next_run>?+86400*CASE frequency WHEN 'daily' THEN 2 WHEN 'weekly' THEN 8 ELSE 35 END",
+        ),
+    ],
     ..Entity::EMPTY
 };
 

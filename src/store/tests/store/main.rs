@@ -5,6 +5,7 @@ mod agents;
 mod alerts;
 mod audit_chain;
 mod availability;
+mod clock;
 mod command;
 mod command_scope;
 mod credentials;

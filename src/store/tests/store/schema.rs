@@ -40,7 +40,7 @@ async fn interrupted_migration_is_restarted() {
     db.execute("DELETE FROM _sqlx_migrations WHERE version>3").await.unwrap();
     db.execute("UPDATE _sqlx_migrations SET success=0 WHERE version=3").await.unwrap();
     let migrated = migrate(&db.endpoint()).await.unwrap();
-    assert_eq!((migrated.from, migrated.to), (Some(2), 48));
+    assert_eq!((migrated.from, migrated.to), (Some(2), elpis_migrations::MAIN.last().unwrap().0));
     // The owners of both the old and the new shard are notified.
     let moved = db.rows("SELECT CONCAT(name, ':'), shard FROM tagent").await.unwrap();
     let shard = elpis_monitor::Shard::of_agent("web").number();

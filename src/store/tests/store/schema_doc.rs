@@ -22,9 +22,21 @@ const REFERENCES: [(&str, &str); 8] = [
     ("id_user", "tuser"),
 ];
 
+/// The ways in which a table's size is limited.
+const LIMITS: [(&str, &str); 6] = [
+    ("Purged", "The hourly purge deletes old rows"),
+    ("Expires", "The feature deletes old rows"),
+    ("Bounded", "The number or size of the rows has a maximum"),
+    ("Follows", "The rows belong to those of another table"),
+    ("Configuration", "The rows are monitored objects or settings"),
+    ("Fixed", "The table does not grow with time"),
+];
+
 struct Table {
     name: &'static str,
     summary: &'static str,
+    /// What keeps the table from growing: one of [`LIMITS`], and the details.
+    limit: Option<(&'static str, &'static str)>,
     columns: BTreeMap<&'static str, &'static str>,
 }
 
@@ -32,7 +44,9 @@ fn parse_descriptions() -> Vec<Table> {
     let mut tables: Vec<Table> = Vec::new();
     for line in DESCRIPTIONS.lines().filter(|line| !line.is_empty()) {
         if let Some((name, summary)) = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
-            tables.push(Table { name, summary, columns: BTreeMap::new() });
+            tables.push(Table { name, summary, limit: None, columns: BTreeMap::new() });
+        } else if let Some(limit) = line.strip_prefix("* ") {
+            tables.last_mut().unwrap().limit = limit.split_once(": ");
         } else {
             let (column, text) = line.split_once(": ").unwrap_or_else(|| {
                 panic!("schema_descriptions.txt: expected `column: description`, but found: {line}")
@@ -92,10 +106,13 @@ async fn render_document(db: &TestDb) -> String {
          shows the main references between tables.\n\n"
     );
     text.push_str(&render_diagram(&columns, &kinds));
+    text.push_str("\nEach table states what limits its size:\n\n");
+    text.extend(LIMITS.map(|(kind, meaning)| format!("- **{kind}.** {meaning}.\n")));
     for table in &tables {
         let view = kinds[table.name] == "VIEW";
         write!(text, "\n## {}{}\n{}\n\n", table.name, if view { " (view)" } else { "" }, table.summary)
             .unwrap();
+        text.extend(table.limit.map(|(kind, details)| format!("**{kind}:** {details}\n\n")));
         text.push_str("| Column | Type | Description |\n|---|---|---|\n");
         let mut rest: BTreeSet<&str> = table.columns.keys().copied().collect();
         let mut entries: Vec<(&str, String, &str)> = Vec::new();
@@ -157,4 +174,29 @@ async fn schema_document_is_up_to_date() {
     }
     let current = std::fs::read_to_string(DOC_PATH).unwrap_or_default();
     assert!(current == text, "{DOC_PATH} is outdated; run: {UPDATE}");
+}
+
+#[tokio::test]
+async fn every_table_declares_its_retention_or_its_bound() {
+    let db = TestDb::fresh().await.unwrap();
+    let (store, job) = (db.store().await.unwrap(), elpis_store::Writer::for_job("purge", 1));
+    store.acquire_job(&job, "Deletes", "n1").await.unwrap();
+    let purged = store.purge(&job, jiff::Timestamp::now().as_second()).await.unwrap().rows;
+    let declared: BTreeMap<_, _> =
+        parse_descriptions().into_iter().filter_map(|table| Some((table.name, table.limit?))).collect();
+    let tables = "SELECT table_name FROM information_schema.tables WHERE table_schema=DATABASE() AND table_type='BASE TABLE'";
+    for table in db.rows(tables).await.unwrap() {
+        match declared.get(table.as_str()).filter(|limit| LIMITS.iter().any(|known| known.0 == limit.0)) {
+            None => {
+                panic!("schema_descriptions.txt: add `* KIND: details` to {table}; the kinds are {LIMITS:#?}")
+            }
+            Some(("Purged", _)) => {
+                assert!(purged.contains_key(table.as_str()), "the purge does not delete from {table}")
+            }
+            Some(("Follows", owner)) => {
+                assert!(declared.contains_key(owner.trim_matches(['`', '.'])), "{table}: {owner}")
+            }
+            Some(_) => {}
+        }
+    }
 }

@@ -161,6 +161,11 @@ impl DevCluster {
         String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
     }
 
+    /// Returns the single number that a query of [`DevCluster::sql`] yields.
+    pub(crate) fn count(&self, sql: &str) -> i64 {
+        self.sql(&format!("USE elpis; {sql}"))[0].parse().unwrap()
+    }
+
     /// Returns the address of a node's `CONSOLE`, `TENTACLE` or `TRAP` port.
     pub(crate) fn address(&self, port: &str, node: &str) -> String {
         self.env(&format!("ELPIS_{port}_{}", node.trim_start_matches('n')))

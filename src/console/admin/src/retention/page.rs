@@ -33,11 +33,13 @@ pub(super) async fn render_page(
     let (days, compaction, history) =
         (store.retention().await?, store.compaction().await?, store.history_settings().await?);
     let modules = store.overview(view.now).await?.groups.iter().map(|group| group.counts.total()).sum();
+    let clock = store.clock(view.now).await?;
     let number = |name, label, hint, current: u32| {
         form.field(name, label).hint(hint).default(&current.to_string()).required().number()
     };
     let body = html! {
         (breadcrumbs()) div.head { h1 { "Retention" } span.sub { "how long data is stored" } }
+        (crate::time::page::notice(view, &clock))
         @if history.enabled { p.note.info {
             @if history.event_days > 0 { "Numeric data and events are" } @else { "Numeric data is" } " archived to the "
             a href="/settings/history" { "history database" }

@@ -1,13 +1,16 @@
 //! API handlers for the cluster's time and time zone.
 
 use axum::extract::State;
-use elpis_api::time::{ResolvedTime, TimeRangeQuery};
+use elpis_api::common::PageQuery;
+use elpis_api::time::{ClockStep, ConfirmedTime, ResolvedTime, TimeRangeQuery};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::json::{ApiResult, json_response};
+use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_monitor::time::zone_name;
+use elpis_store::ConfirmTime;
 use std::sync::Arc;
 
 /// `GET /api/v1/time?from=yesterday&to=2h`: returns how the cluster interprets a time range.
@@ -25,4 +28,19 @@ pub(crate) async fn resolve(
         to,
         summary: clock.format_range((from, to)),
     }))
+}
+
+pub(crate) async fn steps(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(page): Query<PageQuery>,
+) -> ApiResult {
+    let clock = caller.store(&app)?.clock(app.now()).await?;
+    let step = clock.unconfirmed_step().zip(clock.notice());
+    let step = step.map(|(step, description)| ClockStep { from: step.from, to: step.to, description });
+    Ok(page_response(step.as_slice(), page))
+}
+
+pub(crate) async fn confirm(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(json_response(&ConfirmedTime { now: caller.execute(&app, &ConfirmTime).await?.output }))
 }

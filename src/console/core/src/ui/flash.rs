@@ -14,11 +14,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const MAX_TEXT_LEN: usize = 500;
 
 /// The predefined confirmations: the key used in the URL, and the text.
-const MESSAGES: [(&str, &str); 15] = [
+const MESSAGES: [(&str, &str); 16] = [
     ("same", "No changes to save."),
     ("saved", "Saved."),
     ("deleted", "Deleted."),
     ("run", "The check is running. Its result will appear here in a moment."),
+    ("clock", "Cluster time is confirmed."),
     ("job", "The job will start in a few seconds."),
     ("purging", "The purge job is now deleting the data in small batches."),
     ("undone", "The change was undone."),

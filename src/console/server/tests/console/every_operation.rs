@@ -166,6 +166,7 @@ POST /retention {"texts": 3}
 POST /database/purge {"agent": "new-1", "older_than": 30, "dry_run": true}
 POST /history/test {"url": "$HISTORY"}
 PATCH /history?same_host=yes {"url": "$HISTORY"}
+POST /clock/confirm
 POST /jobs/purge/run
 POST /housekeeping {"force": true}
 POST /restore/resume

@@ -169,6 +169,12 @@ impl TrapAlerts {
 
     /// Clears the alerts whose time has passed at `now`, and those whose rule was disabled or deleted.
     pub fn expire(&mut self, now: i64, changes: &mut AlertChanges) {
+        for key in &self.open {
+            if let Some(alert) = self.alerts.get_mut(key) {
+                crate::clock::rewind(&mut alert.last_trap, now);
+                crate::clock::rewind(&mut alert.counters.since, now);
+            }
+        }
         let lifetimes: HashMap<u32, Option<u32>> =
             self.rules.iter().map(|rule| (rule.id, rule.lifetime_s())).collect();
         let reason = |alert: &TrapAlert| match lifetimes.get(&alert.rule) {

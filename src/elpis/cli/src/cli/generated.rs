@@ -7,6 +7,7 @@ use elpis_console::operations::{Cli, CliOutput, Field, OPERATIONS, Operation, Pa
 
 /// The commands all of whose subcommands are generated.
 const PARENTS: &[(&str, &str)] = &[
+    ("clock", "Review and confirm jumps of cluster time"),
     ("custom-field", "Define custom fields, such as links and TeamViewer IDs, and set them on agents"),
     ("job", "List and run cluster-wide background jobs"),
     ("menu-link", "Add links to the console's menu"),

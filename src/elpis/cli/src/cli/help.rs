@@ -37,7 +37,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Data", &["report", "database", "history", "export", "backup", "housekeeping", "run-history"]),
-    ("Cluster", &["cluster", "join", "node", "job", "update", "appliance"]),
+    ("Cluster", &["cluster", "join", "node", "job", "clock", "update", "appliance"]),
     (
         "Access",
         &[

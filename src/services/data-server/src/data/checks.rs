@@ -100,6 +100,10 @@ impl Lane {
         remote_node: Option<&Arc<str>>,
         now: i64,
     ) -> Option<()> {
+        // The check ran before the clock was set back. Its slot would block all others until that time.
+        if result.slot > now + elpis_monitor::clock::TOLERANCE_S {
+            return None;
+        }
         let id = self.cache.agent_of(result.module)?;
         let agent = self.cache.get_mut(id)?;
         // A node that has not learned of the pin yet may be unable to reach the target, so its result means nothing.

@@ -669,5 +669,8 @@ impl Lane {
         let now = now_ms.div_euclid(1000);
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         self.alerts.load_agent(&mut self.cache, loaded, (&ctx, now_ms), &mut self.open_batch.builder);
+        if let Some(agent) = self.cache.get_mut(id) {
+            super::clock::rewind_agent(agent, now, &mut self.open_batch.builder);
+        }
     }
 }

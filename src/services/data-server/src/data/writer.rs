@@ -39,7 +39,7 @@ async fn commit(server: &ServerContext, operation: &'static str, batch: &Batch) 
     let lease_guard = server.link.lease_guard();
     let mut retry_delay = MIN_RETRY_DELAY;
     loop {
-        if server.has_external_primary_changed() {
+        if server.has_external_primary_changed() || server.has_clock_stepped() {
             return WriteOutcome::Fenced;
         }
         server.health.begin(operation);
@@ -105,6 +105,7 @@ pub(super) fn start(
     tokio::task::spawn_local(run_in_session(session, async move {
         let mut bad_files = BadFiles::default();
         while let Some(WriteJob { mut sealed, acks }) = jobs.recv().await {
+            sealed.protect_history(&server.clock.lock());
             if !sealed.occupied_seconds.is_empty() {
                 // All earlier batches are committed, so the query sees every row stored in these seconds.
                 let query = async || server.store.next_ordinals(&sealed.occupied_seconds).await;

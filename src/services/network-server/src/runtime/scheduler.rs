@@ -5,6 +5,7 @@
 //! previous turn, and the clock advances only as checks are started. If more checks are due than can be started, it
 //! runs slower than real time, which stretches all intervals by the same factor. Otherwise it has no effect.
 
+use elpis_monitor::clock::TOLERANCE_S;
 use elpis_monitor::{ModuleId, schedule};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -58,6 +59,8 @@ pub struct Scheduler {
     demand: u64,
     /// The longest wait of a check that was started since the last call of [`Scheduler::take_lag_ms`].
     longest_wait_ms: i64,
+    /// The latest time at which a check was scheduled.
+    scheduled_at_ms: i64,
 }
 
 const RATE_SCALE: u64 = 1_000_000_000;
@@ -148,6 +151,13 @@ impl Scheduler {
 
     /// Returns the next check that is due. It counts as running until [`finish`](Self::finish) is called.
     pub fn pop(&mut self, now_ms: i64) -> Option<DueCheck> {
+        if now_ms < self.scheduled_at_ms - TOLERANCE_S * 1000 {
+            // The clock was set back.
+            self.scheduled_at_ms = now_ms;
+            for module in self.entries.keys().copied().collect::<Vec<_>>() {
+                self.push(module, now_ms, now_ms);
+            }
+        }
         self.enqueue_due(now_ms);
         if self.next_due_ms()? > now_ms {
             return None;
@@ -203,6 +213,10 @@ impl Scheduler {
         // again is stale too.
         self.last_version = self.last_version.wrapping_add(1);
         entry.version = self.last_version;
+        self.scheduled_at_ms = self.scheduled_at_ms.max(now_ms);
+        if entry.last_slot > now_ms / 1000 + TOLERANCE_S {
+            entry.last_slot = 0;
+        }
         let (slot, at) = schedule::next_run(module, entry.interval_s, entry.last_slot, entry.forced, now_ms);
         self.heap.push(Reverse((at.max(earliest_ms), module, slot, entry.version)));
         // Stale items are normally dropped when they reach the top. Purge them early if they make up most of
@@ -222,6 +236,14 @@ mod tests {
     use super::*;
 
     const NOW: i64 = 1_700_000_000_000;
+
+    #[test]
+    fn checks_continue_after_the_clock_is_set_back() {
+        let (mut scheduler, now) = (Scheduler::default(), 1_800_000_000);
+        scheduler.set(ModuleId(1), 300, now + 3600, false, (now + 3600) * 1000);
+        let due = [now, now + 5].into_iter().find_map(|time| scheduler.pop(time * 1000)).unwrap();
+        assert!((now..=now + 5).contains(&due.slot));
+    }
 
     #[test]
     fn runs_each_slot_once_and_on_time() {

@@ -77,7 +77,7 @@ impl PersistedState {
         state: &BackupState,
         now: i64,
     ) -> (PersistedState, Option<(Severity, String)>) {
-        let configured_at = if self.configured_at == 0 { now } else { self.configured_at };
+        let configured_at = if self.configured_at == 0 { now } else { self.configured_at.min(now) };
         let verified = state.verified.unwrap_or(self.verified);
         let is_overdue = now - verified.max(configured_at) > backups.overdue_after_s();
         let listed = if state.verified.is_some() { &state.backups } else { &self.backups };
@@ -95,7 +95,7 @@ impl PersistedState {
             archived_transaction,
             destination,
         };
-        if is_overdue && now - self.reported_at >= REMINDER_INTERVAL_S {
+        if is_overdue && (now - self.reported_at).abs() >= REMINDER_INTERVAL_S {
             let age = match verified {
                 0 => "there is no verified backup".to_owned(),
                 _ => format!("the last verified backup is {} hours old", (now - verified) / HOUR_S),

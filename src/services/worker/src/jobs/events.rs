@@ -5,6 +5,7 @@ mod diff;
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use diff::ClusterSnapshot;
 use elpis_monitor::{AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
+use elpis_store::DbRole;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -64,6 +65,8 @@ async fn record_changes(run: RunContext) -> JobResult {
         sleep(MIGRATION_WAIT).await;
         return Ok("waiting for `elpis database migrate` to create the required tables".to_owned());
     };
+    // Like every job, this one starts again as soon as the clock is set back.
+    run.store.rewind_future_times(&run.writer, DbRole::Worker, run.now).await?;
     let mut previous: Option<ClusterSnapshot> = serde_json::from_str(&json).ok();
     let (mut maps, mut written) = (run.link.map(), 0);
     while started.elapsed() < RUN_DURATION {

@@ -4,8 +4,10 @@ use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_store::PurgeOutcome;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
+use tokio::time::Instant;
 
 pub(super) const NAME: &str = "purge";
+const INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) struct Purge;
 
@@ -20,15 +22,34 @@ impl Job for Purge {
 
     fn schedule(&self) -> Schedule {
         // Delay the first run after a takeover, when the node is already busy.
-        Schedule { interval_s: 3600, retry_delay_s: 60, takeover_delay_s: 60 }
+        Schedule { interval_s: INTERVAL.as_secs().cast_signed(), retry_delay_s: 60, takeover_delay_s: 60 }
     }
 
     fn requirements(&self) -> Requirements {
-        Requirements { connections: 1, timeout: Duration::from_secs(1800) }
+        Requirements { connections: 1, timeout: INTERVAL + Duration::from_secs(1800) }
     }
 
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
-        Box::pin(async move { Ok(summarize(&run.store.purge(&run.writer, run.now).await?)) })
+        Box::pin(purge_all(run))
+    }
+}
+
+/// Purges until no expired data remains. A run that has to stop before that is followed by the next one at once.
+async fn purge_all(run: RunContext) -> JobResult {
+    let (started, mut total) = (Instant::now(), PurgeOutcome::default());
+    loop {
+        let round = run.store.purge(&run.writer, run.now).await?;
+        let has_progressed =
+            round.rows.values().any(|rows| *rows > 0) || round.archived_rows > 0 || round.recounted > 0;
+        for (table, rows) in &round.rows {
+            *total.rows.entry(table).or_default() += rows;
+        }
+        let (archived_rows, months) =
+            (total.archived_rows + round.archived_rows, total.months + round.months);
+        total = PurgeOutcome { rows: total.rows, archived_rows, months, ..round };
+        if !total.has_more || !has_progressed || started.elapsed() >= INTERVAL {
+            return Ok(summarize(&total));
+        }
     }
 }
 

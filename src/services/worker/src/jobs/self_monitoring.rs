@@ -5,6 +5,7 @@
 //! each node's [`outage`] notifier read it.
 
 mod audit;
+mod clocks;
 mod database_settings;
 mod discovery;
 mod encryption;
@@ -22,6 +23,7 @@ mod recording;
 mod remote_gateways;
 mod report;
 mod report_schedules;
+mod retention;
 mod servers;
 mod sql_views;
 mod status;
@@ -42,6 +44,7 @@ use job_metrics::{BackupAge, Operations};
 use nodes::ErrorCounters;
 use recording::RecordingMonitor;
 use report::Report;
+use retention::RetentionMonitor;
 use status::ClusterStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -83,11 +86,14 @@ impl SelfMonitoring {
             run.store.record_self_monitoring(&run.writer, &state, None, &[]).await?;
         }
         let (mut ingest, mut errors) = (Ingest::new(run.link.clone()), ErrorCounters::default());
-        let mut recording = RecordingMonitor::default();
+        let (mut recording, mut retention) = (RecordingMonitor::default(), RetentionMonitor::default());
         let (mut last_stored, mut reports) = (Instant::now(), 0);
         while started.elapsed() < RUN_DURATION {
             let next = Instant::now() + REPORT_INTERVAL;
-            match self.report(&run, &mut state, &mut ingest, &mut errors, &mut recording).await {
+            match self
+                .report(&run, &mut state, &mut ingest, &mut errors, &mut recording, &mut retention)
+                .await
+            {
                 Ok(()) => {
                     (last_stored, reports) = (Instant::now(), reports + 1);
                     sleep_until(next).await;
@@ -110,6 +116,7 @@ impl SelfMonitoring {
         ingest: &mut Ingest,
         errors: &mut ErrorCounters,
         recording: &mut RecordingMonitor,
+        retention: &mut RetentionMonitor,
     ) -> Result<(), crate::job::JobError> {
         let status = ClusterStatus::fetch(&run.link).await?;
         if !status.is_complete() {
@@ -144,12 +151,17 @@ impl SelfMonitoring {
             remote_gateways::measure(&mut report, &status, run.link.welcome().node, &gateways);
         }
         recording.measure(run, &mut report, &status).await;
+        retention.measure(&run.store, &mut report).await;
+        let clock = run.store.clock(now).await?;
+        clocks::measure(&mut report, &status, &clock);
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;
 
         let stored_at = run.now_ms().div_euclid(1000);
         let without_quorum_s = self.without_quorum_s.load(Ordering::Relaxed);
-        let gap = Gap { start: state.stored_at, end: stored_at, without_quorum_s };
+        // The correction of a clock that was behind is no outage.
+        let gap =
+            Gap { start: state.stored_at.max(clock.recorded_until()), end: stored_at, without_quorum_s };
         let outage = match gap.cause(&status) {
             Some(cause) => {
                 let zone = elpis_store::zone(&run.store.general_settings().await?.monitoring);

@@ -42,7 +42,7 @@ impl AuditJobState {
 
     /// Returns whether the job has saved this state recently.
     pub fn is_current(&self, now: i64) -> bool {
-        now - self.updated_at <= Self::STALLED_AFTER_S
+        (now - self.updated_at).abs() <= Self::STALLED_AFTER_S
     }
 
     /// Returns why sealing or verification is overdue, if it is.

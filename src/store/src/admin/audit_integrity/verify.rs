@@ -86,15 +86,16 @@ impl Store {
         extent: Extent,
         now: i64,
     ) -> Result<Verification, StoreError> {
-        let trusted = self.read_checkpoints(key).await?;
-        let verification = Box::pin(self.verify_with(&trusted, head, extent, now)).await?;
+        let (trusted, cutoff) =
+            (self.read_checkpoints(key).await?, self.clock(now).await?.cutoff(RETENTION_S));
+        let verification = Box::pin(self.verify_with(&trusted, head, extent, cutoff)).await?;
         if verification.findings.is_empty() {
             return Ok(verification);
         }
         // Retention, which runs once a day, may have deleted links in the meantime.
         match self.read_checkpoints(key).await? {
             current if current.retention == trusted.retention => Ok(verification),
-            current => Box::pin(self.verify_with(&current, head, extent, now)).await,
+            current => Box::pin(self.verify_with(&current, head, extent, cutoff)).await,
         }
     }
 
@@ -113,10 +114,10 @@ impl Store {
         trusted: &TrustedCheckpoints,
         head: &SignedHead,
         extent: Extent,
-        now: i64,
+        cutoff: i64,
     ) -> Result<Verification, StoreError> {
         let first = if extent == Extent::All { 0 } else { head.sequence };
-        let mut verifier = Verifier::new(trusted, head, first, now - RETENTION_S);
+        let mut verifier = Verifier::new(trusted, head, first, cutoff);
         let mut heads = HeadCursor { buffer: VecDeque::new(), after: Some((verifier.sequence(), u64::MAX)) };
         let mut has_more = true;
         while has_more {

@@ -11,6 +11,7 @@ use crate::db::pool::run;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, HistorySettings, Store, StoreError, Writer, boxed};
 use elpis_monitor::Value;
+use elpis_monitor::clock::ClockHistory;
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::time::Duration;
@@ -22,7 +23,6 @@ const MODULE_RANGE: u32 = 100;
 const DELETE_BATCH_SIZE: usize = 500;
 /// Maximum number of text samples in a batch, because they are large.
 const MAX_TEXT_BATCH_SIZE: u32 = 300;
-const DAY: i64 = 86_400;
 
 /// Returns the table for text or numeric samples, which has the same name in both databases.
 pub(super) fn table(is_text: bool) -> &'static str {
@@ -122,19 +122,20 @@ impl Store {
         }
         let mut progress = self.saved_state::<Progress>(w).await?.for_database(&history.id);
         let mut stats = ArchiveStats { is_idle: true, ..ArchiveStats::default() };
+        let clock = &self.clock(now).await.map_err(CommitError::NotCommitted)?;
         let mut target = None;
         if history.runs_on_nodes() {
             let target = target.insert(HistoryTarget::connect(&history).await?);
             if target.is_disk_low().await? {
                 // Purge now instead of at the end of the pass, because the pass cannot finish without free
                 // space.
-                target.purge(false, now).await?;
-                target.purge(true, now).await?;
-                target.purge_events(now).await?;
+                target.purge(false, clock).await?;
+                target.purge(true, clock).await?;
+                target.purge_events(clock).await?;
             }
         }
         for (is_text, days) in [(false, history.days), (true, history.text_days)] {
-            let next = progress.samples(is_text).start_or_resume_pass(now, days, history.overlap_h);
+            let next = progress.samples(is_text).start_or_resume_pass(clock, days, history.overlap_h);
             let Some(next) = next.filter(|_| days > 0 && !stats.has_more) else { continue };
             *progress.samples_mut(is_text) = next;
             let target = match &mut target {
@@ -142,17 +143,18 @@ impl Store {
                 none => none.insert(HistoryTarget::connect(&history).await?),
             };
             let archiver =
-                SampleArchiver { main: self, target, history: &history, w, is_text, now, deadline };
+                SampleArchiver { main: self, target, history: &history, w, is_text, clock, deadline };
             archiver.run(&mut progress, &mut stats).await?;
         }
-        let next = progress.events.start_or_resume_pass(now, history.event_days, history.overlap_h);
+        let next = progress.events.start_or_resume_pass(clock, history.event_days, history.overlap_h);
         if let Some(next) = next.filter(|_| history.event_days > 0 && !stats.has_more) {
             progress.events = next;
             let target = match &mut target {
                 Some(target) => target,
                 none => none.insert(HistoryTarget::connect(&history).await?),
             };
-            let archiver = events::EventArchiver { main: self, target, history: &history, w, now, deadline };
+            let archiver =
+                events::EventArchiver { main: self, target, history: &history, w, clock, deadline };
             archiver.run(&mut progress, &mut stats).await?;
         }
         Ok(Some(stats))
@@ -171,7 +173,7 @@ struct SampleArchiver<'a> {
     history: &'a HistorySettings,
     w: &'a Writer,
     is_text: bool,
-    now: i64,
+    clock: &'a ClockHistory,
     /// The approximate time at which the run stops.
     deadline: Instant,
 }
@@ -203,7 +205,7 @@ impl SampleArchiver<'_> {
                 self.archive_modules(progress, &modules, interrupted_at).await?;
             } else {
                 let elapsed_s = i64::try_from(started.elapsed().as_secs()).unwrap_or(0);
-                progress.samples_mut(self.is_text).finish_pass(self.now + elapsed_s);
+                progress.samples_mut(self.is_text).finish_pass(self.clock.now() + elapsed_s);
             }
             self.save_progress(progress).await?;
         }
@@ -224,9 +226,9 @@ impl SampleArchiver<'_> {
     /// Cleans up after a pass: deletes expired data from the history database, and merges empty monthly
     /// partitions in the main database.
     async fn clean_up(&self) -> Result<(), CommitError> {
-        self.target.purge(self.is_text, self.now).await?;
+        self.target.purge(self.is_text, self.clock).await?;
         if !self.is_text {
-            let oldest = self.now - i64::from(self.history.days) * DAY;
+            let oldest = self.clock.cutoff_days(self.history.days);
             let mut conn = self.main.acquire().await.map_err(CommitError::NotCommitted)?;
             run!(conn, "merging empty monthly partitions", |c| partitions::merge_empty(c, oldest).await)
                 .map_err(CommitError::NotCommitted)?;
@@ -348,7 +350,7 @@ impl SampleArchiver<'_> {
         if rows.is_empty() {
             return Ok(());
         }
-        let oldest = self.target.sample_cutoff(self.is_text, self.now);
+        let oldest = self.target.sample_cutoff(self.is_text, self.clock);
         let (expired, rows): (Vec<&Sample>, Vec<&Sample>) = rows.iter().partition(|row| row.0.1 < oldest);
         let all: Vec<SampleKey> = rows.iter().map(|row| row.0).collect();
         let archived = self.target.find(self.is_text, &all).await?;

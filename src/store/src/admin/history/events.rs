@@ -14,6 +14,7 @@ use crate::db::columns::Reader;
 use crate::db::pool::run;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, HistorySettings, Store, StoreError, Writer};
+use elpis_monitor::clock::ClockHistory;
 use sqlx::mysql::MySqlRow;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -177,7 +178,7 @@ pub(super) struct EventArchiver<'a> {
     pub(super) target: &'a HistoryTarget<'a>,
     pub(super) history: &'a HistorySettings,
     pub(super) w: &'a Writer,
-    pub(super) now: i64,
+    pub(super) clock: &'a ClockHistory,
     /// The approximate time at which the run stops.
     pub(super) deadline: Instant,
 }
@@ -207,7 +208,7 @@ impl EventArchiver<'_> {
                 .map_err(CommitError::NotCommitted)?;
             let Some(end) = rows.last().map(|row| row.event.key()) else {
                 let elapsed_s = i64::try_from(started.elapsed().as_secs()).unwrap_or(0);
-                progress.events.finish_pass(self.now + elapsed_s);
+                progress.events.finish_pass(self.clock.now() + elapsed_s);
                 break;
             };
             // This save also records that the previous batch is complete.
@@ -222,7 +223,7 @@ impl EventArchiver<'_> {
         }
         save_progress(self.main, self.w, progress).await?;
         if !stats.has_more {
-            self.target.purge_events(self.now).await?;
+            self.target.purge_events(self.clock).await?;
         }
         stats.events_copied = progress.events.rows - before.rows;
         stats.expired += progress.events.expired - before.expired;
@@ -233,7 +234,7 @@ impl EventArchiver<'_> {
     /// Deletes events from the main database that are already past the history database's retention, even if
     /// operators are working on them.
     async fn delete_expired(&self) -> Result<u64, CommitError> {
-        let Some(oldest) = self.target.event_cutoff(self.now) else { return Ok(0) };
+        let Some(oldest) = self.target.event_cutoff(self.clock) else { return Ok(0) };
         let mut total = 0;
         while Instant::now() < self.deadline {
             let deleted: Result<u64, TxAbort> = fenced!(self.main, self.w, "deleting old events", |c| {

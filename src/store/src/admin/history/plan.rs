@@ -5,9 +5,9 @@
 //! *cutoff* and not archived yet, and deletes from the main database the rows that an earlier pass copied.
 //! Late data is found by the next pass like any other.
 
+use elpis_monitor::clock::ClockHistory;
 use serde::{Deserialize, Serialize};
 
-const DAY: i64 = 86_400;
 const HOUR: i64 = 3600;
 
 /// An event's time and ID. Events are archived in this order.
@@ -87,8 +87,18 @@ impl Progress {
 impl ArchiveState {
     /// Starts the next pass, or continues the one in progress. `None` = the overlap since the last pass has
     /// not elapsed yet.
-    pub(super) fn start_or_resume_pass(&self, now: i64, days: u32, overlap_h: u32) -> Option<ArchiveState> {
-        let current = self.clone();
+    pub(super) fn start_or_resume_pass(
+        &self,
+        clock: &ClockHistory,
+        days: u32,
+        overlap_h: u32,
+    ) -> Option<ArchiveState> {
+        let (now, mut current) = (clock.now(), self.clone());
+        // With a clock that was ahead, an earlier version has counted data as copied that did not exist yet.
+        current.pass.take_if(|pass| pass.cutoff > clock.horizon());
+        if current.copied > clock.horizon() {
+            (current.copied, current.moved) = (0, current.moved.min(clock.horizon()));
+        }
         if current.pass.is_some() {
             return Some(current);
         }
@@ -97,7 +107,7 @@ impl ArchiveState {
         if current.ended != 0 && now < due && current.ended <= now {
             return None;
         }
-        let cutoff = now - i64::from(days) * DAY;
+        let cutoff = clock.cutoff_days(days);
         Some(ArchiveState {
             moved: current.moved.max(current.copied),
             pass: Some(Pass { cutoff, ..Pass::default() }),
@@ -130,16 +140,19 @@ impl ArchiveState {
 mod tests {
     use super::*;
 
+    const DAY: i64 = 86_400;
     const NOW: i64 = 1_795_000_000;
 
     #[test]
     fn one_pass_copies_and_the_next_deletes() {
-        let first = ArchiveState::default().start_or_resume_pass(NOW, 30, 24).unwrap();
+        let first = ArchiveState::default()
+            .start_or_resume_pass(&ClockHistory::default().observe(NOW), 30, 24)
+            .unwrap();
         let cutoff = NOW - 30 * DAY;
         assert_eq!((first.moved, first.copied, first.pass.as_ref().unwrap().cutoff), (0, 0, cutoff));
         assert!(!first.may_delete(0, 1, cutoff - 1), "nothing was copied earlier");
         assert_eq!(
-            first.start_or_resume_pass(NOW + 9999, 30, 24),
+            first.start_or_resume_pass(&ClockHistory::default().observe(NOW + 9999), 30, 24),
             Some(first.clone()),
             "the pass continues with the same cutoff"
         );
@@ -148,11 +161,12 @@ mod tests {
         ended.finish_pass(NOW + 100);
         assert_eq!((ended.copied, ended.moved, ended.ended, &ended.pass), (cutoff, 0, NOW + 100, &None));
         assert_eq!(
-            ended.start_or_resume_pass(NOW + 100 + DAY - 1, 30, 24),
+            ended.start_or_resume_pass(&ClockHistory::default().observe(NOW + 100 + DAY - 1), 30, 24),
             None,
             "the overlap of one day must elapse"
         );
-        let second = ended.start_or_resume_pass(NOW + 100 + DAY, 30, 24).unwrap();
+        let second =
+            ended.start_or_resume_pass(&ClockHistory::default().observe(NOW + 100 + DAY), 30, 24).unwrap();
         assert_eq!(second.moved, cutoff, "readers know before any row is deleted");
         assert!(second.may_delete(0, 1, cutoff - 1) && !second.may_delete(0, 1, cutoff));
         assert!(!second.may_delete(5, 5, 0) && second.may_delete(5, 6, 0));
@@ -161,9 +175,13 @@ mod tests {
     #[test]
     fn restarts_after_clock_error_or_database_change() {
         let state = ArchiveState { copied: 9, moved: 9, ended: NOW + DAY, ..ArchiveState::default() };
-        assert!(state.start_or_resume_pass(NOW, 30, 24).is_some(), "the last pass ended in the future");
+        assert!(
+            state.start_or_resume_pass(&ClockHistory::default().observe(NOW), 30, 24).is_some(),
+            "the last pass ended in the future"
+        );
         // Raising the number of days must not reset the copied watermark.
-        let mut longer = state.start_or_resume_pass(NOW, 36_500, 24).unwrap();
+        let mut longer =
+            state.start_or_resume_pass(&ClockHistory::default().observe(NOW), 36_500, 24).unwrap();
         longer.finish_pass(NOW);
         assert_eq!(longer.copied, 9);
         let progress = Progress { id: "h".into(), numbers: state, ..Progress::default() };

@@ -7,14 +7,13 @@ use crate::db::bulk::{Binder, Bulk, delete_samples_sql};
 use crate::db::pool::run;
 use crate::{CommitError, HistoryRetention, HistorySettings, Store, StoreError};
 use elpis_monitor::Value;
+use elpis_monitor::clock::ClockHistory;
 use sqlx::AssertSqlSafe;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-const DAY: i64 = 86_400;
-/// Number of text samples or events in one delete. `MAX_PURGE_ROUNDS` limits the deletes after one pass.
+/// Number of text samples or events in one delete.
 const PURGE_BATCH_SIZE: u32 = 1000;
-const MAX_PURGE_ROUNDS: u32 = 500;
 
 const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('history_id', 'cluster', 'days_purge', \
     'string_purge', 'event_purge')";
@@ -252,17 +251,17 @@ impl<'a> HistoryTarget<'a> {
 
     /// Returns the retention cutoff: older samples are deleted from the history database after the pass,
     /// numeric samples in whole months.
-    pub(super) fn sample_cutoff(&self, is_text: bool, now: i64) -> i64 {
+    pub(super) fn sample_cutoff(&self, is_text: bool, clock: &ClockHistory) -> i64 {
         match (self.sample_retention_days[usize::from(is_text)], is_text) {
             (0, _) => 0,
-            (days, true) => now - days * DAY,
-            (days, false) => partitions::start_of_month((now - days * DAY).max(0)),
+            (days, true) => clock.cutoff_days(days),
+            (days, false) => partitions::start_of_month(clock.cutoff_days(days).max(0)),
         }
     }
 
     /// Returns the retention cutoff for events; `None` = events are kept forever.
-    pub(super) fn event_cutoff(&self, now: i64) -> Option<i64> {
-        (self.event_retention_days > 0).then(|| now - self.event_retention_days * DAY)
+    pub(super) fn event_cutoff(&self, clock: &ClockHistory) -> Option<i64> {
+        (self.event_retention_days > 0).then(|| clock.cutoff_days(self.event_retention_days))
     }
 
     /// Creates the main database's monthly partitions in the history database, so that every row has a
@@ -279,9 +278,9 @@ impl<'a> HistoryTarget<'a> {
     }
 
     /// Deletes samples that are past the retention period, numeric samples in whole months.
-    pub(super) async fn purge(&self, is_text: bool, now: i64) -> Result<(), CommitError> {
+    pub(super) async fn purge(&self, is_text: bool, clock: &ClockHistory) -> Result<(), CommitError> {
         let days = self.sample_retention_days[usize::from(is_text)];
-        let oldest = now - days * DAY;
+        let oldest = clock.cutoff_days(days);
         let work = async {
             if days <= 0 {
                 return Ok(());
@@ -290,7 +289,7 @@ impl<'a> HistoryTarget<'a> {
             if !is_text {
                 return run!(conn, "dropping monthly partitions", |c| {
                     let list = partitions::list(c).await?;
-                    partitions::maintain(c, &list, now, Some(&(i64::MIN..oldest))).await.map(|_| ())
+                    partitions::maintain(c, &list, clock.now(), Some(&(i64::MIN..oldest))).await.map(|_| ())
                 });
             }
             drop(conn);
@@ -300,8 +299,8 @@ impl<'a> HistoryTarget<'a> {
     }
 
     /// Deletes events that are past the retention period.
-    pub(super) async fn purge_events(&self, now: i64) -> Result<(), CommitError> {
-        match self.event_cutoff(now) {
+    pub(super) async fn purge_events(&self, clock: &ClockHistory) -> Result<(), CommitError> {
+        match self.event_cutoff(clock) {
             Some(oldest) => {
                 self.delete(PURGE_EVENTS, oldest).await.map_err(|error: StoreError| self.commit_error(&error))
             }
@@ -311,7 +310,7 @@ impl<'a> HistoryTarget<'a> {
 
     async fn delete(&self, sql: &'static str, oldest: i64) -> Result<(), StoreError> {
         let mut conn = self.store.acquire().await?;
-        for _ in 0..MAX_PURGE_ROUNDS {
+        loop {
             let deleted = run!(conn, "deleting expired data", |c| {
                 Ok(sqlx::query(sql)
                     .bind(oldest)

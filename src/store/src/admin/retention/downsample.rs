@@ -17,6 +17,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_monitor::clock::ClockHistory;
 use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, downsample_rows};
 use elpis_monitor::{Module, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
@@ -91,9 +92,14 @@ impl Progress {
 
     /// Starts a pass once another day of samples is old enough, or resumes an interrupted one. Performs no
     /// I/O.
-    fn start_or_resume(self, config: &CompactionSettings, now: i64) -> Progress {
+    fn start_or_resume(mut self, config: &CompactionSettings, clock: &ClockHistory) -> Progress {
         let step_s = config.step_s();
-        let cutoff = (now - i64::from(config.days) * DAY).div_euclid(step_s) * step_s;
+        let cutoff = clock.cutoff_days(config.days).div_euclid(step_s) * step_s;
+        // An earlier version with a clock that was ahead leaves times in the future.
+        self.pass.take_if(|pass| pass.cutoff > clock.horizon());
+        if self.downsampled_before > clock.horizon() {
+            self.downsampled_before = cutoff - DAY;
+        }
         let due = self.pass.is_none() && cutoff - self.downsampled_before >= DAY;
         let pass = if due { Some(Pass { cutoff, ..Pass::default() }) } else { self.pass };
         Progress { pass, ..self }
@@ -140,7 +146,8 @@ impl Store {
         if outcome.skip_reason.is_some() {
             return Ok(outcome);
         }
-        let mut progress = self.saved_state::<Progress>(w).await?.start_or_resume(&config, now);
+        let clock = self.clock(now).await.map_err(CommitError::NotCommitted)?;
+        let mut progress = self.saved_state::<Progress>(w).await?.start_or_resume(&config, &clock);
         outcome.is_idle = progress.pass.is_none();
         while let Some(pass) = &progress.pass {
             if Instant::now() >= deadline {
@@ -275,20 +282,31 @@ mod tests {
     #[test]
     fn pass_covers_samples_aged_since_previous_pass() {
         let config = CompactionSettings { days: 30, step_h: 1, ..CompactionSettings::default() };
-        let first = Progress::default().start_or_resume(&config, NOW);
+        let first = Progress::default().start_or_resume(&config, &ClockHistory::default().observe(NOW));
         let cutoff = first.pass.as_ref().unwrap().cutoff;
         assert!(cutoff % 3600 == 0 && (NOW - 30 * DAY - 3600..=NOW - 30 * DAY).contains(&cutoff));
         assert_eq!(
-            first.clone().start_or_resume(&config, NOW + 9999),
+            first.clone().start_or_resume(&config, &ClockHistory::default().observe(NOW + 9999)),
             first,
             "an interrupted pass must keep its cutoff"
         );
         let ended = Progress { downsampled_before: cutoff, pass: None };
-        assert_eq!(ended.clone().start_or_resume(&config, NOW + DAY - 3600), ended);
-        assert_eq!(ended.clone().start_or_resume(&config, NOW + DAY).pass.unwrap().cutoff, cutoff + DAY);
+        assert_eq!(
+            ended.clone().start_or_resume(&config, &ClockHistory::default().observe(NOW + DAY - 3600)),
+            ended
+        );
+        assert_eq!(
+            ended
+                .clone()
+                .start_or_resume(&config, &ClockHistory::default().observe(NOW + DAY))
+                .pass
+                .unwrap()
+                .cutoff,
+            cutoff + DAY
+        );
         let later = CompactionSettings { days: 60, ..config };
         assert_eq!(
-            ended.clone().start_or_resume(&later, NOW + DAY),
+            ended.clone().start_or_resume(&later, &ClockHistory::default().observe(NOW + DAY)),
             ended,
             "a longer delay must not reset the progress"
         );

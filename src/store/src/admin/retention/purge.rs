@@ -1,6 +1,8 @@
 //! Deletes expired data from growing tables, in transactions small enough for a takeover to wait for.
 
+use super::cutoffs::Cutoffs;
 use crate::db::pool::run;
+use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::registry::entities;
@@ -17,44 +19,14 @@ pub(crate) use partitions::create_upcoming as months_ahead;
 
 /// Maximum number of rows per DELETE.
 const ROWS_PER_DELETE: u32 = 1000;
-/// Maximum number of DELETEs of one kind per call. The remaining rows wait for the next call.
+/// Maximum number of DELETEs of one kind per call, so that a backlog in one table does not hold up the others.
 const MAX_DELETES_PER_CALL: u32 = 500;
 /// Retention of report keys, the run history and change records, in days.
-const INTERNAL_RETENTION_DAYS: u32 = 7;
+pub(super) const INTERNAL_RETENTION_DAYS: u32 = 7;
 /// Retention of sent notifications, in days.
 pub(crate) const NOTIFICATION_RETENTION_DAYS: u32 = 90;
 /// Retention of the audit log, in days.
 pub(crate) const AUDIT_RETENTION_DAYS: u32 = 400;
-/// Tables added by later schema versions. During a rolling update, the master may not have created them yet.
-const OPTIONAL_TABLES: &[&str] = &[
-    "tagent_access_hour",
-    "tagent_address_change",
-    "tagent_info",
-    "tagent_inventory",
-    "tagent_log",
-    "tagent_own",
-    "tagent_pending",
-    "talert_state",
-    "talert_template_modules",
-    "taudit",
-    "tdisabled_period",
-    "tdowntime_version",
-    "tevent_note",
-    "tmessage",
-    "tmonitoring_outage",
-    "tproblem",
-    "tremote_gateway",
-    "tremote_recording",
-    "tremote_session",
-    "tremote_target",
-    "treport_held",
-    "tsample_count",
-    "tstatus_change",
-    "tstatus_late",
-    "ttrap",
-    "ttrap_alert",
-    "ttrap_node",
-];
 const DAY: i64 = 86_400;
 /// Seconds after a deletion before the agent's counters are recomputed. By then, shard owners have applied
 /// the change.
@@ -159,27 +131,17 @@ impl Store {
     /// rows, and creates the upcoming monthly partitions. `now` is the server time.
     #[boxed]
     pub async fn purge(&self, w: &Writer, now: i64) -> Result<PurgeOutcome, CommitError> {
-        let retention = self.retention().await.map_err(CommitError::NotCommitted)?;
-        // Data that must be archived first is deleted by the `history` job instead.
-        let history = self.history_settings().await.map_err(CommitError::NotCommitted)?;
-        let [numbers_start, texts_start, events_start] = history.retention_starts();
-        // Releases before the retention hold stopped archiving without recording one.
-        let events = if retention.events == 0 { 0 } else { retention.events.max(history.event_days) };
+        let cutoffs = self.retention_cutoffs(now).await.map_err(CommitError::NotCommitted)?;
+        let Cutoffs { clock, history, numbers, texts, events, statuses } = cutoffs;
         let mut purged = PurgeOutcome { hold_notice: history.hold_notice(), ..PurgeOutcome::default() };
-        let cutoff = |days: u32| if days == 0 { None } else { Some(now - i64::from(days) * DAY) };
-        let expired =
-            |start: Option<i64>, days: u32| Some(start?..cutoff(days)?).filter(|range| !range.is_empty());
-        let by_range = [
-            ("tagent_data_string", TEXTS_BETWEEN, expired(texts_start, retention.texts)),
-            ("tevent", EVENTS_BETWEEN, expired(events_start, events)),
-        ];
+        let by_range = [("tagent_data_string", TEXTS_BETWEEN, texts), ("tevent", EVENTS_BETWEEN, events)];
         let by_age = [
-            ("treport_done", REPORTS, cutoff(INTERNAL_RETENTION_DAYS)),
-            ("trun_ledger", RUN_HISTORY, cutoff(INTERNAL_RETENTION_DAYS)),
-            ("tchange", CHANGES, cutoff(INTERNAL_RETENTION_DAYS)),
-            ("trun_schedule", SCHEDULE, cutoff(INTERNAL_RETENTION_DAYS)),
-            ("taudit", AUDIT, cutoff(AUDIT_RETENTION_DAYS)),
-            ("tmessage", NOTIFICATIONS, cutoff(NOTIFICATION_RETENTION_DAYS)),
+            ("treport_done", REPORTS, INTERNAL_RETENTION_DAYS),
+            ("trun_ledger", RUN_HISTORY, INTERNAL_RETENTION_DAYS),
+            ("tchange", CHANGES, INTERNAL_RETENTION_DAYS),
+            ("trun_schedule", SCHEDULE, INTERNAL_RETENTION_DAYS),
+            ("taudit", AUDIT, AUDIT_RETENTION_DAYS),
+            ("tmessage", NOTIFICATIONS, NOTIFICATION_RETENTION_DAYS),
         ];
         let mut progress: manual::PurgeProgress = self.saved_state(w).await?;
         let highest_module = self.highest_module_id().await?;
@@ -193,13 +155,10 @@ impl Store {
                 self.delete(w, table, sql, &[range.start, range.end], &mut purged).await?;
             }
         }
-        let declared =
-            entities().flat_map(|entity| entity.expiry).map(|&(table, sql, days)| (table, sql, cutoff(days)));
-        let by_age: Vec<_> = by_age.into_iter().chain(declared).collect();
-        for (table, sql, limit) in by_age {
-            if let Some(limit) = limit {
-                self.delete(w, table, sql, &[limit], &mut purged).await?;
-            }
+        let by_age: Vec<_> =
+            by_age.iter().chain(entities().flat_map(|entity| entity.expiry)).copied().collect();
+        for (table, sql, days) in by_age {
+            self.delete(w, table, sql, &[clock.cutoff_days(days)], &mut purged).await?;
         }
         let orphans = [
             ("tagent_module", MODULES),
@@ -223,18 +182,22 @@ impl Store {
                 self.delete(w, table, sql, range, &mut purged).await?;
             }
         }
-        Box::pin(self.maintain_status_history(w, &ranges, cutoff(retention.statuses), &mut purged)).await?;
-        Box::pin(self.purge_traps(w, now, &mut purged)).await?;
-        Box::pin(self.purge_remote_sessions(w, now, &mut purged)).await?;
+        Box::pin(self.maintain_status_history(w, &ranges, statuses, &clock, &mut purged)).await?;
+        Box::pin(self.purge_traps(w, &clock, &mut purged)).await?;
+        Box::pin(self.purge_remote_sessions(w, &clock, &mut purged)).await?;
         purged.recounted = self.recount(w, now).await?;
-        let expired = expired(numbers_start, retention.samples);
+        purged.has_more |= purged.recounted == ROWS_PER_DELETE;
         // List the partitions under the fence, like any write, because dropping one cannot be undone.
         let months = fenced!(self, w, "listing partitions", |c| Ok(partitions::list(c).await?))?;
         let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
-        purged.months =
-            run!(conn, "maintaining partitions", |c| partitions::maintain(c, &months, now, expired.as_ref())
-                .await)
-            .map_err(CommitError::NotCommitted)?;
+        purged.months = run!(conn, "maintaining partitions", |c| partitions::maintain(
+            c,
+            &months,
+            clock.horizon(),
+            numbers.as_ref()
+        )
+        .await)
+        .map_err(CommitError::NotCommitted)?;
         drop(conn);
         Box::pin(self.purge_deleted_modules(w, progress.highest_module, &mut purged)).await?;
         Box::pin(self.purge_archived(w, &history, &mut progress, &mut purged)).await?;
@@ -253,15 +216,8 @@ impl Store {
         for _ in 0..MAX_DELETES_PER_CALL {
             let deleted = fenced!(self, w, "purging", |c| {
                 let query = binds.iter().fold(sqlx::query(sql), |query, bind| query.bind(*bind));
-                match query.bind(ROWS_PER_DELETE).execute(&mut *c).await {
-                    Err(error)
-                        if OPTIONAL_TABLES.contains(&table)
-                            && crate::db::schema_state::is_schema_outdated(&error) =>
-                    {
-                        Ok(0)
-                    }
-                    result => Ok(result?.rows_affected()),
-                }
+                Ok(or_default_before_migration(query.bind(ROWS_PER_DELETE).execute(&mut *c).await)?
+                    .rows_affected())
             })?;
             *purged.rows.entry(table).or_default() += deleted;
             if deleted < u64::from(ROWS_PER_DELETE) {

@@ -255,7 +255,8 @@ impl Store {
             if !lock_scan(c, task).await? {
                 return Ok(());
             }
-            sqlx::query(DELETE_EXPIRED).bind(task.id).bind(now - GONE_RETENTION_S).execute(&mut *c).await?;
+            let cutoff = crate::db::clock::at(c, now).await?.cutoff(GONE_RETENTION_S);
+            sqlx::query(DELETE_EXPIRED).bind(task.id).bind(cutoff).execute(&mut *c).await?;
             sqlx::query(MARK_GONE).bind(json_ids(end.gone.iter().copied())).execute(&mut *c).await?;
             sqlx::query(DELETE_OBSOLETE)
                 .bind(json_ids(end.obsolete.iter().copied()))

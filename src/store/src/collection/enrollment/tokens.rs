@@ -223,7 +223,8 @@ impl Command for CreateToken {
                 return Err(StoreError::Conflict(text).into());
             }
         };
-        sqlx::query(PURGE).bind(now - RETENTION_S).bind(evicted).execute(&mut *c).await?;
+        let cutoff = crate::db::clock::at(c, now).await?.cutoff(RETENTION_S);
+        sqlx::query(PURGE).bind(cutoff).bind(evicted).execute(&mut *c).await?;
         let mut token = Token {
             description: self.description.trim().to_owned(),
             group: GroupId(group),

@@ -134,10 +134,11 @@ impl Store {
                 queues.insert(id, Queue { samples, bytes, oldest, ..Queue::default() });
             }
             let limits: Vec<(u32, String, u32, u32)> = sqlx::query_as(LIMITS).fetch_all(&mut *c).await?;
+            let clock = crate::db::clock::at(c, now).await?;
             for (id, name, max_size_mib, max_age_s) in limits {
                 let queue = queues.entry(id).or_default();
                 (queue.name, queue.max_bytes) = (name, u64::from(max_size_mib) << 20);
-                queue.min_queued_at = now - i64::from(max_age_s);
+                queue.min_queued_at = clock.cutoff(max_age_s.into());
             }
             Ok(queues)
         })

@@ -8,6 +8,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::{CommitError, PurgeOutcome, Store, Writer};
+use elpis_monitor::clock::ClockHistory;
 use std::sync::LazyLock;
 
 /// Number of modules after which one purge stops shortening histories.
@@ -19,6 +20,11 @@ statements! {
         WHERE id_agent_module BETWEEN ? AND ? AND utimestamp<? GROUP BY id_agent_module HAVING MIN(utimestamp)<MAX(utimestamp)";
     OLD_LATE = "DELETE FROM tstatus_late WHERE valid_until<? ORDER BY valid_until LIMIT ?";
     OLD_DOWNTIMES = "DELETE FROM tdowntime_version WHERE replaced_at<? ORDER BY replaced_at LIMIT ?";
+    ENDED_DOWNTIMES = "DELETE FROM tplanned_downtime WHERE date_to>0 AND date_to+length<? LIMIT ?";
+    /// A clock that was ahead has left these. Each would take effect on its date.
+    FUTURE_CHANGES = "DELETE s FROM (SELECT id_agent_module AS id, utimestamp AS t FROM tstatus_change FORCE INDEX (PRIMARY) \
+        WHERE id_agent_module BETWEEN ? AND ? AND utimestamp>?+86400 LIMIT ?) future \
+        STRAIGHT_JOIN tstatus_change s ON s.id_agent_module=future.id AND s.utimestamp=future.t";
     OLD_OUTAGES = "DELETE FROM tmonitoring_outage WHERE date_to<? ORDER BY date_to LIMIT ?";
     OLD_DISABLED = "DELETE FROM tdisabled_period WHERE date_to>0 AND date_to<? LIMIT ?";
     ORPHANED_CHANGES = "DELETE s FROM (SELECT o.id_agent_module AS id, o.utimestamp AS t FROM (SELECT DISTINCT \
@@ -57,6 +63,7 @@ impl Store {
         w: &Writer,
         ranges: &[ModuleRange],
         cutoff: Option<i64>,
+        clock: &ClockHistory,
         purged: &mut PurgeOutcome,
     ) -> Result<(), CommitError> {
         if let Some(cutoff) = cutoff {
@@ -64,6 +71,7 @@ impl Store {
             for (table, sql) in [
                 ("tstatus_late", OLD_LATE),
                 ("tdowntime_version", OLD_DOWNTIMES),
+                ("tplanned_downtime", ENDED_DOWNTIMES),
                 ("tmonitoring_outage", OLD_OUTAGES),
                 ("tdisabled_period", OLD_DISABLED),
             ] {
@@ -75,6 +83,8 @@ impl Store {
         }
         for range @ [first, last] in ranges {
             self.delete(w, "tstatus_change", ORPHANED_CHANGES, range, purged).await?;
+            self.delete(w, "tstatus_change", FUTURE_CHANGES, &[*first, *last, clock.horizon()], purged)
+                .await?;
             fenced!(self, w, "completing the status history", |c| {
                 let query = sqlx::query(ADD_MISSING).bind(first).bind(last).bind(first).bind(last);
                 Ok(or_default_before_migration(query.execute(&mut *c).await.map(drop))?)

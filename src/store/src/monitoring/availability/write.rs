@@ -66,6 +66,15 @@ impl StatusHistoryChanges {
         changes.push((at, status));
     }
 
+    /// Moves all earlier changes to this time, so that they replace nothing before it.
+    pub fn postpone_to(&mut self, earliest: i64) {
+        for changes in self.changes.values_mut() {
+            let earlier = changes.partition_point(|(at, _)| *at <= earliest);
+            let last = changes.drain(..earlier).next_back();
+            changes.splice(..0, last.map(|(_, status)| (earliest, status)));
+        }
+    }
+
     /// Adds or extends the status of samples that arrived after a newer one.
     pub fn add_late_status(&mut self, module: ModuleId, valid: &Range<i64>, status: Status) {
         self.late.insert((module, valid.start), (valid.end, status));

@@ -4,9 +4,9 @@ use super::list::stored_ids;
 use crate::db::pool::run;
 use crate::db::statements::statements;
 use crate::{CommitError, PurgeOutcome, Store, Writer, boxed};
+use elpis_monitor::clock::ClockHistory;
 use elpis_monitor::trap::TrapReceiverSettings;
 
-const DAY: i64 = 86_400;
 /// Seconds for which a closed alert is kept although its module does not exist, which may not be created yet.
 const ALERT_GRACE_S: i64 = 3600;
 
@@ -27,14 +27,14 @@ impl Store {
     pub(crate) async fn purge_traps(
         &self,
         w: &Writer,
-        now: i64,
+        clock: &ClockHistory,
         purged: &mut PurgeOutcome,
     ) -> Result<(), CommitError> {
         let settings = self.trap_limits().await?;
-        let cutoff = now - i64::from(settings.retention_days) * DAY;
+        let cutoff = clock.cutoff_days(settings.retention_days);
         self.delete(w, "ttrap", BY_AGE, &[cutoff], purged).await?;
-        self.delete(w, "ttrap_node", NODES, &[now - 7 * DAY], purged).await?;
-        self.delete(w, "ttrap_alert", ALERTS, &[now - ALERT_GRACE_S], purged).await?;
+        self.delete(w, "ttrap_node", NODES, &[clock.cutoff_days(7)], purged).await?;
+        self.delete(w, "ttrap_alert", ALERTS, &[clock.cutoff(ALERT_GRACE_S)], purged).await?;
         self.delete_excess_traps(w, purged).await
     }
 

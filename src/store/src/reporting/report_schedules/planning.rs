@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeSet;
 
-const RUN_RETENTION_S: i64 = 400 * 86_400;
+pub(super) const RUN_RETENTION_DAYS: u32 = 400;
 pub(super) const RESTORED: &str =
     "The cluster was restored from a backup, and the original may have sent this report.";
 const SUPERSEDED: &str = "The report could not be sent before the next one was due.";
@@ -50,7 +50,6 @@ statements! {
     PENDING_WORK = concat!(
         "SELECT EXISTS (SELECT 1 FROM treport_schedule WHERE enabled=1 AND next_run<=? AND cluster=?), \
          EXISTS (SELECT 1 FROM treport_run WHERE ", needs_event!(), "), \
-         EXISTS (SELECT 1 FROM treport_run WHERE created<?), \
          (SELECT e.id_email FROM treport_email e WHERE ", is_unused!(), " LIMIT 1)"
     );
     LOCK_DUE = select_schedules!(
@@ -87,7 +86,7 @@ statements! {
     );
     INSERT_EVENTS = "INSERT INTO tevent (id_agent, id_group, utimestamp, event_type, severity, event) \
         SELECT 0, 0, ?, 'error', 3, v.text FROM JSON_TABLE(?, '$[*]' COLUMNS (text VARCHAR(255) PATH '$')) v";
-    DELETE_OLD_RUNS = "DELETE FROM treport_run WHERE created<? ORDER BY created, id_run LIMIT 1000";
+    DELETE_OLD_RUNS = "DELETE FROM treport_run WHERE created<? ORDER BY created, id_run LIMIT ?";
     DELETE_EMAIL = "DELETE FROM treport_email WHERE id_email=?";
     HEALTH = concat!(
         "SELECT s.id_schedule, s.cluster<>?, s.next_run<=? OR EXISTS (SELECT 1 FROM treport_run r \
@@ -118,7 +117,9 @@ fn describe_problem(state: &str) -> &'static str {
 
 /// Returns the rows for [`INSERT_RUNS`] and the row for [`ADVANCE`]. Only the latest period is sent.
 fn plan(schedule: &Schedule, now: i64) -> (Vec<Value>, Value) {
-    let (due, next) = schedule.recurrence.advance(schedule.next_period_end, now);
+    // A clock that was ahead has advanced the schedule too far.
+    let period_end = schedule.next_period_end.min(schedule.recurrence.next_period(now).end_date);
+    let (due, next) = schedule.recurrence.advance(period_end, now);
     let row = |(number, period): (usize, &super::calendar::Period)| {
         let (state, reason) = match period.due <= schedule.skip_until {
             true => ("skipped", RESTORED),
@@ -166,19 +167,16 @@ impl Store {
     #[boxed]
     pub async fn plan_report_runs(&self, w: &Writer, cluster: &str, now: i64) -> Result<(), CommitError> {
         let work = self.pending_report_work(cluster, now).await.map_err(CommitError::NotCommitted)?;
-        if work == (false, false, false, None) {
+        if work == (false, false, None) {
             return Ok(());
         }
-        let (has_due, needs_events, has_old_runs, unused_email) = work;
+        let (has_due, needs_events, unused_email) = work;
         Ok(fenced!(self, w, "planning scheduled reports", |c| {
             if has_due {
                 add_due_runs(c, cluster, now).await?;
             }
             if needs_events {
                 raise_events(c, cluster, now).await?;
-            }
-            if has_old_runs {
-                sqlx::query(DELETE_OLD_RUNS).bind(now - RUN_RETENTION_S).execute(&mut *c).await?;
             }
             // Only one, because its content is written to the binary log.
             if let Some(id) = unused_email {
@@ -200,14 +198,14 @@ impl Store {
         &self,
         cluster: &str,
         now: i64,
-    ) -> Result<(bool, bool, bool, Option<u64>), StoreError> {
+    ) -> Result<(bool, bool, Option<u64>), StoreError> {
         read!(self, "checking the report schedules", |c| {
             let query = sqlx::query_as(PENDING_WORK)
                 .bind(now)
                 .bind(cluster)
                 .bind(now - OVERDUE_AFTER_S)
                 .bind(cluster);
-            Ok(or_default_before_migration(query.bind(now - RUN_RETENTION_S).fetch_one(c).await)?)
+            Ok(or_default_before_migration(query.fetch_one(c).await)?)
         })
     }
 

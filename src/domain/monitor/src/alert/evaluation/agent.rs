@@ -27,7 +27,10 @@ pub struct AgentAlerts {
 
 impl AgentAlerts {
     /// Builds the in-memory state from the stored alerts, dropping idle ones.
-    pub fn new(stored: StoredAlerts, now: i64) -> AgentAlerts {
+    pub fn new(mut stored: StoredAlerts, now: i64) -> AgentAlerts {
+        for (_, state) in &mut stored.states {
+            state.rewind(now);
+        }
         AgentAlerts {
             states: stored.states.into_iter().filter(|(_, state)| !state.is_idle(now)).collect(),
             acknowledged: stored.acknowledged.into_iter().collect(),

@@ -2,6 +2,7 @@
 
 use crate::Status;
 use crate::alert::{Counters, Rule};
+use crate::clock::rewind;
 use serde::{Deserialize, Serialize};
 
 /// The state of one rule on one module (`talert_template_modules`). The default is that of a module that never matched.
@@ -72,6 +73,24 @@ pub enum NoDataRole {
 }
 
 impl AlertState {
+    /// Resets the times that are in the future, until which the alert would neither fire nor repeat.
+    pub(super) fn rewind(&mut self, now: i64) {
+        rewind(&mut self.counters.last_fired, now);
+        rewind(&mut self.counters.since, now);
+        let mut is_open = self.counters.matches > 0 || self.counters.fired > 0;
+        if let Some(detail) = &mut self.detail {
+            rewind(&mut detail.began, now);
+            for recipient in &mut detail.recipients {
+                rewind(&mut recipient.notified_at, now);
+                is_open |= recipient.open;
+            }
+        }
+        // The resolve of an open problem must identify it as its trigger did.
+        if !is_open {
+            rewind(&mut self.begin, now);
+        }
+    }
+
     /// Returns whether the rule has fired and the problem has not ended.
     pub fn is_open(&self) -> bool {
         self.firings > 0 && (self.counters.matches > 0 || self.counters.fired > 0)

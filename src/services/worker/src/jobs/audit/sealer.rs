@@ -120,7 +120,8 @@ impl Sealer<'_> {
     async fn expire(&self, head: &SignedHead, verification: &Verification) -> Result<(), JobError> {
         let Context { run, key, .. } = self.context;
         let now = self.context.now();
-        let is_due = verification.retention.as_ref().is_none_or(|(at, _)| now - at >= RETENTION_INTERVAL_S);
+        let is_due =
+            verification.retention.as_ref().is_none_or(|(at, _)| (now - at).abs() >= RETENTION_INTERVAL_S);
         let expiry = match (&verification.expiry, &verification.retention) {
             (Some(expiry), _) if is_due => {
                 run.store.record_audit_expiry(&run.writer, key, head, expiry, now).await?;

@@ -45,6 +45,8 @@ pub(super) struct Node {
     /// `joining`, `up`, `draining` or `down`.
     pub(super) state: String,
     pub(super) drained: bool,
+    /// The node's clock minus cluster time.
+    pub(super) skew_ms: i64,
     /// `up`, `starting`, `hung` or `down`, by role.
     pub(super) services: BTreeMap<String, String>,
     pub(super) service_health: BTreeMap<String, ServiceHealth>,

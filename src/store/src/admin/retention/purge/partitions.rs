@@ -19,6 +19,8 @@ const DUPLICATE_PARTITION: u16 = 1517;
 const NO_SUCH_PARTITION: u16 = 1507;
 /// Maximum number of rows in two partitions that are merged, so that copying them is quick.
 const MAX_MERGE_ROWS: i64 = 1000;
+/// Maximum number of rows in a partition that is split. Writers wait while they are copied.
+const MAX_SPLIT_ROWS: i64 = 200_000;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) const LIST: &str = "SELECT partition_name, COALESCE(CAST(NULLIF(partition_description, 'MAXVALUE') AS SIGNED), 0) \
@@ -49,7 +51,7 @@ pub(crate) async fn maintain(
     expired: Option<&Range<i64>>,
 ) -> Result<u32, StoreError> {
     let (mut months, mut dropped, mut retries_left) = (months.to_vec(), 0, max_retries(c).await?);
-    while let Some(sql) = next_statement(&months, now, expired) {
+    while let Some(sql) = next_change(c, &months, now, expired).await? {
         match alter(c, sql).await.map_err(|error| (crate::db::error::number(&error), error)) {
             Ok(()) => {}
             Err((Some(LOCK_WAIT | DUPLICATE_PARTITION | NO_SUCH_PARTITION), _)) if retries_left > 0 => {
@@ -177,13 +179,60 @@ fn next_statement(months: &[(String, i64)], now: i64, expired: Option<&Range<i64
             parts.join(", ")
         ));
     }
-    let expired = expired?;
+    first_expired(months, expired?).map(|(name, _)| format!("ALTER TABLE tagent_data DROP PARTITION {name}"))
+}
+
+/// Returns the oldest partition that is entirely within `expired`.
+pub(crate) fn first_expired<'a>(
+    months: &'a [(String, i64)],
+    expired: &Range<i64>,
+) -> Option<&'a (String, i64)> {
     // A partition starts where the previous one ends.
     let starts = std::iter::once(i64::MIN).chain(months.iter().map(|(_, end)| *end));
     let old = starts
         .zip(months)
         .find(|(start, (_, end))| *end > 0 && *start >= expired.start && *end <= expired.end);
-    old.map(|(_, (name, _))| format!("ALTER TABLE tagent_data DROP PARTITION {name}"))
+    old.map(|(_, month)| month)
+}
+
+/// Returns the statement that splits an upcoming month off a longer partition, which a clock that was ahead has left, and
+/// the query that counts that partition's rows. Performs no I/O.
+fn split_statements(months: &[(String, i64)], now: i64) -> Option<(String, String)> {
+    let (name, end) =
+        missing_partitions(0, now).into_iter().find(|new| months.iter().all(|old| old.1 != new.1))?;
+    let (long, until) = months.iter().find(|month| month.1 > end).filter(|month| is_valid_name(&month.0))?;
+    Some((
+        format!(
+            "ALTER TABLE tagent_data REORGANIZE PARTITION {long} INTO \
+             (PARTITION {name} VALUES LESS THAN ({end}), PARTITION {long} VALUES LESS THAN ({until}))"
+        ),
+        format!(
+            "SELECT COUNT(*) FROM (SELECT 1 FROM tagent_data PARTITION ({long}) LIMIT {}) few",
+            MAX_SPLIT_ROWS + 1
+        ),
+    ))
+}
+
+/// Like [`next_statement`], but also splits a partition that is too long, unless that would hold up the writers.
+async fn next_change(
+    c: &mut MySqlConnection,
+    months: &[(String, i64)],
+    now: i64,
+    expired: Option<&Range<i64>>,
+) -> Result<Option<String>, StoreError> {
+    let next = next_statement(months, now, expired);
+    let Some((sql, count)) = split_statements(months, now).filter(|_| next.is_none() && expired.is_some())
+    else {
+        return Ok(next);
+    };
+    let rows: i64 = sqlx::query_scalar(AssertSqlSafe(count)).fetch_one(c).await?;
+    if rows > MAX_SPLIT_ROWS {
+        tracing::warn!(
+            sql,
+            "samples will expire late, because a partition spans several months and is too large to split"
+        );
+    }
+    Ok((rows <= MAX_SPLIT_ROWS).then_some(sql))
 }
 
 /// Returns the statement that creates the partitions of `other` that are missing here, built only from
@@ -232,7 +281,8 @@ fn is_valid_name(name: &str) -> bool {
 fn missing_partitions(last: i64, now: i64) -> Vec<(String, i64)> {
     let (year, month) = year_month(now.clamp(0, 253_402_300_799));
     let current = year * 12 + month - 1;
-    (current..=current + MONTHS_AHEAD)
+    // Skipped months get one empty partition, which is quick to split if the clock turns out to be ahead.
+    (current - i64::from(last > 0)..=current + MONTHS_AHEAD)
         .map(|m| (format!("p{:04}{:02}", m / 12, m % 12 + 1), month_start(m + 1)))
         .filter(|(_, end)| *end > last)
         .collect()

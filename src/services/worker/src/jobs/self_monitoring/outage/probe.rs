@@ -101,7 +101,7 @@ async fn last_stored(link: &NodeClient, store: &Store) -> Result<Option<i64>, St
     if link.lease_guard().lease().level < SELF_MONITORING_LEVEL {
         return Ok(Some(boot_s));
     }
-    Ok(state.filter(|state| state.stored_at > 0).map(|state| boot_s - (now - state.stored_at).max(0)))
+    Ok(state.filter(|state| state.stored_at > 0).map(|state| boot_s - state.age_s(now)))
 }
 
 async fn routing(link: &NodeClient, store: &Store, alerting: &AlertingConfig) -> Result<Routing, StoreError> {

@@ -1,0 +1,75 @@
+use super::*;
+
+const START: i64 = 1_800_000_000;
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+const YEAR: i64 = 365 * DAY;
+
+/// Runs the cluster for a duration, from a time on.
+fn run(history: ClockHistory, from: i64, duration: i64) -> ClockHistory {
+    (from..=from + duration).step_by(600).fold(history, ClockHistory::observe)
+}
+
+fn aged() -> ClockHistory {
+    run(ClockHistory::default(), START - 10 * DAY, 10 * DAY)
+}
+
+#[test]
+fn no_clock_error_expires_data_early() {
+    for error in [HOUR, DAY, 20 * YEAR, -HOUR, -DAY, -20 * YEAR] {
+        for lasts in [0, 600, 3 * DAY] {
+            let (mut history, mut time) = (aged(), START);
+            // A flat battery causes the same error at every start.
+            for error in [error, 0, error, 0] {
+                history = run(history, time + error, lasts);
+                time += lasts;
+                let right = time - 14 * DAY;
+                assert!(history.cutoff_days(14) <= right + 2 * MAX_PAUSE_S, "{error} {lasts} {history:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_cluster_that_was_off_retains_as_much_data_as_before() {
+    let restart = START + 30 * DAY;
+    let history = run(aged(), restart, 2 * DAY);
+    assert_eq!(history.cutoff_days(7), START - 5 * DAY);
+    assert_eq!(history.cutoff_days(1), restart + DAY);
+    assert_eq!(history.unconfirmed_step(), Some(ClockStep { from: START, to: restart }));
+    let confirmed = history.clone().confirm();
+    assert_eq!((confirmed.cutoff_days(7), confirmed.notice()), (restart - 5 * DAY, None));
+    let later = run(history, restart + 2 * DAY, 6 * DAY);
+    assert_eq!((later.cutoff_days(7), later.notice()), (restart + DAY, None));
+}
+
+#[test]
+fn a_corrected_forward_step_is_told_from_a_clock_that_is_behind() {
+    let corrected = run(aged(), START + YEAR, HOUR).observe(START + HOUR);
+    assert_eq!((corrected.is_behind(), corrected.horizon()), (false, START + HOUR));
+    assert!(corrected.notice().unwrap().contains("Monitoring continues"));
+
+    let behind = run(aged(), START - 20 * YEAR, 30 * DAY);
+    assert!(behind.is_behind() && behind.notice().is_some() && behind.horizon() >= START);
+    assert_eq!(behind.clone().confirm().recorded_until(), 0);
+    let corrected = behind.observe(START + 30 * DAY);
+    assert!(!corrected.is_behind() && corrected.recorded_until() >= START);
+    assert!(corrected.observe(START - YEAR).is_behind());
+}
+
+#[test]
+fn the_history_is_bounded() {
+    let history = (0..1000).map(|day| START + day * DAY).fold(ClockHistory::default(), ClockHistory::observe);
+    assert_eq!((history.periods.len(), history.notice()), (MAX_PERIODS, None));
+}
+
+#[test]
+fn only_states_from_the_future_are_rewound() {
+    let mut state = ModuleState { utimestamp: START, timestamp: START + 300, ..ModuleState::default() };
+    assert!(!state.rewind(300, START));
+    state.increment = Some((5.0, START));
+    let now = START - HOUR;
+    assert!(state.rewind(300, now));
+    assert_eq!((state.utimestamp, state.timestamp, state.increment), (now, now - 300, None));
+    assert!(!state.rewind(300, now));
+}

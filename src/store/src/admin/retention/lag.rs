@@ -1,0 +1,57 @@
+//! Measures how far the purge is behind, from the rows themselves rather than from the job's results.
+
+use super::purge::{INTERNAL_RETENTION_DAYS, partitions};
+use crate::db::pool::read;
+use crate::db::statements::statements;
+use crate::registry::entities;
+use crate::{Store, StoreError, boxed};
+
+statements! {
+    /// These are the tables that grow with every report or check.
+    OLDEST_ROWS = "SELECT 'tagent_data_string', MIN(utimestamp) FROM tagent_data_string WHERE utimestamp>=? \
+        UNION ALL SELECT 'tevent', MIN(utimestamp) FROM tevent WHERE utimestamp>=? \
+        UNION ALL SELECT 'treport_done', MIN(utimestamp) FROM treport_done \
+        UNION ALL SELECT 'trun_ledger', MIN(utimestamp) FROM trun_ledger \
+        UNION ALL SELECT 'tagent_access_hour', MIN(utimestamp) FROM tagent_access_hour \
+        UNION ALL SELECT 'tagent_log', MIN(utimestamp) FROM tagent_log";
+}
+
+/// The data that has been expired for the longest time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RetentionLag {
+    /// The seconds since it expired; 0 = there is no such data.
+    pub seconds: i64,
+    /// Its table.
+    pub table: String,
+}
+
+impl Store {
+    /// Finds the expired data that has waited longest for the purge.
+    #[boxed]
+    pub async fn retention_lag(&self, now: i64) -> Result<RetentionLag, StoreError> {
+        let cutoffs = self.retention_cutoffs(now).await?;
+        let [texts, events] =
+            [cutoffs.texts, cutoffs.events].map(|range| range.unwrap_or(i64::MAX..i64::MAX));
+        let (oldest, months): (Vec<(String, Option<i64>)>, _) =
+            read!(self, "measuring the retention lag", |c| {
+                let query = sqlx::query_as(OLDEST_ROWS).bind(texts.start).bind(events.start);
+                Ok((query.fetch_all(&mut *c).await?, partitions::list(c).await?))
+            })?;
+        let cutoff = |table: &str| match table {
+            "tagent_data_string" => texts.end,
+            "tevent" => events.end,
+            _ => {
+                let declared = entities().flat_map(|entity| entity.expiry).find(|expiry| expiry.0 == table);
+                cutoffs.clock.cutoff_days(declared.map_or(INTERNAL_RETENTION_DAYS, |expiry| expiry.2))
+            }
+        };
+        let rows = oldest
+            .into_iter()
+            .filter_map(|(table, time)| Some(RetentionLag { seconds: cutoff(&table) - time?, table }));
+        let month = cutoffs.numbers.and_then(|expired| {
+            let (_, end) = partitions::first_expired(&months, &expired)?;
+            Some(RetentionLag { seconds: expired.end - end, table: "tagent_data".to_owned() })
+        });
+        Ok(rows.chain(month).fold(RetentionLag::default(), Ord::max))
+    }
+}
