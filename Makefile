@@ -1,6 +1,6 @@
 .PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent \
   test-appliance test-boot test-iso test-faults test-identity test-mysql test-agent test-other release-check release-status \
-  bench bench-agent proof faults-db fuzz sim mutants check-advisories
+  bench bench-agent proof soak faults-db fuzz sim mutants check-advisories
 DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
 ARCH = amd64
@@ -40,6 +40,7 @@ help:
 	@echo "                   AGAINST=REV: alternate with that commit's binary and print the results relative to it"
 	@echo "                   ARGS=\"--against zabbix\": alternate with Debian's Zabbix server (20 min)"
 	@echo "make proof         measure failover, shard moves, stalls, adding a third node, reports, alerts and old samples (75 min; ARGS=--help)"
+	@echo "make soak          run three nodes with a fault every two minutes; check for losses, false problems and leaks (MINUTES=45, SEED=1)"
 	@echo "make faults-db     inject faults into the built-in database repeatedly and compare with targets (60 min; ARGS=--help)"
 	@echo "make sim           run the cluster simulator with 20,000 seeds (SEEDS=20000)"
 	@echo "make mutants       verify that the simulator catches each injected bug within 500 seeds (ONLY=name tests one)"
@@ -156,6 +157,8 @@ proof: setup-build
 	$(PROGRAM)
 	$(TOOL) proof
 	@TZ=UTC target/release/examples/proof $(ARGS)
+soak: setup build
+	@ELPIS_TEST_BINARIES=$(CURDIR)/target/release scripts/slow-tests soak
 faults-db: setup-build
 	$(PROGRAM)
 	$(TOOL) faults_db

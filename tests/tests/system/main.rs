@@ -37,6 +37,7 @@ mod remote_sessions;
 mod roles;
 mod sd_notify;
 mod self_monitoring;
+mod soak;
 mod software_agent;
 mod sql;
 mod stock_agent_config;

@@ -1,0 +1,99 @@
+//! `make soak`: three nodes use every background feature while a seeded fault strikes every two minutes.
+//!
+//! Retention is set in days, so the test backdates the rows that are older than [`RETAINED_S`], and runs the purge.
+
+mod faults;
+mod features;
+mod load;
+mod usage;
+
+use crate::support::dev::DevCluster;
+use elpis_monitor::self_monitoring::AGENT_NAME;
+use serde_json::Value;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+const ROUND: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(180);
+const RETAINED_S: u32 = 360;
+const BACKDATED: [&str; 5] = ["tagent_data_string", "tchange", "tevent", "treport_done", "trun_ledger"];
+/// The problems that the faults are meant to raise, and that outlast them.
+const EXPECTED_PROBLEMS: [&str; 2] = ["Unplanned restarts", "Database failovers"];
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+}
+
+/// Runs SQL on the primary, and returns the rows, with tabs between columns.
+fn sql(dev: &DevCluster, sql: &str) -> Vec<String> {
+    let password = std::fs::read_to_string(dev.env("ELPIS_DATABASE_PASSWORD_FILE")).unwrap();
+    let mut client = Command::new("mariadb");
+    client.args([
+        "--no-defaults",
+        "-S",
+        &dev.env("ELPIS_DATABASE_SOCKET"),
+        "-u",
+        &dev.env("ELPIS_DATABASE_USER"),
+    ]);
+    let output = client.args(["elpis", "-NBe", sql]).env("MYSQL_PWD", password.trim()).output().unwrap();
+    assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
+}
+
+/// Returns the status changes of the monitored objects, all of which are healthy throughout.
+fn false_problems(dev: &DevCluster) -> Vec<String> {
+    let changes = format!(
+        "SELECT FROM_UNIXTIME(e.utimestamp), a.name, e.event FROM tevent e JOIN tagent a USING (id_agent) \
+         WHERE a.name<>'{AGENT_NAME}' AND e.event_type REGEXP 'critical|warning|unknown'"
+    );
+    sql(dev, &changes)
+}
+
+fn apply_retention(dev: &DevCluster) {
+    let backdate = |table| {
+        format!(
+            "UPDATE {table} SET utimestamp=utimestamp-8*86400 WHERE utimestamp<UNIX_TIMESTAMP()-{RETAINED_S};"
+        )
+    };
+    sql(dev, &BACKDATED.map(backdate).concat());
+    dev.run(&["housekeeping", "run", "--force"]);
+}
+
+#[test]
+#[ignore = "45 minutes: make soak"]
+fn nothing_is_lost_or_grows_under_repeated_faults() {
+    let (seed, minutes) = (setting("SEED", 1), setting("MINUTES", 45));
+    let dev = DevCluster::managed(&[]);
+    let load = load::Load::start(&dev);
+    let counterparts = features::enable(&dev);
+    let (mut faults, mut usage, mut findings) =
+        (faults::Faults::new(seed), usage::Usage::default(), Vec::new());
+    let started = Instant::now();
+    while started.elapsed() < Duration::from_secs(minutes * 60) {
+        let round = Instant::now();
+        print!("{:>5} s: ", started.elapsed().as_secs());
+        faults.strike_and_recover(&dev);
+        counterparts.exercise(&dev);
+        let history = dev.try_run(&["run-history", "check", "--from", "5m", "--to", "0s", "--json"]).1;
+        let history: Value =
+            serde_json::Deserializer::from_str(&history).into_iter().next().unwrap().unwrap();
+        findings.extend(
+            (history["recorded_twice"] != 0).then(|| format!("checks were recorded twice: {history}")),
+        );
+        findings.extend(false_problems(&dev));
+        apply_retention(&dev);
+        std::thread::sleep(ROUND.saturating_sub(round.elapsed()));
+        usage.measure(&dev);
+    }
+    findings.extend(false_problems(&dev));
+    let problems = dev.json(&["problem", "list"]);
+    let problems = problems.as_array().unwrap().iter().map(Value::to_string);
+    findings.extend(problems.filter(|problem| !EXPECTED_PROBLEMS.iter().any(|name| problem.contains(name))));
+    findings.extend(load.stop_and_verify(&dev));
+    findings.extend(usage.growth());
+    counterparts.assert_used();
+    findings.sort();
+    findings.dedup();
+    assert!(findings.is_empty(), "seed {seed}:\n{}", findings.join("\n"));
+}
