@@ -25,6 +25,7 @@ mod create;
 mod credentials;
 mod data_keys;
 mod destination;
+mod follow_up;
 mod history;
 mod local_node;
 #[cfg(test)]

@@ -385,9 +385,13 @@ async fn restores_without_the_data_key_and_recovers_it() {
     let planted = PlantedSecrets::plant(&original).await;
     original.run(&["user", "add", "script"]).unwrap();
     original.run(&["token", "create", "ci", "--user", "script"]).unwrap();
+    original.run(&["agent", "token", "create"]).unwrap();
     let old_key = format!("{}.old", backups.key);
     let old_public = original.json(&["backup", "key", "--out", &old_key]).unwrap()["public"].clone();
     let mut server = original.connect_to_server("n1").await.unwrap();
+    let schedule =
+        "INSERT IGNORE INTO elpis.treport_schedule (name, enabled, cluster) VALUES ('Daily', 0, 'original')";
+    sqlx::raw_sql(schedule).execute(&mut server).await.unwrap();
     let save = "SELECT backup_wrapped_key, backup_recipient INTO @wrapped, @recipient FROM elpis.tdata_key";
     sqlx::raw_sql(save).execute(&mut server).await.unwrap();
     original.run(&["backup", "key", "--replace", "--out", &backups.key]).unwrap();
@@ -407,9 +411,14 @@ async fn restores_without_the_data_key_and_recovers_it() {
     let id = backup["id"].as_str().unwrap();
     let restore = ["backup", "restore", id, "--from", &backups.destination, "--yes", "--key", &backups.key];
     let output = new.run(&restore).unwrap();
-    for part in
-        ["backup restored", "API tokens restored: 1.", "elpis secret recover", old_public.as_str().unwrap()]
-    {
+    for part in [
+        "backup restored",
+        "API tokens restored: 1.",
+        "Enrollment tokens restored:",
+        "scheduled reports. If this cluster replaces",
+        "elpis secret recover",
+        old_public.as_str().unwrap(),
+    ] {
         assert!(output.contains(part), "{output}");
     }
     let remote = ["backup", "list", "--from", "s3://site/elpis"];

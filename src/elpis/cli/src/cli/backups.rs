@@ -142,7 +142,8 @@ pub(crate) enum Backup {
         #[arg(long)]
         yes: bool,
     },
-    /// Resume the heartbeat, which a restore pauses. Run it once this cluster replaces the one that was backed up
+    /// Resume what a restore pauses: the heartbeat, sync remotes, export, scheduled reports and discovery.
+    /// Run it once this cluster replaces the one that was backed up
     Resume {
         /// What to do with notifications that were queued in the backup; resent ones are marked as possible
         /// duplicates

@@ -117,12 +117,12 @@ pub struct RestoreOutcome {
     pub paused: PausedJobs,
     /// A notice with the remedy for each data key that could not be unwrapped.
     pub key_notices: Vec<String>,
-    /// Number of restored API tokens. Some may have been revoked since the backup.
-    pub api_tokens: u64,
+    /// Notices about the other paused activities, and about access that may have been revoked since the backup.
+    pub follow_up: Vec<String>,
 }
 
 /// Restores a backup alongside the node's database, verifies it, replays binary logs up to `target`, wraps
-/// the data keys for this cluster, and stages the result to replace the database.
+/// the data keys for this cluster, whose UUID is `cluster`, and stages the result to replace the database.
 ///
 /// # Errors
 /// If the backup cannot be decrypted or fails verification. Nothing is left behind in that case.
@@ -130,6 +130,7 @@ pub async fn restore(
     entry: &BackupEntry,
     secrets: &[SecretKey],
     node: &Path,
+    cluster: &str,
     current: &DatabaseSummary,
     target: RecoveryTarget,
 ) -> Result<RestoreOutcome, Error> {
@@ -148,7 +149,7 @@ pub async fn restore(
     let paused = pause_jobs(&mut conn, &entry.manifest.uuid).await?;
     let reached = entry.restore_time(target)?;
     let history = HistoryRestore::prepare(&mut conn, entry, reached, (secrets, &keys), node).await?;
-    let api_tokens = count_api_tokens(&mut conn).await?;
+    let follow_up = super::follow_up::notices(&mut conn, cluster).await?;
     scratch.stop().await?;
     let data = scratch.data_dir();
     // Continue with a sequence number above those of both the backup and the current database, so that no
@@ -161,18 +162,7 @@ pub async fn restore(
     let failed = |e| Error::File(format!("cannot write {}", staged.display()), e);
     std::fs::write(data.join(POSITION_FILE), position).map_err(failed)?;
     std::fs::rename(&data, &staged).map_err(failed)?;
-    Ok(RestoreOutcome { history, paused, key_notices: keys.recovery_notices(&stored_keys), api_tokens })
-}
-
-/// Counts the API tokens of a restored database. Backups of earlier releases have no such table.
-async fn count_api_tokens(conn: &mut MySqlConnection) -> Result<u64, Error> {
-    const HAS_TABLE: &str = "SELECT COUNT(*) AS value FROM information_schema.tables \
-        WHERE table_schema='elpis' AND table_name='tapi_token'";
-    if query_value(conn, HAS_TABLE).await? != "1" {
-        return Ok(0);
-    }
-    let count = query_value(conn, "SELECT COUNT(*) AS value FROM elpis.tapi_token").await?;
-    count.parse().map_err(|_| Error::Other(format!("the number of API tokens is not a number: {count:?}")))
+    Ok(RestoreOutcome { history, paused, key_notices: keys.recovery_notices(&stored_keys), follow_up })
 }
 
 /// Prepares a database restored from one cluster for use by another.

@@ -145,7 +145,8 @@ pub(super) async fn restore(
         output::print_line(&text);
     }
     ensure!(yes || recover::prompt_line("type yes to continue: ", "--yes")? == "yes", "nothing was changed");
-    let outcome = Box::pin(backup::restore(entry, &keys, data_dir, &existing, until)).await;
+    let uuid = status.uuid.as_deref().unwrap_or_default();
+    let outcome = Box::pin(backup::restore(entry, &keys, data_dir, uuid, &existing, until)).await;
     let mut outcome = outcome.map_err(|error| explain_key_error(&error, key))?;
     let description = match until {
         RecoveryTarget::Snapshot => {
@@ -184,13 +185,7 @@ pub(super) async fn restore(
         outcome.paused.archiving = false;
     }
     notices.extend(pause_notices(outcome.paused));
-    if outcome.api_tokens > 0 {
-        notices.push(format!(
-            "API tokens restored: {}. Any that were revoked after the backup work again; review them with \
-             `elpis token list`",
-            outcome.api_tokens
-        ));
-    }
+    notices.extend(outcome.follow_up);
     if let Some(error) = history_error {
         notices.iter().for_each(|notice| eprintln!("{notice}"));
         bail!(
