@@ -117,10 +117,10 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
                     }
                     Appliance::Rollback { force } => {
                         rollback::check_credentials(*force).await?;
-                        println!("{}", rollback::request()?);
+                        println!("{}", rollback::request(true)?);
                         install::follow_progress().await
                     }
-                    Appliance::TurnSlot => rollback::roll_back(),
+                    Appliance::TurnSlot => rollback::roll_back().await,
                     Appliance::WriteSlot => update::write_from_medium(),
                     Appliance::Obey { orders } => update_requests::execute_request(orders).await,
                     Appliance::Verdict => update::boot_check().await,

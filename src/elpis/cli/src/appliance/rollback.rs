@@ -5,14 +5,21 @@ mod credentials;
 use super::install::{is_busy, is_installed};
 use super::join;
 use super::update::{BootPartition, active_slot, version};
-use super::util::{ProgressReporter, run, tracked_operation};
+use super::util::{ProgressReporter, RUNTIME_DIR, run, tracked_operation};
 use anyhow::{Context, Result, ensure};
 use elpis_appliance::disk::partition_device;
 use elpis_appliance::install::{DiskOperation, Progress};
 use elpis_appliance::slots::{Slot, plan_rollback};
 use std::fs;
+use std::path::{Path, PathBuf};
 
 pub(super) const UNIT: &str = "elpis-previous.service";
+
+/// Returns the file that tells the unit whether it has to check the credentials. The screen cannot do that itself, because
+/// it may not mount the boot partition to find the other version.
+fn check_request_file() -> PathBuf {
+    Path::new(RUNTIME_DIR).join("rollback-check")
+}
 
 /// Fails if the other version could not use the stored credentials, unless `force` is set.
 pub(super) async fn check_credentials(force: bool) -> Result<()> {
@@ -20,6 +27,10 @@ pub(super) async fn check_credentials(force: bool) -> Result<()> {
     if !is_installed() || is_busy() {
         return Ok(());
     }
+    check_other_version(force).await
+}
+
+async fn check_other_version(force: bool) -> Result<()> {
     match other_version() {
         Ok(version) => credentials::check(&version, force).await,
         Err(error) => {
@@ -39,22 +50,28 @@ fn other_version() -> Result<String> {
     Ok(plan.version)
 }
 
-/// Starts the rollback unit at a user's request.
-pub(super) fn request() -> Result<String> {
+/// Starts the rollback unit at a user's request. `is_checked` = [`check_credentials`] has succeeded.
+pub(super) fn request(is_checked: bool) -> Result<String> {
     ensure!(
         is_installed(),
         "this machine is running from its boot medium: there is no version to roll back to"
     );
     ensure!(!is_busy(), "a disk operation is in progress: wait for it to finish");
+    let file = check_request_file();
+    fs::write(&file, if is_checked { "no" } else { "yes" })
+        .with_context(|| format!("cannot write {}", file.display()))?;
     join::systemctl(&["start", "--no-block", UNIT])?;
     Ok("checking the other version; if it is older than 0.3.0, run `elpis secret decrypt` before restarting"
         .to_owned())
 }
 
 /// Makes the version in the other slot the one that boots next.
-pub(super) fn roll_back() -> Result<()> {
+pub(super) async fn roll_back() -> Result<()> {
+    let is_checked = fs::read(check_request_file()).is_ok_and(|content| content == b"no");
+    let check = if is_checked { Ok(()) } else { check_other_version(false).await };
     let (disk, slot) = active_slot()?;
     tracked_operation(Progress::new(DiskOperation::Rollback, &disk), |reporter| {
+        check?;
         switch_slot(&disk, slot, reporter)
     })
 }

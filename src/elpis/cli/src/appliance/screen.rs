@@ -131,7 +131,7 @@ async fn execute(node: &ClusterClient, action: Action) -> Vec<String> {
         },
         Action::SetTimezone(line) => join::set_timezone(node, line.trim()).await.map(|message| vec![message]),
         Action::Update => update::request().map(|message| vec![message]),
-        Action::Rollback => rollback::request().map(|message| vec![message]),
+        Action::Rollback => rollback::request(false).map(|message| vec![message]),
         Action::Login(code) => super::login::open(&code).map(|()| vec!["logging in".to_owned()]),
         Action::ShowLog => super::util::recent_log().map(|lines| match lines.is_empty() {
             true => vec!["No errors or warnings since boot.".to_owned()],

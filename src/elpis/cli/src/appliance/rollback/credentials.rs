@@ -37,7 +37,7 @@ fn evaluate(version: &str, status: Result<EncryptionStatus>, force: bool) -> Res
     };
     let mut warnings = Vec::new();
     if status.enabled || status.unconverted > 0 {
-        ensure!(force, "{problem}; run `elpis secret decrypt` first, or add --force to roll back anyway");
+        ensure!(force, "{problem}; run `elpis secret decrypt` first, or `elpis appliance rollback --force`");
         warnings.push(format!("{problem}; run `elpis secret decrypt` before you restart"));
     }
     if status.credential_checks > 0 {
