@@ -126,6 +126,7 @@ pub async fn run(
             auth::providers::recheck_directories(&app),
             auth::providers::request_client_certificates(&app, tls_sender),
             auth::read_only::follow(&app),
+            http::security_headers::follow_hsts(&app, &db.store),
             join_all(features.iter().filter_map(|feature| Some(feature.task?(&app, &db.store)))),
         );
     });

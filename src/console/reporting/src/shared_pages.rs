@@ -13,7 +13,6 @@ use elpis_console_core::auth::share_links::{PATH_PREFIX, SharedContent, Visitor}
 use elpis_console_core::feature::Feature;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::routing::get;
-use elpis_console_core::http::serve::Peer;
 use elpis_console_core::ui::assets;
 use elpis_console_core::ui::layout::{html_document_with_head, html_response, theme};
 use elpis_console_core::ui::wall::{stale_after_s, stale_banner, without_links};
@@ -128,8 +127,7 @@ fn render_error(request: &Parts, error: &ApiError) -> Response {
 async fn respond(app: &Arc<App>, request: &Parts) -> Result<Response, ApiError> {
     let path = request.uri.path().strip_prefix(PATH_PREFIX).unwrap_or_default();
     let token = path.trim_end_matches('/');
-    let address = request.extensions.get::<Peer>().and_then(|peer| peer.0);
-    let visitor = Visitor::authorize(app, token, address).await?;
+    let visitor = Visitor::authorize(app, token, &request.extensions).await?;
     if request.uri.query().is_some_and(|query| query.starts_with(BACKGROUND_QUERY)) {
         let (media_type, image) = visitor.background().await?;
         return Ok(([(CONTENT_TYPE, media_type)], image).into_response());

@@ -45,6 +45,17 @@ impl ApiToken {
     }
 }
 
+/// A token that a client has presented.
+#[derive(Clone, Debug)]
+pub struct PresentedToken {
+    /// The token.
+    pub token: ApiToken,
+    /// What it currently allows.
+    pub access: Access,
+    /// When it stops working unless its owner signs in again; `None` = never.
+    pub suspended_from: Option<i64>,
+}
+
 /// The most that a token may do, whatever its owner may.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TokenLimit {

@@ -798,7 +798,7 @@ async fn a_token_for_another_user_stays_within_what_its_creator_could_grant() {
     let change = GrantChange::Grant(NamedGrant::global(Preset::Administrator));
     f.admin(&ChangeGrants { actor: administrator, user: "sasha".into(), change }).await;
     let sub = f.admin(&AddGroup { name: "sub".into(), values: values(&[("parent", "own")]) }).await.0;
-    let access = async |key: u8| f.store.api_token(&[key; 32]).await.unwrap().unwrap().1;
+    let access = async |key: u8| f.store.api_token(&[key; 32]).await.unwrap().unwrap().access;
     let limited = access(1).await;
     for permission in [Permission::View, Permission::Acknowledge] {
         assert_eq!(limited.scope(permission), Scope::of([f.own.group, sub]));

@@ -14,8 +14,13 @@ use maud::html;
 use std::sync::Arc;
 
 /// The heading before the first setting of each part of the form.
-const HEADINGS: [(&str, &str); 3] =
-    [("idle_timeout", "Sessions"), ("notice", "Sign-in page"), ("user_failures", "Lockout")];
+const HEADINGS: [(&str, &str); 5] = [
+    ("idle_timeout", "Sessions"),
+    ("notice", "Sign-in page"),
+    ("user_failures", "Lockout"),
+    ("sso_token_period", "API tokens"),
+    ("hsts_max_age", "HTTPS"),
+];
 
 async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
     let stored = view.caller.store(app)?.sign_in_settings().await?;

@@ -50,6 +50,7 @@ pub type TokenHash = [u8; 32];
 struct KnownToken {
     token: Arc<ApiToken>,
     access: Arc<Access>,
+    suspended_from: Option<i64>,
     /// When its lookup began, so that a slow lookup does not prolong a revoked token.
     read_at: Instant,
 }
@@ -168,7 +169,7 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
         Some(hash) => find(app, hash, &key, is_read).await?,
         None => None,
     };
-    let Some(KnownToken { token, access, .. }) = found else {
+    let Some(KnownToken { token, access, suspended_from, .. }) = found else {
         let reason = "the API token is not valid; it may be mistyped, revoked or from another cluster";
         return Err(reject(app, &key, &address, None, reason).await);
     };
@@ -176,6 +177,13 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
     let principal = Principal { name, auth_method: AUTH_METHOD, address, access, token: token_name };
     if token.is_expired(app.now()) {
         let reason = format!("the API token {} has expired; create a new one", token.name);
+        return Err(reject(app, &key, &principal.address, Some(&principal.label()), &reason).await);
+    }
+    if suspended_from.is_some_and(|from| from <= app.now()) {
+        let reason = format!(
+            "the API token {} is suspended, because {} has not signed in recently; sign in to the console to resume it",
+            token.name, token.user
+        );
         return Err(reject(app, &key, &principal.address, Some(&principal.label()), &reason).await);
     }
     app.api_tokens.note_use(&token, &principal.address, app.now());
@@ -199,8 +207,12 @@ async fn find(
     app.health.check_responsive()?;
     let read_at = Instant::now();
     let found = app.db.store()?.api_token(&hash).await?;
-    let found =
-        found.map(|(token, access)| KnownToken { token: Arc::new(token), access: Arc::new(access), read_at });
+    let found = found.map(|found| KnownToken {
+        token: Arc::new(found.token),
+        access: Arc::new(found.access),
+        suspended_from: found.suspended_from,
+        read_at,
+    });
     tokens.update_cache(hash, found.clone());
     Ok(found)
 }

@@ -6,8 +6,11 @@
 use super::api_tokens::{TokenHash, generate_with_prefix, hash};
 use super::sign_in::network;
 use crate::app::App;
+use crate::http::access_log::note_user;
 use crate::http::error::ApiError;
+use crate::http::serve::Peer;
 use crate::http::throttle::Throttle;
+use axum::http::Extensions;
 use elpis_store::share_links::{ShareLink, SharedObject};
 use elpis_store::{Scope, ScopedStore};
 use maud::Markup;
@@ -171,11 +174,8 @@ pub struct Visitor {
 }
 
 impl Visitor {
-    pub async fn authorize(
-        app: &Arc<App>,
-        token: &str,
-        address: Option<IpAddr>,
-    ) -> Result<Visitor, ApiError> {
+    pub async fn authorize(app: &Arc<App>, token: &str, request: &Extensions) -> Result<Visitor, ApiError> {
+        let address = request.get::<Peer>().and_then(|peer| peer.0);
         throttle(&app.share_links.requests, &address.map_or_else(String::new, network))?;
         if !token.starts_with(TOKEN_PREFIX) {
             return Err(invalid_link());
@@ -190,6 +190,7 @@ impl Visitor {
             }
             cached.0.clone().ok_or_else(invalid_link)?
         };
+        note_user(request, || format!("(share link {})", link.id));
         record_use(app, link.id, address);
         Ok(Visitor { app: app.clone(), hash, entry, link })
     }

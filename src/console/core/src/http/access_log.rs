@@ -1,12 +1,14 @@
-//! The access log: one line in the process log for each request on the TLS port, up to a maximum rate.
+//! The access log: one line in the process log for each request on the TLS port. Anonymous requests are logged up to
+//! a maximum rate.
 
 use super::serve::Peer;
 use super::throttle::Throttle;
 use crate::app::App;
-use crate::auth::{Principal, api_tokens, share_links};
+use crate::auth::{api_tokens, share_links};
 use crate::ui::ellipsize;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
+use axum::http::{Extensions, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use http_body_util::BodyExt;
@@ -32,7 +34,7 @@ const TOTAL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval of the line that counts the omitted ones.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Limits the rate of lines, so that they do not displace everything else from the journal.
+/// Limits the rate of anonymous lines, so that they do not displace everything else from the journal.
 pub(crate) struct AccessLogLimit {
     per_address: Throttle,
     total: Throttle,
@@ -97,9 +99,11 @@ impl Drop for Entry {
         let Entry { address, method, path, status, bytes, .. } = &*self;
         let user = self.user.0.get().map_or("-", String::as_str);
         let ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        // A client that the API's rate limit rejects gets no data, and could repeat that without bound.
+        let is_exempt = self.user.0.get().is_some() && *status != StatusCode::TOO_MANY_REQUESTS.as_u16();
         if *status < 400 && ROUTINE_PREFIXES.iter().any(|prefix| path.starts_with(prefix)) {
             tracing::debug!(target: "access", user, %address, %method, ?path, status, bytes, ms, "request");
-        } else if self.app.access_log_limit.admit(address, Instant::now()) {
+        } else if is_exempt || self.app.access_log_limit.admit(address, Instant::now()) {
             tracing::info!(target: "access", user, %address, %method, ?path, status, bytes, ms, "request");
         }
     }
@@ -150,13 +154,11 @@ pub(crate) async fn record(State(app): State<Arc<App>>, mut request: Request, ne
     })
 }
 
-/// Middleware that passes the authenticated user to [`record`]. It must run after authentication.
-pub(crate) async fn note_user(request: Request, next: Next) -> Response {
-    let extensions = request.extensions();
-    if let (Some(slot), Some(principal)) = (extensions.get::<UserSlot>(), extensions.get::<Principal>()) {
-        slot.0.get_or_init(|| principal.label());
+/// Notes who has sent the request with these extensions, as soon as that is proven.
+pub(crate) fn note_user(extensions: &Extensions, name: impl FnOnce() -> String) {
+    if let Some(slot) = extensions.get::<UserSlot>() {
+        slot.0.get_or_init(name);
     }
-    next.run(request).await
 }
 
 #[cfg(test)]

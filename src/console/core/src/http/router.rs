@@ -82,7 +82,6 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .route("/api/{*rest}", any(not_found))
         .fallback(page_not_found)
         .layer(middleware::from_fn_with_state(app.clone(), api_rate_limit::enforce))
-        .layer(middleware::from_fn(access_log::note_user))
         .layer(middleware::from_fn_with_state(app.clone(), sign_in::auth_middleware))
         .layer(middleware::from_fn_with_state(app.clone(), error_page::render_errors))
         .layer(middleware::from_fn(retry::retry_reads))

@@ -8,8 +8,12 @@ use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, STRICT_TRANSPORT_SECURITY};
 use axum::middleware::Next;
 use axum::response::Response;
+use elpis_store::Store;
+use elpis_tasks::Next as NextStep;
 use elpis_tls::custom_cert::CertInfo;
+use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// No external resources, no inline scripts or styles, no framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -17,9 +21,23 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
 /// The same, but with `data:` images.
 const POLICY_WITH_DATA_IMAGES: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
-/// Five minutes, which an operator can wait out: certificates are per node, and a failover may move the host name to a
-/// node with a self-signed or expired one. Subdomains are excluded, because they may belong to other systems.
-const HSTS_POLICY: &str = "max-age=300";
+
+/// The setting `hsts_max_age` in seconds. No policy is sent before it has been read, because the default would replace a
+/// longer one in the browser.
+#[derive(Default)]
+struct HstsMaxAge(Mutex<Option<u32>>);
+
+/// Follows the setting. While the database is unavailable, the last value applies.
+pub(crate) async fn follow_hsts(app: &App, store: &Store) {
+    let mut task = app.tasks.start("read the HSTS setting", Duration::from_secs(1));
+    loop {
+        let result = store.sign_in_settings().await.map(|settings| {
+            *app.state::<HstsMaxAge>().0.lock() = Some(settings.hsts_max_age_s);
+            NextStep::OnChange
+        });
+        task.finish_step(result).await;
+    }
+}
 
 /// A response extension for a page whose scripts create `data:` images.
 #[derive(Clone)]
@@ -51,8 +69,12 @@ pub(crate) async fn add(State(app): State<Arc<App>>, request: Request, next: Nex
     if !is_cacheable {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
-    if host.is_some_and(|host| allows_hsts(&app.cert_resolver.info().0, &host, app.now())) {
-        headers.insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(HSTS_POLICY));
+    // Subdomains are excluded, because they may belong to other systems.
+    if host.is_some_and(|host| allows_hsts(&app.cert_resolver.info().0, &host, app.now()))
+        && let Some(seconds) = *app.state::<HstsMaxAge>().0.lock()
+        && let Ok(policy) = HeaderValue::try_from(format!("max-age={seconds}"))
+    {
+        headers.insert(STRICT_TRANSPORT_SECURITY, policy);
     }
     response
 }

@@ -350,3 +350,34 @@ async fn only_a_signed_in_administrator_creates_an_emergency_login_code() {
     assert_eq!(administrator.send("POST", CODE, "", &[("x-csrf-token", &own_csrf)]).await.status, 200);
     assert_eq!(web.post("/cluster/emergency", &format!("csrf={csrf}&order=take-back")).await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn token_of_a_providers_user_can_require_a_recent_sign_in() {
+    let world = start().await;
+    add_user(&world, "kim", "admin").await;
+    let token = create_token(&world, json!({ "name": "ci", "user": "kim" })).await;
+    let provider =
+        "INSERT INTO tidentity_provider (name, type) VALUES ('corp', 'oidc'), ('directory', 'ldap')";
+    world.db.execute(provider).await.unwrap();
+    let grant = "INSERT INTO tuser_profile (id_user, registered, role, id_group) \
+        SELECT id_user, registered, 'administrator', 0 FROM tuser WHERE id_user='kim'";
+    world.db.execute(grant).await.unwrap();
+    let mut web = WebClient::open(&world).await;
+    for (period, provider, days, is_suspended) in [
+        ("0", "corp", 31, false),
+        ("30 d", "corp", 31, true),
+        ("30 d", "corp", 29, false),
+        ("30 d", "directory", 31, false),
+        ("30 d", "", 31, false),
+    ] {
+        administer(&world, "PATCH", "/api/v1/sign-in/settings", &json!({ "sso_token_period": period })).await;
+        let signed_in = world.now() - days * 86_400;
+        let user =
+            format!("UPDATE tuser SET provider='{provider}', last_connect={signed_in} WHERE id_user='kim'");
+        world.db.execute(&user).await.unwrap();
+        let group = json!({ "name": format!("{period} {provider} {days}") }).to_string();
+        let response = with_token(&mut web, &token, "POST", "/api/v1/groups", &group).await;
+        assert_eq!(response.status, if is_suspended { 401 } else { 201 }, "{group}: {}", response.text);
+        assert_eq!(response.text.contains("is suspended"), is_suspended);
+    }
+}

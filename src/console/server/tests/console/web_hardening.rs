@@ -1,6 +1,7 @@
 //! Security headers, the HTTP redirect, limits on requests, and the access log.
 
 use crate::api_tokens::{create_token, with_token};
+use crate::downtimes::ok;
 use crate::support::console_process::{ConsoleProcess, wait_until};
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
@@ -30,7 +31,15 @@ async fn hsts_needs_an_issued_certificate_and_its_host_name() {
     }
     let console = ConsoleProcess::start_with_authority(&world).await;
     let mut issued = console.web().await;
-    assert_eq!(issued.send("GET", "/sign-in", "", &named).await.header(HSTS), "max-age=300");
+    for (setting, policy) in
+        [(None, "max-age=300"), (Some("0"), "max-age=0"), (Some("365 d"), "max-age=31536000")]
+    {
+        if let Some(duration) = setting {
+            ok(&world, "PATCH", "sign-in/settings", json!({ "hsts_max_age": duration })).await;
+        }
+        wait_until(policy, async || issued.send("GET", "/sign-in", "", &named).await.header(HSTS) == policy)
+            .await;
+    }
     assert_eq!(issued.send("GET", "/sign-in", "", &[("host", "127.0.0.1")]).await.header(HSTS), "");
 }
 
@@ -173,13 +182,18 @@ async fn access_log_names_the_user_and_omits_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn access_log_counts_the_lines_that_it_omits() {
+async fn access_log_omits_and_counts_only_anonymous_requests() {
     let world = World::start().await;
     let console = ConsoleProcess::start(&world, &[]).await;
     let (mut web, started) = (console.web().await, std::time::Instant::now());
     for _ in 0..400 {
         web.get("/static/missing.css").await;
     }
+    let token = admin_token(&world, "ci").await;
+    for _ in 0..50 {
+        with_token(&mut web, &token, "GET", "/api/v1/groups", "").await;
+    }
+    assert_eq!(console.log().matches("/api/v1/groups").count(), 50);
     while !console.log().contains("too many requests to log each one omitted=") {
         assert!(started.elapsed().as_secs() < 90, "{}", console.log());
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;

@@ -1,6 +1,6 @@
 //! Reads API tokens.
 
-use super::{ApiToken, TokenActor, TokenLimit};
+use super::{ApiToken, PresentedToken, TokenActor, TokenLimit};
 use crate::db::columns::Reader;
 use crate::db::command::json_ids;
 use crate::db::pool::read;
@@ -29,6 +29,9 @@ statements! {
     TOKEN_BY_ID = select_tokens!("AND t.id=?");
     TOKENS_BY_ID = select_tokens!("AND JSON_CONTAINS(?, CAST(t.id AS CHAR))");
     TOKENS = select_tokens!("ORDER BY t.id_user, t.name");
+    /// The last sign-in of a user whose provider cannot be asked whether they have left.
+    LAST_SINGLE_SIGN_ON = "SELECT u.last_connect FROM tuser u \
+        JOIN tidentity_provider p ON p.name=u.provider COLLATE utf8mb4_unicode_520_ci WHERE u.id_user=? AND p.type<>'ldap'";
     TOKEN_GROUPS = "SELECT id_group, parent, name FROM tgroup";
 }
 
@@ -71,7 +74,7 @@ pub(super) async fn group_tree(c: &mut MySqlConnection) -> Result<Vec<(GroupId, 
     Ok(groups(c).await?.into_iter().map(|(id, parent, _)| (id, parent)).collect())
 }
 
-async fn find(c: &mut MySqlConnection, hash: &[u8; 32]) -> Result<Option<(ApiToken, Access)>, StoreError> {
+async fn find(c: &mut MySqlConnection, hash: &[u8; 32]) -> Result<Option<PresentedToken>, StoreError> {
     let row = sqlx::query(TOKEN_BY_HASH).bind(hash.as_slice()).fetch_optional(&mut *c).await;
     let Some(row) = or_default_before_migration(row)? else { return Ok(None) };
     let token = token(&row)?;
@@ -79,7 +82,16 @@ async fn find(c: &mut MySqlConnection, hash: &[u8; 32]) -> Result<Option<(ApiTok
     let refers_to_groups = token.limit.groups.is_some() || token.limit.creator_grants.is_some();
     let tree = if refers_to_groups { group_tree(c).await? } else { Vec::new() };
     let access = token.limit.apply(&owner, &tree);
-    Ok(Some((token, access)))
+    let suspended_from = suspension_time(c, &token.user).await?;
+    Ok(Some(PresentedToken { token, access, suspended_from }))
+}
+
+async fn suspension_time(c: &mut MySqlConnection, user: &str) -> Result<Option<i64>, sqlx::Error> {
+    let signed_in =
+        sqlx::query_scalar::<_, i64>(LAST_SINGLE_SIGN_ON).bind(user).fetch_optional(&mut *c).await;
+    let Some(signed_in) = or_default_before_migration(signed_in)? else { return Ok(None) };
+    let period_s = crate::admin::sign_in::read_settings(c).await?.sso_token_period_s;
+    Ok((period_s > 0).then(|| signed_in + i64::from(period_s)))
 }
 
 /// Returns those of these tokens that exist, each with the groups that its limit allows to view.
@@ -118,7 +130,7 @@ async fn list(
 impl Store {
     /// Returns the token with this hash, even if it has expired, and what it currently allows.
     #[boxed]
-    pub async fn api_token(&self, hash: &[u8; 32]) -> Result<Option<(ApiToken, Access)>, StoreError> {
+    pub async fn api_token(&self, hash: &[u8; 32]) -> Result<Option<PresentedToken>, StoreError> {
         read!(self, "reading an API token", |c| find(c, hash).await)
     }
 }

@@ -17,6 +17,7 @@ use sqlx::mysql::MySqlConnection;
 const DAY_S: u32 = 86_400;
 const MIN_TIMEOUT_S: u32 = 300;
 const MAX_LIFETIME_S: u32 = 30 * DAY_S;
+const TWO_YEARS_S: u32 = 730 * DAY_S;
 
 statements! {
     READ_SETTINGS = "SELECT value FROM tconfig WHERE token='sign_in_settings'";
@@ -50,6 +51,11 @@ pub struct SignInSettings {
     pub unknown_address_failures: u32,
     /// How long failures are counted and a lockout lasts, in seconds.
     pub lockout_duration_s: u32,
+    /// Seconds after a user's last sign-in for which their API tokens work, if their provider cannot be asked whether
+    /// they have left; 0 = no limit.
+    pub sso_token_period_s: u32,
+    /// How long browsers insist on a trusted certificate, in seconds.
+    pub hsts_max_age_s: u32,
 }
 
 impl Default for SignInSettings {
@@ -63,6 +69,9 @@ impl Default for SignInSettings {
             address_failures: 20,
             unknown_address_failures: 30,
             lockout_duration_s: 300,
+            sso_token_period_s: 0,
+            // An operator can wait this out if a failover moves the host name to a node without a trusted certificate.
+            hsts_max_age_s: 300,
         }
     }
 }
@@ -90,7 +99,7 @@ pub static SIGN_IN_SETTINGS: &[Setting<SignInSettings>] = &[
         help: "Sign out after this time without activity, such as 30 min; 0 = never. Live updates are not activity",
         field_type: FieldType::Duration,
         applies_to: |_| true,
-        get: |s| if s.idle_timeout_s == 0 { "0".to_owned() } else { format_duration(s.idle_timeout_s) },
+        get: |s| format_unless_zero(s.idle_timeout_s),
         set: |s, input| parse_idle_timeout(input).map(|seconds| s.idle_timeout_s = seconds),
     },
     Setting {
@@ -158,7 +167,36 @@ pub static SIGN_IN_SETTINGS: &[Setting<SignInSettings>] = &[
             parse_duration_in(input, Unit::Seconds, 60..=DAY_S).map(|seconds| s.lockout_duration_s = seconds)
         },
     },
+    Setting {
+        name: "sso_token_period",
+        label: "Validity after single sign-on",
+        help: "Suspend the API tokens of a provider's user this long after their last sign-in, such as 30 d; 0 = never. \
+            Does not apply to directories, which report who has left",
+        field_type: FieldType::Duration,
+        applies_to: |_| true,
+        get: |s| format_unless_zero(s.sso_token_period_s),
+        set: |s, input| {
+            parse_duration_in(input, Unit::Seconds, 0..=TWO_YEARS_S)
+                .map(|seconds| s.sso_token_period_s = seconds)
+        },
+    },
+    Setting {
+        name: "hsts_max_age",
+        label: "HSTS duration",
+        help: "How long browsers refuse an untrusted certificate after a visit, such as 365 d; 0 = off. Raise it only \
+            once every node has a trusted certificate",
+        field_type: FieldType::Duration,
+        applies_to: |_| true,
+        get: |s| format_unless_zero(s.hsts_max_age_s),
+        set: |s, input| {
+            parse_duration_in(input, Unit::Seconds, 0..=TWO_YEARS_S).map(|seconds| s.hsts_max_age_s = seconds)
+        },
+    },
 ];
+
+fn format_unless_zero(seconds: u32) -> String {
+    if seconds == 0 { "0".to_owned() } else { format_duration(seconds) }
+}
 
 fn parse_timeout(input: &str) -> Result<u32, String> {
     parse_duration_in(input, Unit::Seconds, MIN_TIMEOUT_S..=MAX_LIFETIME_S)
@@ -174,7 +212,7 @@ fn parse_names(input: &str) -> Result<Vec<String>, String> {
 }
 
 /// Reads the settings. A damaged value must not prevent everybody from signing in, so the defaults replace it.
-pub(super) async fn read(c: &mut MySqlConnection) -> Result<SignInSettings, sqlx::Error> {
+pub(crate) async fn read(c: &mut MySqlConnection) -> Result<SignInSettings, sqlx::Error> {
     let text: Option<String> = sqlx::query_scalar(READ_SETTINGS).fetch_optional(c).await?;
     Ok(serde_json::from_str(text.as_deref().unwrap_or("{}")).unwrap_or_else(|error| {
         tracing::error!(%error, "the sign-in settings are damaged; the defaults apply until you save them again");

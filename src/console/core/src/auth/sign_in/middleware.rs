@@ -7,6 +7,7 @@ use crate::app::App;
 use crate::auth::remote_sessions::{RELAY_PATH, SOCKET_PATH, TICKETS_PATH, audit_refusal};
 use crate::auth::sessions::{self, RequiredStep, SessionUser, constant_time_eq};
 use crate::auth::{Principal, api_tokens, password, share_links};
+use crate::http::access_log::note_user;
 use crate::http::error::ApiError;
 use crate::http::serve::Peer;
 use crate::ui::{ErrorPage, outage, url_encode};
@@ -50,6 +51,7 @@ async fn authenticate(app: &App, request: &mut Request) -> Result<(), Response> 
     if let Some(principal) =
         api_tokens::authenticate(app, request).await.map_err(|error| target.reject(error))?
     {
+        note_user(request.extensions(), || principal.label());
         request.extensions_mut().insert(principal);
         return Ok(());
     }
@@ -63,6 +65,9 @@ async fn authenticate(app: &App, request: &mut Request) -> Result<(), Response> 
             _ => target.redirect_or(error, "/sign-in"),
         });
     };
+    if !user.is_pending() {
+        note_user(request.extensions(), || user.name.clone());
+    }
     if let Some(rejection) = restrict(&user, &target) {
         return Err(rejection);
     }
