@@ -65,7 +65,7 @@ pub use admin::retention::purge::PurgeOutcome;
 pub use admin::retention::purge::manual::{MAX_COUNTED_ROWS, PurgeCount, PurgeSelection, RequestPurge};
 pub use admin::retention::{Retention, SetRetention, SetRetentionPolicy};
 pub use admin::secrets::report::{EncryptionSummary, WithEvent};
-pub use admin::servers::ServerRow;
+pub use admin::servers::{ServerRow, ServerType};
 pub use admin::settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, SetGeneral, split_node_names};
 pub use admin::storage::sample_counts::SampleCounts;
 pub use admin::storage::{DailyGrowth, GrowthModel, PartitionSize, SampleSizes};

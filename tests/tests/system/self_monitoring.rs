@@ -158,7 +158,9 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     assert_eq!(critical, [&name], "{problems}");
     let servers = dev.json(&["cluster", "servers"]);
     let is_as_expected = |server: &Value| (server["status"] == "down") == (server["node"] == victim);
-    assert!(rows(&servers).len() == 6 && rows(&servers).iter().all(is_as_expected), "{servers}");
+    // A trap server is listed only after its first statistics, which a database failover delays.
+    let services: Vec<_> = rows(&servers).iter().filter(|server| server["type"] != "trap-server").collect();
+    assert!(services.len() == 6 && services.into_iter().all(is_as_expected), "{servers}");
 
     dev.run(&["dev", "start", &victim]);
     wait_until_healthy(&dev);

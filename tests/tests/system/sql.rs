@@ -57,8 +57,9 @@ const EXPECTED: &[(&str, &str)] = &[
     ),
     (
         "SELECT c.name, n.name, x.delay, t.name FROM talert_compound c JOIN talert_compound_actions x ON x.id_alert_compound=c.id \
-         JOIN talert_actions n ON n.id=x.id_alert_action JOIN talert_commands t ON t.id=n.id_alert_command WHERE n.name='Hook'",
-        "Both,Hook,300,auto",
+         JOIN talert_actions n ON n.id=x.id_alert_action JOIN talert_commands t ON t.id=n.id_alert_command WHERE n.name='Hook' \
+         AND t.name<>'auto'",
+        "Both,Hook,300,json",
     ),
     (
         "SELECT id_user, p.name, id_group FROM tuser_profile JOIN tprofile p USING (id_profile) ORDER BY 1",
@@ -84,6 +85,7 @@ const EXPECTED: &[(&str, &str)] = &[
         "SELECT data FROM tagent_data_inc JOIN tagent_module USING (id_agent_module) WHERE name='Bytes'",
         "1000",
     ),
+    ("SELECT name FROM tserver WHERE server_type=2 AND status=1 AND name='n1'", "n1"),
     ("SELECT subnet FROM trecon_task", "127.0.0.1/32"),
     ("SELECT host LIKE '127.0.0.1:%', paused FROM tserver_export", "1,1"),
     ("SELECT description FROM tsession WHERE operation='plugin add'", "plugin queue added"),
@@ -248,7 +250,7 @@ fn check_port(dev: &DevCluster, program: &Path) {
     };
     client.expect_error(no_tls, "SELECT 1", "requires TLS");
     client.expect_error(&[], "SELECT * FROM elpis.tuser", "denied");
-    client.expect_error(&[], "SET max_statement_time=0, max_execution_time=0", "only the time zone");
+    client.expect_error(&[], "SET lock_wait_timeout=99", "only the time zone");
     client.expect_error(&[], "SET time_zone='Nowhere/City'", "incorrect time zone");
     client.expect_error(
         &[],

@@ -24,6 +24,6 @@ operations! {
         "Show whether this node can confirm that monitoring works, and if not, why")
         .response::<Health>();
     SERVERS = op!("cluster servers", GET "/api/v1/servers", ViewSystem, api::servers, NO_PARAMS,
-        "List the data server and network server of each node, with status, queue and lag")
+        "List the data, network and trap server of each node, with status, queue and lag")
         .response::<Vec<Server>>();
 }

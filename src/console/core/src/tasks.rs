@@ -6,6 +6,7 @@ mod agent_files;
 mod audit_secrets;
 mod audit_sync;
 mod certificates;
+mod channel_types;
 mod drill_runs;
 mod encryption;
 mod future_times;
@@ -32,6 +33,7 @@ pub(crate) async fn run(app: &App, db: &SystemDb, config: &ConsoleConfig) {
         audit_secrets::run(app, db),
         audit_sync::run(app, db),
         certificates::back_up(app, db, shared_dir),
+        channel_types::run(app, db),
         drill_runs::run(app, &db.store),
         Box::pin(encryption::run(app, db)),
         future_times::run(app, db),

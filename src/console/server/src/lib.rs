@@ -21,6 +21,7 @@ pub mod operations;
 
 pub use elpis_console_admin::update::download::{Download, DownloadOutcome, download};
 pub use elpis_console_core::compat::{command_name, released_request};
+pub use elpis_console_core::http::csv::{BYTE_ORDER_MARK, escape_formulas};
 pub use elpis_console_core::options::ConsoleConfig;
 pub use elpis_console_core::process::ConsoleError;
 

@@ -35,13 +35,13 @@ pub struct Health {
     pub reason: Option<String>,
 }
 
-/// A data server or network server.
+/// A data, network or trap server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Server {
     /// Node name.
     pub node: String,
-    /// `data-server` or `network-server`.
+    /// `data-server`, `network-server` or `trap-server`.
     #[serde(rename = "type")]
     pub server_type: String,
     /// `up`, `stopped`, `down` or `unknown`.
@@ -58,7 +58,7 @@ pub struct Server {
     pub keepalive: i64,
     /// Maximum number of concurrent tasks.
     pub threads: u32,
-    /// Number of reports or check results that are not stored yet.
+    /// Number of reports, check results or traps that are not stored yet.
     pub queued: u32,
     /// Seconds by which the oldest queued item is overdue.
     pub lag_s: u32,

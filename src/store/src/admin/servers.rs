@@ -5,7 +5,7 @@ use crate::db::bulk::{Binder, Bulk, truncate};
 use crate::db::pool::read;
 use crate::db::schema_state::is_schema_outdated;
 use crate::db::statements::statements;
-use crate::{ServerKind, Store, StoreError, boxed};
+use crate::{Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
 
 /// A server that is not running has no start time and sends no keepalive, so its row retains the last ones.
@@ -27,13 +27,13 @@ const UPSERT_STATE: Bulk = Bulk {
 };
 
 statements! {
-    SERVER_IDS = "SELECT id_server, name, server_type FROM tserver WHERE server_type IN (0, 1)";
-    DELETE_SERVERS = "DELETE FROM tserver WHERE server_type IN (0, 1) AND NOT JSON_CONTAINS(?, JSON_QUOTE(name))";
+    SERVER_IDS = "SELECT id_server, name, server_type FROM tserver WHERE server_type IN (0, 1, 2)";
+    DELETE_SERVERS = "DELETE FROM tserver WHERE server_type IN (0, 1, 2) AND NOT JSON_CONTAINS(?, JSON_QUOTE(name))";
     DELETE_SERVER_STATES = "DELETE FROM tserver_state WHERE NOT JSON_CONTAINS(?, JSON_QUOTE(name))";
 }
 /// The statements that the console uses.
 pub(crate) const SERVERS: &str = "SELECT name, server_type, ip_address, status, laststart, keepalive, version, threads, \
-    queued_modules FROM tserver WHERE server_type IN (0, 1) ORDER BY name, server_type";
+    queued_modules FROM tserver WHERE server_type IN (0, 1, 2) ORDER BY name, server_type";
 pub(crate) const SERVER_STATES: &str = "SELECT name, server_type, master, lag_s FROM tserver_state";
 
 #[cfg(feature = "testdb")]
@@ -41,13 +41,24 @@ pub(crate) fn sql_texts() -> Vec<String> {
     vec![UPSERT.sql(2), UPSERT_STATE.sql(2)]
 }
 
-/// A node's data server or network server.
+/// The type of a server, with its number in `tserver`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerType {
+    /// A data server.
+    Data = 0,
+    /// A network server.
+    Network = 1,
+    /// A trap server.
+    Trap = 2,
+}
+
+/// One of a node's servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerRow {
     /// The name of the node.
     pub name: String,
-    /// The type of server, stored as 0 (data) or 1 (network).
-    pub kind: ServerKind,
+    /// The type of server.
+    pub kind: ServerType,
     /// The IP address or host name of the node.
     pub address: String,
     /// The status: 1 = up, 0 = drained or disabled, -1 = down.
@@ -60,7 +71,7 @@ pub struct ServerRow {
     pub version: String,
     /// The maximum number of concurrent tasks.
     pub threads: u32,
-    /// The number of reports or check results that are not stored yet.
+    /// The number of reports, check results or traps that are not stored yet.
     pub queued: u32,
     /// Seconds by which the oldest queued item is overdue.
     pub lag_s: u32,
@@ -70,7 +81,7 @@ pub struct ServerRow {
 
 impl ServerRow {
     fn server_type(&self) -> u8 {
-        self.kind.number() - 1
+        self.kind as u8
     }
 }
 
@@ -118,7 +129,7 @@ async fn write(c: &mut MySqlConnection, servers: &[ServerRow]) -> Result<(), sql
 }
 
 impl Store {
-    /// Returns all data servers and network servers, sorted by node.
+    /// Returns all servers, sorted by node.
     #[boxed]
     pub async fn servers(&self) -> Result<Vec<ServerRow>, StoreError> {
         type StateColumns = (String, u8, u8, u32);
@@ -133,7 +144,11 @@ impl Store {
         let row = |(name, kind, address, status, started, keepalive, version, threads, queued): Columns| {
             let state = states.iter().find(|state| state.0 == name && state.1 == kind);
             ServerRow {
-                kind: if kind == 0 { ServerKind::Data } else { ServerKind::Network },
+                kind: match kind {
+                    0 => ServerType::Data,
+                    1 => ServerType::Network,
+                    _ => ServerType::Trap,
+                },
                 is_master: state.is_some_and(|state| state.2 != 0),
                 lag_s: state.map_or(0, |state| state.3),
                 name,

@@ -6,6 +6,7 @@
 pub(crate) mod access;
 mod install;
 mod query;
+mod session;
 mod statement;
 mod template_items;
 mod views;
@@ -16,6 +17,7 @@ pub use access::{
 };
 pub use install::install;
 pub use query::{SqlColumn, SqlError, SqlRequest, SqlResult, replica_problem, run};
+pub use session::{Assignment, SessionSettings};
 pub use statement::{MAX_STATEMENT_BYTES, Query, Statement, classify, mask_strings, split_statements};
 pub use views::{View, views};
 

@@ -5,6 +5,7 @@
 mod aggregates;
 pub(crate) mod cascade;
 pub(crate) mod channel_access;
+mod channel_types;
 pub(crate) mod channels;
 pub(crate) mod compound;
 pub(crate) mod create_only;
@@ -42,7 +43,7 @@ pub(crate) const ENTITY: Entity = Entity {
         Console: compound::commands::STATEMENTS, delivery::STATEMENTS, rules::commands::STATEMENTS,
             channels::STATEMENTS, rules::STATEMENTS, compound::STATEMENTS, rules::BUMP_REVISION,
             outbox::CHANNELS, outbox::CHANNEL_LIMITS, cascade::STATEMENTS, scope_coverage::STATEMENTS,
-            state::for_operators(), compound::commands::INSERT_ELEMENTS;
+            state::for_operators(), compound::commands::INSERT_ELEMENTS, channel_types::STATEMENTS;
     },
     cascade: Some(|c, change| Box::pin(cascade(c, change))),
     ..Entity::EMPTY

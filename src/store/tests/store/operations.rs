@@ -209,7 +209,7 @@ async fn each_server_has_one_row_that_tracks_its_status() {
     let (db, store, _) = setup().await;
     let row = ServerRow {
         name: "n1".into(),
-        kind: ServerKind::Network,
+        kind: ServerType::Trap,
         address: "127.0.0.1".into(),
         status: 1,
         started: NOW,
@@ -232,7 +232,7 @@ async fn each_server_has_one_row_that_tracks_its_status() {
     let down = [ServerRow { status: -1, started: 0, keepalive: 0, ..row.clone() }];
     store.record_self_monitoring(&w, &state, None, &down).await.unwrap();
     assert_eq!(store.servers().await.unwrap(), [ServerRow { status: -1, ..row }]);
-    assert_eq!(db.rows("SELECT id_server, server_type, status FROM tserver").await.unwrap(), ["1|1|-1"]);
+    assert_eq!(db.rows("SELECT id_server, server_type, status FROM tserver").await.unwrap(), ["1|2|-1"]);
     // An external database that has not been migrated yet.
     db.undo_migration("DROP TABLE tserver_state").await.unwrap();
     store.record_self_monitoring(&w, &state, None, &down).await.unwrap();

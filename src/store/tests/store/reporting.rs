@@ -60,6 +60,14 @@ async fn installs_and_repairs_the_views_once_the_admin_account_may() {
     let accounts = "SELECT COUNT(*) FROM mysql.user WHERE user='views-1-report'";
     assert_eq!(db.rows(accounts).await.unwrap(), ["1"]);
 
+    // The account of an earlier release gets the privilege that it lacks.
+    let earlier = "UPDATE mysql.db SET Show_view_priv='N' WHERE user='views-1-report'; FLUSH PRIVILEGES; \
+        UPDATE tconfig SET value=JSON_REMOVE(value, '$.privileges') WHERE token='reporting_schema'";
+    db.execute(earlier).await.unwrap();
+    install(&admin, &[], &consoles).await.unwrap();
+    let granted = "SELECT COUNT(*) FROM mysql.db WHERE user='views-1-report' AND Show_view_priv='Y'";
+    assert_eq!(db.rows(granted).await.unwrap(), ["1"]);
+
     // Only what is missing or outdated is replaced.
     let damage = format!(
         "DROP VIEW {schema}.tlink; ALTER VIEW {schema}.tnews AS SELECT 1 AS old; ALTER VIEW {schema}.tgraph AS SELECT 1 AS kept; \

@@ -1,4 +1,4 @@
-//! The data servers and network servers of all nodes, with their queues.
+//! The data, network and trap servers of all nodes, with their queues.
 
 use super::service::{server_status, server_type};
 use axum::extract::State;
@@ -27,7 +27,7 @@ pub(crate) async fn show(
     }
     let body = html! {
         div.head {
-            h1 { "Servers" } span.sub { "load of each data server and network server" }
+            h1 { "Servers" } span.sub { "load of each data, network and trap server" }
             div.tools.end {
                 @if has_servers { a.button href={"/agents/" (url_encode(AGENT_NAME))} { "Self-monitoring" } }
                 a.button href="/cluster" { "Cluster" }
@@ -67,7 +67,7 @@ fn columns(view: &View) -> Vec<Column<'_, ServerRow>> {
         Column::new("type", "Type", |server: &ServerRow| server_type(server).to_owned()),
         Column::new("queued", "Queued", move |server: &ServerRow| if_up(server, server.queued.to_string())).numeric(),
         Column::new("lag", "Lag (s)", move |server: &ServerRow| if_up(server, server.lag_s.to_string())).numeric(),
-        Column::new("threads", "Threads", move |server: &ServerRow| if_up(server, server.threads.to_string())).numeric().hide_on_phone(),
+        Column::new("threads", "Max. tasks", move |server: &ServerRow| if_up(server, server.threads.to_string())).numeric().hide_on_phone(),
         Column::new("started", "Started", move |server: &ServerRow| if_up(server, view.format_time(server.started, "%Y-%m-%d %H:%M"))).hide_on_phone(),
         Column::new("version", "Version", |server: &ServerRow| server.version.clone()).hide_on_phone(),
     ]

@@ -1,11 +1,12 @@
 //! Logic for health checks and the servers of all nodes that the API and the pages share.
 
-use elpis_store::{ServerKind, ServerRow};
+use elpis_store::{ServerRow, ServerType};
 
 pub(crate) fn server_type(server: &ServerRow) -> &'static str {
     match server.kind {
-        ServerKind::Data => "data-server",
-        ServerKind::Network => "network-server",
+        ServerType::Data => "data-server",
+        ServerType::Network => "network-server",
+        ServerType::Trap => "trap-server",
     }
 }
 

@@ -153,6 +153,7 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
 
 fn column_definition(column: &SqlColumn) -> Vec<u8> {
     const UNSIGNED_FLAG: u8 = 32;
+    const BINARY_FLAG: u8 = 128;
     const VAR_STRING: u8 = 253;
     /// The number of decimals that means "not fixed".
     const ANY_DECIMALS: u8 = 31;
@@ -166,23 +167,16 @@ fn column_definition(column: &SqlColumn) -> Vec<u8> {
         "DATE" => (10, 10, 0),
         "TIME" => (11, 10, 0),
         "DATETIME" | "TIMESTAMP" => (12, 19, 0),
-        // The driver also calls text binary if it has a binary collation, as most names do.
         _ => (VAR_STRING, 0xffff * 4, 0),
     };
     let mut out = Vec::new();
-    for text in ["def", "", "", "", &column.name, &column.name] {
+    for text in ["def", "", &column.table, "", &column.name, &column.name] {
         put_text(&mut out, text.as_bytes());
     }
-    out.extend([12, if type_code == VAR_STRING { UTF8MB4 } else { BINARY }, 0]);
+    out.extend([12, if type_code == VAR_STRING && !column.is_binary { UTF8MB4 } else { BINARY }, 0]);
     out.extend(length.to_le_bytes());
-    out.extend([
-        type_code,
-        if column.sql_type.ends_with("UNSIGNED") { UNSIGNED_FLAG } else { 0 },
-        0,
-        decimals,
-        0,
-        0,
-    ]);
+    let unsigned = if column.sql_type.ends_with("UNSIGNED") { UNSIGNED_FLAG } else { 0 };
+    out.extend([type_code, if column.is_binary { BINARY_FLAG } else { unsigned }, 0, decimals, 0, 0]);
     out
 }
 

@@ -6,7 +6,9 @@ use elpis_console_core::auth::sql::{database_endpoint, run_query};
 use elpis_console_core::auth::{Caller, secrets};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::Secret;
-use elpis_store::sql::{self, SQL_USER, SetSqlPassword, SqlError, Statement, classify, mask_strings};
+use elpis_store::sql::{
+    self, SQL_USER, SessionSettings, SetSqlPassword, SqlError, Statement, classify, mask_strings,
+};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -39,8 +41,9 @@ pub(super) async fn query(caller: &Caller, app: &App, statement: &str) -> Result
     };
     let access = caller.store(app)?.sql_access().await?;
     caller.audit_local_change(app, &audited_text(statement)).await?;
-    let (result, _permit) =
-        run_query(app, &access, (query, None), MAX_RESULT_BYTES).await.map_err(|error| match error {
+    let (result, _permit) = run_query(app, &access, (query, SessionSettings::default()), MAX_RESULT_BYTES)
+        .await
+        .map_err(|error| match error {
             SqlError::Rejected { message, .. } => ApiError::bad_request(message),
             SqlError::Unavailable(_) => ApiError::unavailable(error.to_string()),
         })?;

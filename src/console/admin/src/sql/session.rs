@@ -7,8 +7,8 @@ use elpis_console_core::auth::security_log::{self, SecurityEvent};
 use elpis_console_core::auth::sql::{database_endpoint, run_query};
 use elpis_console_core::http::throttle::Throttle;
 use elpis_store::sql::{
-    AuthMethod, MAX_STATEMENT_BYTES, PasswordVerifier, Query, SQL_USER, SqlAccess, SqlError, Statement,
-    classify, schema_name,
+    Assignment, AuthMethod, MAX_STATEMENT_BYTES, PasswordVerifier, Query, SQL_USER, SessionSettings,
+    SqlAccess, SqlError, Statement, classify, schema_name,
 };
 use std::io::{Error, Result};
 use std::net::SocketAddr;
@@ -204,14 +204,14 @@ async fn disconnected(stream: &mut (impl AsyncBufRead + Unpin)) {
 }
 
 async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<()> {
-    let mut time_zone = None;
+    let mut session = SessionSettings::default();
     loop {
         let message = timeout(IDLE_TIMEOUT, connection.read()).await??;
         let statement = match message.split_first() {
             None | Some((&COM_QUIT, _)) => return Ok(()),
             Some((&COM_PING, _)) => Ok(Statement::Ignored),
             Some((&COM_RESET_CONNECTION, _)) => {
-                time_zone = None;
+                session = SessionSettings::default();
                 Ok(Statement::Ignored)
             }
             Some((&COM_INIT_DB, name)) => Ok(Statement::Use(String::from_utf8_lossy(name).into_owned())),
@@ -227,7 +227,7 @@ async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<
             Ok(Statement::Query(query)) => {
                 let access = shared.access.borrow().clone();
                 let run =
-                    Box::pin(run_query(&shared.app, &access, (query, time_zone.clone()), MAX_RESULT_BYTES));
+                    Box::pin(run_query(&shared.app, &access, (query, session.clone()), MAX_RESULT_BYTES));
                 // Some drivers cancel a statement by disconnecting. This removes it from the queue.
                 let outcome = tokio::select! {
                     biased;
@@ -248,12 +248,16 @@ async fn serve_commands(shared: &Shared, connection: &mut Connection) -> Result<
             Ok(Statement::Use(name)) => {
                 check_schema(&shared.app, name.as_bytes()).map_err(SqlError::rejected)
             }
-            Ok(Statement::SetTimeZone(zone)) => {
+            Ok(Statement::Set(assignments)) => {
+                let (changed, mut outcome) = (session.with(&assignments), Ok(()));
                 // Only the database knows which zones it accepts.
-                let access = shared.access.borrow().clone();
-                let probe = (Query::probe(), Some(zone.clone()));
-                let outcome = Box::pin(run_query(&shared.app, &access, probe, MAX_RESULT_BYTES)).await;
-                outcome.map(|_| time_zone = Some(zone))
+                if assignments.iter().any(|one| matches!(one, Assignment::TimeZone(_))) {
+                    let access = shared.access.borrow().clone();
+                    let probe = (Query::probe(), changed.clone());
+                    outcome =
+                        Box::pin(run_query(&shared.app, &access, probe, MAX_RESULT_BYTES)).await.map(drop);
+                }
+                outcome.map(|()| session = changed)
             }
             Ok(Statement::Ignored) => Ok(()),
             Err(why) => Err(SqlError::rejected(why)),

@@ -4,7 +4,7 @@ use super::db::endpoint;
 use crate::app::App;
 use crate::http::error::ApiError;
 use elpis_store::Endpoint;
-use elpis_store::sql::{self, Query, SqlAccess, SqlError, SqlRequest, SqlResult};
+use elpis_store::sql::{self, Query, SessionSettings, SqlAccess, SqlError, SqlRequest, SqlResult};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub fn database_endpoint(app: &App) -> Option<Endpoint> {
 pub async fn run_query(
     app: &App,
     access: &SqlAccess,
-    (query, time_zone): (Query, Option<String>),
+    (query, session): (Query, SessionSettings),
     max_bytes: usize,
 ) -> Result<(SqlResult, OwnedSemaphorePermit), SqlError> {
     let endpoint = database_endpoint(app)
@@ -59,14 +59,8 @@ pub async fn run_query(
             "this node is already running {MAX_STATEMENTS} statements; try again later"
         )));
     };
-    let request = SqlRequest {
-        endpoint,
-        settings: access.settings.clone(),
-        query,
-        time_zone,
-        max_bytes,
-        now: app.now(),
-    };
+    let request =
+        SqlRequest { endpoint, settings: access.settings.clone(), query, session, max_bytes, now: app.now() };
     // The statement continues in the database when its client leaves, so it must keep its permit.
     let task = tokio::spawn(async move { Ok((Box::pin(sql::run(request)).await?, permit)) });
     match (task.await.map_err(|error| SqlError::Unavailable(error.to_string()))?, &access.schema_problem) {

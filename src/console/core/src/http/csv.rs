@@ -15,25 +15,27 @@ pub fn response(file_name: &str, content: &str) -> Response {
     (headers, format!("{BYTE_ORDER_MARK}{content}")).into_response()
 }
 
-/// Quotes a text and puts an apostrophe before anything that a spreadsheet would run as a formula.
+/// Quotes a text, and escapes its formulas.
+pub fn cell(text: &str) -> String {
+    format!("\"{}\"", escape_formulas(text).replace('"', "\"\""))
+}
+
+/// Puts an apostrophe before anything that a spreadsheet would run as a formula.
 ///
 /// A spreadsheet that expects semicolons or tabs as separators ignores the quotes, so a cell can also begin after one of
 /// those or after a line break.
-pub fn cell(text: &str) -> String {
-    let mut cell = String::from('"');
+pub fn escape_formulas(text: &str) -> String {
+    let mut cell = String::new();
     let mut may_begin_cell = true;
     for c in text.chars() {
         if may_begin_cell && matches!(c, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
             cell.push('\'');
         }
-        if c == '"' {
-            cell.push('"');
-        }
         cell.push(c);
         may_begin_cell =
             matches!(c, ';' | '\t' | '\r' | '\n') || (may_begin_cell && (c.is_whitespace() || c == '"'));
     }
-    cell + "\""
+    cell
 }
 
 #[cfg(test)]

@@ -182,7 +182,7 @@ pub(crate) enum Cluster {
     /// Shows what would be lost first, and fails while a quorum is reachable. See
     /// docs/how-to/recover-quorum.md.
     Recover(Recover),
-    /// List the data server and network server of each node, with status, queue and lag
+    /// List the data, network and trap server of each node, with status, queue and lag
     Servers,
     /// Show nodes, leases, shards and failovers. Works without the database
     Status {

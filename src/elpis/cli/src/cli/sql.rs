@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 pub(crate) struct SqlOptions {
     /// The statements to run. Without them, they are read from standard input, each ending with a semicolon
     pub(crate) statement: Option<String>,
-    /// Output format; --json selects json
+    /// Output format; spreadsheet is CSV with formulas escaped, and --json selects json
     #[arg(long, value_enum, default_value_t = SqlFormat::Table)]
     pub(crate) format: SqlFormat,
 }
@@ -17,6 +17,7 @@ pub(crate) struct SqlOptions {
 pub(crate) enum SqlFormat {
     Table,
     Csv,
+    Spreadsheet,
     Json,
 }
 

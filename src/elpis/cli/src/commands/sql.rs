@@ -9,6 +9,7 @@ use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Context, Result, ensure};
 use elpis_api::sql::{SqlAccess, SqlColumn, SqlPassword, SqlQueryRequest, SqlQueryResponse};
+use elpis_console::{BYTE_ORDER_MARK, escape_formulas};
 use elpis_monitor::format::count_of;
 use elpis_node_api::Method;
 use elpis_store::sql::{MAX_STATEMENT_BYTES, split_statements};
@@ -30,6 +31,9 @@ pub(super) async fn session(
         eprintln!(
             "Read-only SQL. End each statement with a semicolon. SHOW TABLES; lists the views, and exit leaves."
         );
+    }
+    if format == SqlFormat::Spreadsheet && !std::io::stdout().is_terminal() {
+        output::print_data(&BYTE_ORDER_MARK.to_string());
     }
     loop {
         let line = match options.statement {
@@ -71,14 +75,31 @@ fn read_line(prompt: Option<&str>) -> Result<Option<String>> {
 
 async fn run_statement(cluster: &ClusterClient, statement: &str, format: SqlFormat) -> Result<()> {
     let request = json!(SqlQueryRequest { statement: statement.to_owned() });
-    let result: SqlQueryResponse =
+    let mut result: SqlQueryResponse =
         parse(&cluster.call_api(Method::POST, "/api/v1/sql/query", Some(&request)).await?)?;
     match format {
         SqlFormat::Table => output::print(&to_table(result)),
-        SqlFormat::Csv => output::print_data(&to_csv(&result)),
+        SqlFormat::Csv => {
+            output::print_data(&to_csv(&result));
+            if text_cells(&mut result).any(|text| escape_formulas(text) != *text) {
+                output::print_error(
+                    "warning: a spreadsheet would run some of these values as formulas; use --format spreadsheet for one",
+                );
+            }
+        }
+        SqlFormat::Spreadsheet => {
+            text_cells(&mut result).for_each(|text| *text = escape_formulas(text));
+            output::print_data(&to_csv(&result));
+        }
         SqlFormat::Json => output::print_json(&to_json(result)?),
     }
     Ok(())
+}
+
+/// Returns the headings and values that are not numbers. A negative number is no formula, even in a column of text.
+fn text_cells(result: &mut SqlQueryResponse) -> impl Iterator<Item = &mut String> {
+    let headings = result.columns.iter_mut().map(|column| &mut column.name);
+    headings.chain(result.rows.iter_mut().flatten().flatten()).filter(|text| text.parse::<Number>().is_err())
 }
 
 fn to_table(result: SqlQueryResponse) -> String {

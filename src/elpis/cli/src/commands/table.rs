@@ -33,6 +33,7 @@ fn column_heading(field: &str) -> String {
     let name = match field {
         "criticity" => "severity",
         "kind" => "type",
+        "threads" => "max_tasks",
         "limit" => "threshold",
         "means" => "source",
         "refused" => "rejected",

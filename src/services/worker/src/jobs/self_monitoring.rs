@@ -145,7 +145,8 @@ impl SelfMonitoring {
         policies::measure(&mut report, &run.store.policy_health().await?);
         identity_providers::measure(&mut report, &run.store.provider_states().await?);
         report_schedules::measure(&mut report, &run.store.report_schedule_health(run.cluster(), now).await?);
-        trap_servers::measure(&mut report, &status, run.link.welcome().node, &run.store.trap_nodes().await?);
+        let trap_nodes = run.store.trap_nodes().await?;
+        trap_servers::measure(&mut report, &status, run.link.welcome().node, &trap_nodes);
         if run.store.remote_settings().await?.is_enabled {
             let gateways = run.store.remote_gateways().await?;
             remote_gateways::measure(&mut report, &status, run.link.welcome().node, &gateways);
@@ -170,7 +171,7 @@ impl SelfMonitoring {
             None => None,
         };
         let next = SelfMonitoringState { started_at: state.started_at, stored_at, timers, job_errors };
-        let servers = servers::rows(&status, now);
+        let servers = servers::rows(&status, &trap_nodes, now);
         run.store.record_self_monitoring(&run.writer, &next, outage.as_ref(), &servers).await?;
         *state = next;
         recording.mark_minute(run, &status, stored_at).await?;

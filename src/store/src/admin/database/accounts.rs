@@ -7,7 +7,7 @@ mod error;
 mod reporting;
 
 pub use error::DbAccountError;
-pub(crate) use reporting::{provision_reporting_accounts, reporting_login};
+pub(crate) use reporting::{REPORTING_PRIVILEGES, provision_reporting_accounts, reporting_login};
 
 use crate::db::error::number;
 use crate::db::grants::DbRole;

@@ -2,7 +2,7 @@
 
 use super::access::{SETTINGS_TOKEN, SqlSettings};
 use super::{COLLATION, fingerprint, schema_name, template_items, views};
-use crate::admin::database::accounts::provision_reporting_accounts;
+use crate::admin::database::accounts::{REPORTING_PRIVILEGES, provision_reporting_accounts};
 use crate::{DbAccount, DbRole, Endpoint, StoreError, boxed};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -36,6 +36,8 @@ pub(super) struct Status {
     templates: String,
     /// The console accounts that have a reporting account.
     accounts: BTreeSet<String>,
+    /// The privileges of those reporting accounts.
+    privileges: String,
     /// Why the last attempt failed; empty = it succeeded.
     pub(super) error: String,
 }
@@ -112,6 +114,10 @@ async fn update(
 ) -> Result<(), StoreError> {
     let schema = schema_name(admin)?;
     let definer: String = sqlx::query_scalar("SELECT CURRENT_USER()").fetch_one(&mut *c).await?;
+    if status.privileges != REPORTING_PRIVILEGES {
+        status.accounts.clear();
+        REPORTING_PRIVILEGES.clone_into(&mut status.privileges);
+    }
     let lacks_account = |account: &&DbAccount| !status.accounts.contains(&account.user);
     let consoles = created.iter().chain(existing.iter().filter(lacks_account));
     let consoles: Vec<&DbAccount> = consoles.filter(|account| account.role == DbRole::Console).collect();

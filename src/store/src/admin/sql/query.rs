@@ -1,13 +1,14 @@
 //! Runs a user's statement on a connection of its own, on a replica if a current one is available.
 
-use super::{COLLATION, Query, SqlSettings, schema_name};
+use super::{COLLATION, Query, SessionSettings, SqlSettings, schema_name};
 use crate::admin::database::accounts::reporting_login;
 use crate::{Endpoint, StoreError, boxed};
 use elpis_monitor::check::definition::parse_host_port;
 use futures_util::TryStreamExt;
 use sqlx::mysql::{MySqlColumn, MySqlConnectOptions, MySqlConnection, MySqlDatabaseError};
 use sqlx::{
-    AssertSqlSafe, Column, ConnectOptions, Connection, Executor, Row, SqlSafeStr, Statement, TypeInfo,
+    AssertSqlSafe, Column, ConnectOptions, Connection, Executor, MySql, Row, SqlSafeStr, Statement, Type,
+    TypeInfo,
 };
 use std::ops::Range;
 use std::time::Duration;
@@ -34,8 +35,8 @@ pub struct SqlRequest {
     pub settings: SqlSettings,
     /// The statement.
     pub query: Query,
-    /// The value of a [`Statement::SetTimeZone`](super::Statement::SetTimeZone); `None` = UTC.
-    pub time_zone: Option<String>,
+    /// What the client has set for its connection.
+    pub session: SessionSettings,
     /// The maximum size of the result.
     pub max_bytes: usize,
     /// The cluster time.
@@ -49,11 +50,32 @@ pub struct SqlColumn {
     pub name: String,
     /// Its SQL type without a length, such as `BIGINT UNSIGNED`.
     pub sql_type: String,
+    /// The name that the statement uses for the column's table; empty for an expression.
+    pub table: String,
+    /// Whether the values are bytes rather than text.
+    pub is_binary: bool,
 }
 
 impl SqlColumn {
     fn of(column: &MySqlColumn) -> SqlColumn {
-        SqlColumn { name: column.name().to_owned(), sql_type: column.type_info().name().to_owned() }
+        let (origin, info) = (column.origin(), column.type_info());
+        let table = origin.table_column().and_then(|origin| origin.table.rsplit('.').next());
+        // The type's name does not tell: text with a binary collation, as most names have, is called binary too.
+        let is_bytes = <[u8] as Type<MySql>>::compatible(info) && !<str as Type<MySql>>::compatible(info);
+        SqlColumn {
+            table: table.unwrap_or_default().to_owned(),
+            is_binary: is_bytes || ["BIT", "GEOMETRY"].contains(&info.name()),
+            ..SqlColumn::new(column.name(), info.name())
+        }
+    }
+
+    fn new(name: &str, sql_type: &str) -> SqlColumn {
+        SqlColumn {
+            name: name.to_owned(),
+            sql_type: sql_type.to_owned(),
+            table: String::new(),
+            is_binary: false,
+        }
     }
 
     /// Returns whether the column's values are numbers.
@@ -179,6 +201,10 @@ pub async fn replica_problem(endpoint: &Endpoint, settings: &SqlSettings, now: i
 /// If the database is unavailable, or the statement fails or exceeds a limit.
 #[boxed]
 pub async fn run(request: SqlRequest) -> Result<SqlResult, SqlError> {
+    let mut request = SqlRequest { session: request.session.with(&request.query.assignments), ..request };
+    // A client can only shorten the time limit.
+    let chosen_s = request.session.time_limit_s.unwrap_or(u32::MAX);
+    request.settings.time_limit_s = request.settings.time_limit_s.min(chosen_s);
     let primary =
         primary_options(&request.endpoint).map_err(|error| SqlError::Unavailable(error.to_string()))?;
     if let Some(replica) = replica_options(&primary, &request.settings) {
@@ -222,21 +248,24 @@ async fn run_on(
 
 /// Applies the limits, and the SQL mode for which the statement was checked. Returns the connection's ID.
 async fn configure(c: &mut MySqlConnection, request: &SqlRequest) -> Result<u64, sqlx::Error> {
-    let (seconds, zone) = (request.settings.time_limit_s, request.time_zone.as_deref().unwrap_or("+00:00"));
+    let (seconds, zone) =
+        (request.settings.time_limit_s, request.session.time_zone.as_deref().unwrap_or("+00:00"));
+    let rows = request.session.row_limit.unwrap_or(u64::MAX);
     let set = format!(
         "SET SESSION sql_mode='NO_ENGINE_SUBSTITUTION', time_zone='{zone}', lock_wait_timeout=5, group_concat_max_len=1048576, \
+         sql_select_limit={rows}, \
          /*M! max_statement_time={seconds}, max_session_mem_used=268435456, tmp_disk_table_size=1073741824 */ \
          /*!80000 max_execution_time={seconds}000 */; \
          SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY"
     );
     c.execute(AssertSqlSafe(set)).await?;
-    sqlx::query_scalar("SELECT CAST(CONNECTION_ID() AS UNSIGNED)").fetch_one(c).await
+    sqlx::query_scalar("SELECT CAST(CONNECTION_ID() AS UNSIGNED) LIMIT 1").fetch_one(c).await
 }
 
 /// Reads the whole result at once, so that a slow client holds no lock in the database.
 async fn fetch(c: &mut MySqlConnection, request: &SqlRequest) -> Result<SqlResult, SqlError> {
     let failed = |error: sqlx::Error| SqlError::of(&error, &request.settings);
-    let sql = || AssertSqlSafe(request.query.0.clone());
+    let sql = || AssertSqlSafe(request.query.text.clone());
     let mut result = SqlResult::default();
     let mut rows = (&mut *c).fetch(sql());
     while let Some(row) = rows.try_next().await.map_err(failed)? {
@@ -262,6 +291,19 @@ async fn fetch(c: &mut MySqlConnection, request: &SqlRequest) -> Result<SqlResul
         && let Ok(prepared) = c.prepare(sql().into_sql_str()).await
     {
         result.columns = prepared.columns().iter().map(SqlColumn::of).collect();
+    }
+    if result.columns.is_empty() && request.query.shows_warnings() {
+        let columns = [("Level", "VARCHAR"), ("Code", "INT UNSIGNED"), ("Message", "VARCHAR")];
+        result.columns = columns.map(|(name, sql_type)| SqlColumn::new(name, sql_type)).into();
+    }
+    // The driver reports a column's original table, which is not always the alias by which clients look it up.
+    let qualifiers = request.query.qualifiers();
+    if qualifiers.len() == result.columns.len() {
+        for (column, qualifier) in result.columns.iter_mut().zip(qualifiers) {
+            if let Some(qualifier) = qualifier {
+                qualifier.clone_into(&mut column.table);
+            }
+        }
     }
     Ok(result)
 }

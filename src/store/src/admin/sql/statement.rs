@@ -3,12 +3,13 @@
 //! The account's privileges prevent writing. These rules add what privileges cannot: no statement may take a lock, or
 //! change the session that holds its limits. Strings and comments are recognised as the server does in the fixed SQL mode.
 
+use super::Assignment;
+
 /// Maximum size of a statement.
 pub const MAX_STATEMENT_BYTES: usize = 64 * 1024;
 
-/// What clients set when they connect. Except for `SQL_SELECT_LIMIT`, which the manual lists as a limitation, none of it
-/// affects a result that is read in one statement and sent as UTF-8.
-const IGNORED_SETTINGS: [&str; 18] = [
+/// What clients set when they connect. None of it affects a result that is read in one statement and sent as UTF-8.
+const IGNORED_SETTINGS: [&str; 17] = [
     "AUTOCOMMIT",
     "CHARACTER",
     "CHARACTER_SET_CLIENT",
@@ -21,7 +22,6 @@ const IGNORED_SETTINGS: [&str; 18] = [
     "SESSION_TRACK_SYSTEM_VARIABLES",
     "SQL_AUTO_IS_NULL",
     "SQL_MODE",
-    "SQL_SELECT_LIMIT",
     "TRANSACTION",
     "TRANSACTION_ISOLATION",
     "TRANSACTION_READ_ONLY",
@@ -31,12 +31,45 @@ const IGNORED_SETTINGS: [&str; 18] = [
 
 /// A statement that only reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Query(pub(super) String);
+pub struct Query {
+    pub(super) text: String,
+    /// The assignments of a `SET STATEMENT … FOR` prefix, which is not part of the text.
+    pub(super) assignments: Vec<Assignment>,
+}
 
 impl Query {
+    fn new(text: &str) -> Query {
+        Query { text: text.to_owned(), assignments: Vec::new() }
+    }
+
     /// Returns a query that reads no table, for testing the settings of a session.
     pub fn probe() -> Query {
-        Query("SELECT 1".to_owned())
+        Query::new("SELECT 1")
+    }
+
+    /// Returns whether this is `SHOW WARNINGS` or `SHOW ERRORS`.
+    pub(super) fn shows_warnings(&self) -> bool {
+        matches!(&tokens(&self.text)[..], [show, what, ..]
+            if show.keyword() == "SHOW" && ["WARNINGS", "ERRORS"].contains(&what.keyword().as_str()))
+    }
+
+    /// Returns the `m` of each item in the select list that has the form `m.name`, and `None` for the other items.
+    pub(super) fn qualifiers(&self) -> Vec<Option<&str>> {
+        let tokens = tokens(&self.text);
+        let is_boundary = |token: &Token<'_>| ["SELECT", "FROM"].contains(&token.keyword().as_str());
+        let list = split_outside_parentheses(&tokens, is_boundary).get(1).copied().unwrap_or_default();
+        let is_distinct = list.first().is_some_and(|first| first.keyword() == "DISTINCT");
+        let items = split_outside_parentheses(&list[usize::from(is_distinct)..], is_comma);
+        let is_name = |token: &Token<'_>| matches!(token, Token::Word(_) | Token::Quoted(_));
+        let qualifiers = items.into_iter().map(|item| match item {
+            [Token::Word(table) | Token::Quoted(table), Token::Symbol(b'.'), rest @ ..]
+                if rest.iter().all(is_name) && table.parse::<u64>().is_err() =>
+            {
+                Some(*table)
+            }
+            _ => None,
+        });
+        qualifiers.collect()
     }
 }
 
@@ -47,8 +80,8 @@ pub enum Statement {
     Query(Query),
     /// `USE`, with the schema's name.
     Use(String),
-    /// `SET time_zone`, with a value that needs no escaping.
-    SetTimeZone(String),
+    /// `SET`, with those of its assignments that have an effect.
+    Set(Vec<Assignment>),
     /// A transaction statement or a client's setting, which is confirmed and has no effect.
     Ignored,
 }
@@ -111,6 +144,26 @@ fn tokenize(text: &str) -> Vec<(Token<'_>, usize)> {
     tokens
 }
 
+fn tokens(text: &str) -> Vec<Token<'_>> {
+    tokenize(text).into_iter().map(|(token, _)| token).collect()
+}
+
+fn is_comma(token: &Token<'_>) -> bool {
+    *token == Token::Symbol(b',')
+}
+
+fn split_outside_parentheses<'a, 'b>(
+    tokens: &'a [Token<'b>],
+    is_separator: impl Fn(&Token<'_>) -> bool,
+) -> Vec<&'a [Token<'b>]> {
+    let mut depth = 0_i32;
+    let parts = tokens.split(|token| {
+        depth += i32::from(*token == Token::Symbol(b'(')) - i32::from(*token == Token::Symbol(b')'));
+        depth == 0 && is_separator(token)
+    });
+    parts.collect()
+}
+
 /// Splits a script into the statements that end with a semicolon, and the rest, which is empty unless it begins a statement.
 pub fn split_statements(script: &str) -> (Vec<&str>, &str) {
     let (mut statements, mut start, mut has_content) = (Vec::new(), 0, false);
@@ -159,21 +212,36 @@ pub fn classify(text: &str) -> Result<Statement, String> {
         (statements, rest) if statements.is_empty() => rest.trim(),
         _ => return Err("send one statement at a time".to_owned()),
     };
-    let tokens: Vec<Token<'_>> = tokenize(text).into_iter().map(|(token, _)| token).collect();
+    let (tokens, ends): (Vec<Token<'_>>, Vec<usize>) = tokenize(text).into_iter().unzip();
     if tokens.contains(&Token::Unterminated) {
         return Err("a quote or a comment is not closed".to_owned());
     }
     if tokens.contains(&Token::Directive) {
         return Err("executable comments and optimizer hints are not allowed; remove them".to_owned());
     }
+    let has_prefix = tokens.iter().take(2).map(Token::keyword).eq(["SET", "STATEMENT"]);
+    let Some(at) = tokens.iter().position(|token| has_prefix && token.keyword() == "FOR") else {
+        return classify_tokens(text, &tokens);
+    };
+    let assignments = parse_assignments(&tokens[2..at])?;
+    Ok(match classify_tokens(text[ends[at]..].trim_ascii_start(), &tokens[at + 1..])? {
+        Statement::Query(query) => Statement::Query(Query { assignments, ..query }),
+        other => other,
+    })
+}
+
+fn classify_tokens(text: &str, tokens: &[Token<'_>]) -> Result<Statement, String> {
     let first =
         tokens.iter().find(|token| **token != Token::Symbol(b'(')).map(Token::keyword).unwrap_or_default();
     match (first.as_str(), tokens.get(1..).unwrap_or_default()) {
         ("SELECT" | "WITH" | "SHOW" | "DESCRIBE" | "DESC", _) => {
-            check_query(&tokens).map(|()| Statement::Query(Query(text.to_owned())))
+            check_query(tokens).map(|()| Statement::Query(Query::new(text)))
         }
         ("USE", [Token::Word(name) | Token::Quoted(name)]) => Ok(Statement::Use((*name).to_owned())),
-        ("SET", assignments) => classify_set(assignments),
+        ("SET", assignments) => {
+            let assignments = parse_assignments(assignments)?;
+            Ok(if assignments.is_empty() { Statement::Ignored } else { Statement::Set(assignments) })
+        }
         ("BEGIN" | "COMMIT" | "ROLLBACK", [] | [_]) => Ok(Statement::Ignored),
         ("START", [what, ..]) if what.keyword() == "TRANSACTION" => Ok(Statement::Ignored),
         _ => Err("unknown or unsupported statement; use one of the read-only statements SELECT, WITH, SHOW and DESCRIBE"
@@ -205,31 +273,54 @@ fn check_query(tokens: &[Token<'_>]) -> Result<(), String> {
     Ok(())
 }
 
-fn classify_set(tokens: &[Token<'_>]) -> Result<Statement, String> {
-    let mut depth = 0_i32;
-    let is_separator = |token: &Token<'_>| {
-        depth += i32::from(*token == Token::Symbol(b'(')) - i32::from(*token == Token::Symbol(b')'));
-        depth == 0 && *token == Token::Symbol(b',')
-    };
-    let mut statement = Statement::Ignored;
-    for assignment in tokens.split(is_separator) {
+/// Returns the assignments that have an effect.
+fn parse_assignments(tokens: &[Token<'_>]) -> Result<Vec<Assignment>, String> {
+    let mut assignments = Vec::new();
+    for assignment in split_outside_parentheses(tokens, is_comma) {
         let mut words = assignment.iter().map(Token::keyword);
         let name = words.find(|word| !["", "SESSION", "LOCAL"].contains(&word.as_str())).unwrap_or_default();
+        let value = assignment.splitn(2, |token| *token == Token::Symbol(b'=')).nth(1).unwrap_or_default();
         let needs_no_escaping =
             |zone: &str| zone.chars().all(|c| c.is_ascii_alphanumeric() || "+-:/_".contains(c));
-        match (name.as_str(), assignment) {
-            ("TIME_ZONE", [.., Token::Symbol(b'='), Token::Quoted(zone)]) if needs_no_escaping(zone) => {
-                statement = Statement::SetTimeZone((*zone).to_owned());
+        let time_limit = |units_per_second: u64| {
+            let seconds = parse_limit(value)?.map(|limit| limit.div_ceil(units_per_second));
+            let seconds = seconds.and_then(|seconds| u32::try_from(seconds).ok());
+            Ok::<_, String>(Assignment::TimeLimit(seconds.filter(|seconds| *seconds > 0)))
+        };
+        assignments.push(match (name.as_str(), value) {
+            ("TIME_ZONE", [Token::Quoted(zone)]) if needs_no_escaping(zone) => {
+                // A database without time zone tables knows no names.
+                let is_utc = ["UTC", "Etc/UTC", "GMT"].iter().any(|name| name.eq_ignore_ascii_case(zone));
+                Assignment::TimeZone(if is_utc { "+00:00" } else { zone }.to_owned())
             }
+            ("SQL_SELECT_LIMIT", _) => Assignment::RowLimit(parse_limit(value)?),
+            ("MAX_STATEMENT_TIME", _) => time_limit(1)?,
+            ("MAX_EXECUTION_TIME", _) => time_limit(1000)?,
             // The further characteristics of `SET TRANSACTION`.
-            ("READ" | "ISOLATION", _) => {}
-            (name, _) if IGNORED_SETTINGS.contains(&name) => {}
+            ("READ" | "ISOLATION", _) => continue,
+            (name, _) if IGNORED_SETTINGS.contains(&name) => continue,
             _ => {
-                return Err("only the time zone can be set, as in SET time_zone='+02:00'".to_owned());
+                return Err("only the time zone, sql_select_limit and max_statement_time can be set, as in \
+                    SET time_zone='+02:00'"
+                    .to_owned());
             }
-        }
+        });
     }
-    Ok(statement)
+    Ok(assignments)
+}
+
+/// Parses a number and rounds it up; `None` = `DEFAULT`.
+fn parse_limit(value: &[Token<'_>]) -> Result<Option<u64>, String> {
+    let number = |digits: &str| digits.parse::<u64>().ok();
+    let limit = match value {
+        [word] if word.keyword() == "DEFAULT" => return Ok(None),
+        [Token::Word(whole)] => number(whole),
+        [Token::Word(whole), Token::Symbol(b'.'), Token::Word(fraction)] => {
+            number(whole).zip(number(fraction)).map(|(whole, fraction)| whole.saturating_add(fraction.min(1)))
+        }
+        _ => None,
+    };
+    limit.map(Some).ok_or_else(|| "a limit must be a number or DEFAULT".to_owned())
 }
 
 #[cfg(test)]
@@ -244,9 +335,9 @@ mod tests {
             "/* client */ WITH a AS (SELECT 1) SELECT * FROM a # ; lock in share mode",
             "SHOW TABLES",
         ] {
-            assert_eq!(classify(query), Ok(Statement::Query(Query(query.to_owned()))));
+            assert_eq!(classify(query), Ok(Statement::Query(Query::new(query))));
         }
-        assert_eq!(classify(" DESC tagent ; -- done"), Ok(Statement::Query(Query("DESC tagent".to_owned()))));
+        assert_eq!(classify(" DESC tagent ; -- done"), Ok(Statement::Query(Query::new("DESC tagent"))));
         for ignored in [
             "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci",
             "set sql_mode=CONCAT(@@sql_mode, ',STRICT_TRANS_TABLES'), @@session.autocommit=0",
@@ -258,7 +349,7 @@ mod tests {
         }
         assert_eq!(
             classify("SET autocommit=1, time_zone = '+02:00'"),
-            Ok(Statement::SetTimeZone("+02:00".to_owned()))
+            Ok(Statement::Set(vec![Assignment::TimeZone("+02:00".to_owned())]))
         );
         assert_eq!(classify("use `a`"), Ok(Statement::Use("a".to_owned())));
     }
@@ -280,9 +371,14 @@ mod tests {
             ("SELECT 1 INTO OUTFILE 'a'", "INTO"),
             ("SELECT /*+ MAX_EXECUTION_TIME(0) */ 1", "hints"),
             ("SELECT 1 /*M! FOR UPDATE */", "executable"),
-            ("SET max_statement_time=0", "time zone"),
-            ("SET NAMES utf8, @@max_execution_time=0", "time zone"),
-            ("SET STATEMENT max_statement_time=0 FOR SELECT 1", "time zone"),
+            ("SET NAMES utf8, @@max_session_mem_used=0", "time zone"),
+            ("SET GLOBAL max_statement_time=1", "time zone"),
+            ("SET sql_select_limit=(SELECT 1)", "a number"),
+            ("SET STATEMENT lock_wait_timeout=99 FOR SELECT 1", "time zone"),
+            ("SET STATEMENT sql_select_limit=1 FOR DELETE FROM tagent", "read-only"),
+            ("SET STATEMENT sql_select_limit=1 FOR SELECT 1 FOR UPDATE", "locks"),
+            ("SET STATEMENT sql_select_limit=1 FOR SET STATEMENT a=1 FOR SELECT 1", "time zone"),
+            ("SET STATEMENT sql_select_limit=1 FOR", "read-only"),
             ("SET time_zone='a\\'b'", "time zone"),
             ("SELECT 'é\\", "not closed"),
             ("; -- nothing", "empty"),
@@ -294,6 +390,27 @@ mod tests {
                 classify(statement)
             );
         }
+    }
+
+    #[test]
+    fn separates_a_drivers_limits_from_its_query() {
+        let assignments = vec![Assignment::TimeLimit(Some(1)), Assignment::RowLimit(Some(2))];
+        assert_eq!(
+            classify("SET STATEMENT max_statement_time=0.5, SQL_SELECT_LIMIT=2 FOR SELECT 1"),
+            Ok(Statement::Query(Query { assignments, ..Query::probe() }))
+        );
+        assert_eq!(
+            classify("set @@SQL_SELECT_LIMIT=DEFAULT, max_execution_time=0"),
+            Ok(Statement::Set(vec![Assignment::RowLimit(None), Assignment::TimeLimit(None)]))
+        );
+    }
+
+    #[test]
+    fn finds_the_tables_of_plain_columns() {
+        let query = Query::new(
+            "WITH m AS (SELECT x.a FROM x) SELECT DISTINCT m.a, `n`.b AS c, IF(1, m.a, 2), 1.5 FROM m, n",
+        );
+        assert_eq!(query.qualifiers(), [Some("m"), Some("n"), None, None]);
     }
 
     #[test]

@@ -22,6 +22,11 @@ SELECT r.id AS id_alert_template, c.id_alert_action, c.delay, c.fires_min, c.fir
 FROM talert_templates r, JSON_TABLE(r.tells, '$[*]' COLUMNS (id_alert_action BIGINT PATH '$.way',
   delay BIGINT PATH '$.after_s', fires_min BIGINT PATH '$.from', fires_max BIGINT PATH '$.to')) c
 
+-- channel_type: Supporting view: the type of each notification channel, as in `talert_commands`.
+SELECT c.id AS id_alert_action,
+  COALESCE((SELECT NULLIF(d.value, '') FROM tdelivery d WHERE d.token=CONCAT('type:', c.id)), c.service) AS name
+FROM talert_actions c
+
 -- taddress_agent: The addresses of each agent: its main address, and those from reports and operators.
 SELECT CAST(CONV(LEFT(SHA2(ip, 256), 12), 16, 10) AS UNSIGNED) AS id_a, id_agent, ip
 FROM (SELECT id_agent, address COLLATE utf8mb4_unicode_520_ci AS ip FROM tagent WHERE address<>''
@@ -60,10 +65,12 @@ SELECT id_agent_status, id_agent_module, data, timestamp, status, id_agent, last
   running_by, last_execution_try, status_changes, last_status, last_status_change
 FROM tagent_status
 
--- tagent_module: Modules, without deleted ones. `tcp_send`, `tcp_rcv`, `snmp_community`, `plugin_user`, `plugin_pass` and `plugin_parameter` are always NULL, because they may hold secrets. So is `id_export`, because export targets select modules by pattern.
+-- tagent_module: Modules, without deleted ones. `module_group` is the name of the module group, from which `id_module_group` is derived. `tcp_send`, `tcp_rcv`, `snmp_community`, `plugin_user`, `plugin_pass` and `plugin_parameter` are always NULL, because they may hold secrets. So is `id_export`, because export targets select modules by pattern.
 SELECT m.id_agent_module, m.id_agent, m.id_type_module, m.description, m.name, m.max, m.min, m.module_interval, m.tcp_port,
   CAST(NULL AS CHAR) AS tcp_send, CAST(NULL AS CHAR) AS tcp_rcv, CAST(NULL AS CHAR) AS snmp_community,
-  IF(m.snmp_oid LIKE '% %', NULL, m.snmp_oid) AS snmp_oid, m.ip_target, m.id_module_group, m.flag,
+  IF(m.snmp_oid LIKE '% %', NULL, m.snmp_oid) AS snmp_oid, m.ip_target,
+  COALESCE(NULLIF(CRC32(SUBSTRING(REGEXP_SUBSTR(m.extended_info, '(?m-i)^module_group: .*'), 15)), 0), m.id_module_group) AS id_module_group,
+  m.flag,
   CASE WHEN m.prediction_module>0 THEN 5 WHEN m.id_module<>2 THEN m.id_module
     WHEN t.name LIKE 'remote_plugin%' THEN 4 WHEN t.name LIKE 'remote_wmi%' THEN 6 WHEN t.name LIKE 'web%' THEN 7
     ELSE 2 END AS id_module,
@@ -71,7 +78,8 @@ SELECT m.id_agent_module, m.id_agent, m.id_type_module, m.description, m.name, m
   CAST(NULL AS CHAR) AS plugin_parameter, COALESCE(CRC32(p.plugin), 0) AS id_plugin, m.post_process, m.prediction_module,
   m.max_timeout, m.custom_id, m.history_data, m.min_warning, m.max_warning, m.min_critical, m.max_critical, m.min_ff_event,
   m.delete_pending, m.custom_integer_1, m.custom_integer_2, m.custom_string_1, m.custom_string_2, m.custom_string_3,
-  m.unit, m.quiet, m.warning_inverse, m.critical_inverse
+  m.unit, m.quiet, m.warning_inverse, m.critical_inverse,
+  COALESCE(SUBSTRING(REGEXP_SUBSTR(m.extended_info, '(?m-i)^module_group: .*'), 15), '') AS module_group
 FROM tagent_module m LEFT JOIN ttype_module t ON t.id_type=m.id_type_module
   LEFT JOIN tplugin_use p ON p.id_agent_module=m.id_agent_module
 WHERE m.delete_pending=0
@@ -86,13 +94,15 @@ FROM talert_snmp r, JSON_TABLE(r.settings, '$' COLUMNS (
   source TEXT CHARACTER SET utf8mb4 PATH '$.source', trap_type TEXT CHARACTER SET utf8mb4 PATH '$.trap_type',
   severity TEXT CHARACTER SET utf8mb4 PATH '$.severity', disabled TEXT CHARACTER SET utf8mb4 PATH '$.disabled')) s
 
--- talert_commands: The types that a notification channel can have. With `auto`, its destination determines the type.
-SELECT CRC32(name) AS id, name FROM ({channel_types}) types
+-- talert_commands: The types of notification channels. Each program that a channel runs has a row, such as `command: page-me` or `sms: send`, with the program's name in `command`. A channel has the type `auto` only until its destination has been examined, which takes a few seconds.
+SELECT DISTINCT CRC32(name) AS id, name, IF(name LIKE '%: %', SUBSTRING_INDEX(name, ': ', -1), NULL) AS command
+FROM ({channel_types} UNION ALL SELECT name FROM {reporting}.channel_type) types
 
--- talert_actions: Notification channels, without their destinations and keys. `action_threshold` is the minimum interval in seconds.
-SELECT c.id, c.name, CRC32(c.service) AS id_alert_command, c.id_group, c.disabled, c.otherwise AS id_fallback_action,
-  COALESCE(i.action_threshold, 0) AS action_threshold
-FROM talert_actions c LEFT JOIN talert_action_intervals i ON i.id_alert_action=c.id
+-- talert_actions: Notification channels, without their destinations and keys. `id_alert_command` is the effective type, and `service` the setting, which may be `auto`. `action_threshold` is the minimum interval in seconds.
+SELECT c.id, c.name, CRC32(t.name) AS id_alert_command, c.id_group, c.disabled, c.otherwise AS id_fallback_action,
+  COALESCE(i.action_threshold, 0) AS action_threshold, c.service
+FROM talert_actions c JOIN {reporting}.channel_type t ON t.id_alert_action=c.id
+  LEFT JOIN talert_action_intervals i ON i.id_alert_action=c.id
 
 -- talert_templates: Alert rules. `condition_text` is the exact condition, which `type`, `value`, `matches_value`, `min_value` and `max_value` summarise. `id_alert_action` is the first channel.
 SELECT r.id, r.name, COALESCE(f.description, '') AS description,
@@ -204,7 +214,7 @@ SELECT id_task AS id_rt, name, id_group, JSON_UNQUOTE(JSON_EXTRACT(settings, '$.
   scanned, found
 FROM tdiscovery_task
 
--- tserver: Each node's data server (`server_type` 0) and network server (1). `status` is 1 for up, 0 for drained or disabled, and -1 for down.
+-- tserver: Each node's data server (`server_type` 0), network server (1) and trap server (2). `threads` is the maximum number of concurrent tasks, such as checks. `status` is 1 for up, 0 for drained or disabled, and -1 for down.
 SELECT s.id_server, s.name, s.server_type, s.ip_address, s.status, s.laststart, s.keepalive, s.version, s.threads,
   s.queued_modules, x.master, x.lag_s
 FROM tserver s LEFT JOIN tserver_state x ON x.name=s.name AND x.server_type=s.server_type

@@ -533,7 +533,13 @@ fn each_server_has_a_row_with_its_state_and_queue() {
     let mut cluster = Cluster::new(3);
     cluster.stop(2);
     cluster.node(3)["roles_off"] = json!(["network-server"]);
-    let rows = servers::rows(&cluster.status(), START);
+    let traps = [("n1", START), ("n2", START), ("n3", START - 60)].map(|(node, updated_at)| {
+        let statistics = elpis_monitor::trap::ReceiverStatistics::default();
+        elpis_store::traps::TrapNodeRow { node: node.to_owned(), updated_at, statistics }
+    });
+    let rows = servers::rows(&cluster.status(), &traps, START).into_iter();
+    let (traps, rows): (Vec<_>, Vec<_>) = rows.partition(|row| row.kind == elpis_store::ServerType::Trap);
+    assert_eq!(traps.iter().map(|row| row.status).collect::<Vec<_>>(), [1, -1, -1]);
     let rows: Vec<_> =
         rows.iter().map(|row| (row.status, row.is_master, row.threads, row.queued, row.lag_s)).collect();
     let down = (-1, false, 0, 0, 0);

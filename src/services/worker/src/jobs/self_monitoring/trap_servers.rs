@@ -7,7 +7,7 @@ use elpis_node_api::{NodeId, Role};
 use elpis_store::traps::TrapNodeRow;
 
 /// Age in seconds at which a trap server's statistics are overdue. It reports them every five seconds.
-const OVERDUE_S: i64 = 20;
+pub(super) const OVERDUE_S: i64 = 20;
 /// Long enough for a restart of the service or a database failover.
 const GRACE_S: i64 = 30;
 

@@ -8,6 +8,8 @@ use sqlx::Connection;
 const CONSOLE_SUFFIX: &str = "-console";
 /// Twice the statements that a console runs at a time, which leaves room to cancel them and to check a replica.
 const MAX_CONNECTIONS: u32 = 8;
+/// Tools read a view's columns with `SHOW CREATE TABLE`, which needs `SHOW VIEW`.
+pub(crate) const REPORTING_PRIVILEGES: &str = "SELECT, SHOW VIEW";
 
 fn user_name(console_user: &str) -> String {
     format!("{}-report", console_user.strip_suffix(CONSOLE_SUFFIX).unwrap_or(console_user))
@@ -43,7 +45,9 @@ pub(crate) async fn provision_reporting_accounts(
                 format!("ALTER USER {user} {clause} WITH MAX_USER_CONNECTIONS {MAX_CONNECTIONS}"),
             )
             .await?;
-        provisioner.run(Step::Grant, format!("GRANT SELECT ON `{schema}`.* TO {user}")).await?;
+        provisioner
+            .run(Step::Grant, format!("GRANT {REPORTING_PRIVILEGES} ON `{schema}`.* TO {user}"))
+            .await?;
     }
     let _ = tokio::time::timeout(TIMEOUT, provisioner.conn.close()).await;
     Ok(())
