@@ -24,6 +24,7 @@ pub(crate) mod named_object;
 pub(crate) mod owner;
 pub(crate) mod pool;
 pub mod record;
+pub(crate) mod reference;
 pub(crate) mod revision;
 pub(crate) mod schema_state;
 pub(crate) mod scoped;

@@ -102,6 +102,7 @@ pub use db::grants::DbRole;
 pub use db::owner::Owner;
 pub use db::pool::{LeaseCheck, Routing, Store};
 pub use db::record;
+pub use db::reference::parse_id_reference;
 pub use db::revision::ConfigRevision;
 pub use db::schema_state::record_schema_complete;
 pub use db::scoped::{Scope, ScopedStore};

@@ -5,6 +5,7 @@ use crate::db::encryption::codec::Codec;
 use crate::db::encryption::columns::GROUP_PASSWORD;
 use crate::db::like::{contains_pattern, glob_pattern};
 use crate::db::pool::read;
+use crate::db::reference::parse_id_reference;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::{Group, Scope, Secret, Store, StoreError, boxed};
@@ -66,7 +67,8 @@ macro_rules! module_select {
 }
 
 statements! {
-    AGENTS = concat!(agent_select!(), "WHERE (?='' OR a.name LIKE ? OR a.alias LIKE ? OR a.address LIKE ?) \
+    AGENTS = concat!(agent_select!(), "WHERE (?='' OR a.name LIKE ? OR a.alias LIKE ? OR a.address LIKE ? \
+        OR a.agent_version LIKE ?) \
         AND (?=0 OR a.id_group=?) AND ", in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent LIMIT ? OFFSET ?");
     AGENT_BY_NAME = concat!(agent_select!(), "WHERE a.name=? AND ", in_scope!("a.id_group"));
     AGENTS_BY_ALIAS = concat!(agent_select!(), "WHERE a.alias=? AND ", in_scope!("a.id_group"), " ORDER BY a.name LIMIT 5");
@@ -84,9 +86,9 @@ statements! {
         ORDER BY s.known_status, m.name LIMIT 500";
     FIND_MODULES = concat!("SELECT m.id_agent_module, m.name, a.alias FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
         WHERE m.delete_pending=0 AND (?='' OR m.name COLLATE utf8mb4_unicode_520_ci LIKE ?) \
-        AND (?='' OR a.name LIKE ? OR a.alias COLLATE utf8mb4_bin LIKE ?) AND (?=0 OR m.id_module=?) AND ",
+        AND (?='' OR a.name LIKE ? OR a.alias COLLATE utf8mb4_bin LIKE ? OR a.id_agent=?) AND (?=0 OR m.id_module=?) AND ",
         in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent, m.name LIMIT 10001");
-    FIND_AGENTS = concat!("SELECT id_agent, alias FROM tagent WHERE (?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ?) \
+    FIND_AGENTS = concat!("SELECT id_agent, alias FROM tagent WHERE (?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ? OR id_agent=?) \
         AND ", in_scope!("id_group"), " ORDER BY alias LIMIT 10001");
     FIRED_AGENTS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM talert_template_modules w ", fired!(),
         " AND ", in_scope!("a.id_group"), " GROUP BY w.id_agent LIMIT 100000");
@@ -135,7 +137,7 @@ impl Store {
         let like = contains_pattern(&f.search);
         let group = f.group.map_or(0, |g| g.0);
         read!(self, "reading agents", |c| {
-            let query = sqlx::query(AGENTS).bind(&f.search).bind(&like).bind(&like).bind(&like);
+            let query = sqlx::query(AGENTS).bind(&f.search).bind(&like).bind(&like).bind(&like).bind(&like);
             let query = query
                 .bind(group)
                 .bind(group)
@@ -223,6 +225,7 @@ impl Store {
         read!(self, "searching for modules", |c| {
             let query =
                 sqlx::query_as(FIND_MODULES).bind(&name).bind(&name).bind(&agent).bind(&agent).bind(&agent);
+            let query = query.bind(parse_id_reference(&filter.agent));
             let rows: Vec<(u32, String, String)> =
                 query.bind(kind).bind(kind).bind_scope(self.scope()).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, name, agent)| (ModuleId(id), name, agent)).collect())
@@ -232,10 +235,14 @@ impl Store {
     /// Returns the id and alias of the agents whose names match.
     #[boxed]
     pub async fn find_agents(&self, name: &str) -> Result<Vec<(AgentId, String)>, StoreError> {
-        let name = glob_pattern(name);
+        let (id, name) = (parse_id_reference(name), glob_pattern(name));
         read!(self, "searching for agents", |c| {
-            let query =
-                sqlx::query_as(FIND_AGENTS).bind(&name).bind(&name).bind(&name).bind_scope(self.scope());
+            let query = sqlx::query_as(FIND_AGENTS)
+                .bind(&name)
+                .bind(&name)
+                .bind(&name)
+                .bind(id)
+                .bind_scope(self.scope());
             let rows: Vec<(u32, String)> = query.fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, alias)| (AgentId(id), alias)).collect())
         })

@@ -15,7 +15,7 @@ use crate::{
 };
 use elpis_monitor::graph::{Graph, Window};
 use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, Module, ModuleId, Value};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 statements! {
     AGENT_IN_SCOPE = concat!("SELECT 1 FROM tagent WHERE id_agent=? AND ", in_scope!("id_group"));
@@ -72,6 +72,7 @@ impl ScopedStore {
         event_count_up_to(filter: &EventFilter, max: Option<u64>) -> Result<Option<u64>>;
         event_list(filter: &EventFilter) -> Result<EventList>;
         events(filter: &EventFilter) -> Result<Vec<EventRow>>;
+        delayed_agents(check_nodes: &[String], report_nodes: &[String], now: i64) -> Result<HashSet<AgentId>>;
         find_agents(name: &str) -> Result<Vec<(AgentId, String)>>;
         find_modules(filter: &ModulePattern) -> Result<Vec<(ModuleId, String, String)>>;
         groups() -> Result<Vec<Group>>;

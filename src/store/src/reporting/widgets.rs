@@ -11,6 +11,7 @@ pub use crate::monitoring::modules::names::ModuleNames;
 pub(crate) use patterns::record_groups;
 
 use crate::db::named_object::invalid;
+use crate::db::reference::parse_id_reference;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{in_scope, scoped_reads};
 use crate::db::statements::statements;
@@ -127,14 +128,17 @@ impl SourceResolver {
         }
     }
 
-    /// Returns the IDs of the visible objects that `key` can mean.
+    /// Returns the IDs of the visible objects that `key` can mean. A name takes precedence over a bare ID.
     fn find(&self, objects: &Objects, key: &str) -> Vec<u32> {
-        let (id, lowercase) =
-            (key.strip_prefix("id:").and_then(|id| id.parse::<u32>().ok()), key.to_lowercase());
+        let (id, lowercase) = (parse_id_reference(key), key.to_lowercase());
         let visible = objects.iter().filter(|object| self.scope.contains(object.1));
         let found = visible
+            .clone()
             .filter(|object| id.map_or_else(|| object.2.to_lowercase() == lowercase, |id| object.0 == id));
-        let found: Vec<u32> = found.map(|object| object.0).collect();
+        let mut found: Vec<u32> = found.map(|object| object.0).collect();
+        if found.is_empty() {
+            found.extend(visible.map(|object| object.0).filter(|id| key.parse() == Ok(*id)));
+        }
         // An export must be able to refer to a deleted object.
         if found.is_empty() && self.scope.is_all() { id.into_iter().collect() } else { found }
     }

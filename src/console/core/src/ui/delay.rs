@@ -3,10 +3,12 @@
 use super::format::{badge, state_label};
 use super::layout::View;
 use crate::node_status::{Node, Status};
+use elpis_monitor::AgentId;
 use elpis_monitor::delay::{self, Backlogs};
 use elpis_node_api::Role;
-use elpis_store::ModuleRow;
+use elpis_store::{ModuleRow, ScopedStore, StoreError};
 use maud::{Markup, html};
+use std::collections::HashSet;
 
 pub const MANUAL_URL: &str = "/manual/how-to/overload";
 /// The age of the oldest unstored report from which a node counts as behind, in milliseconds.
@@ -25,6 +27,25 @@ pub fn is_delayed(row: &ModuleRow, cluster: Option<&Status>, now: i64) -> bool {
     let node = cluster.and_then(|status| status.nodes.iter().find(|node| node.name == row.running_by));
     let backlogs = node.map(backlogs).unwrap_or_default();
     !row.is_agent_disabled && delay::is_delayed(&row.module, &row.state, row.interval_s, backlogs, now)
+}
+
+/// Returns the agents whose status may be out of date because a node has fallen behind. It reads no modules, which would
+/// add to the load.
+pub async fn delayed_agents(
+    store: &ScopedStore,
+    cluster: Option<&Status>,
+    now: i64,
+) -> Result<HashSet<AgentId>, StoreError> {
+    let (mut checks, mut reports) = (Vec::new(), Vec::new());
+    for node in cluster.map(|status| status.nodes.as_slice()).unwrap_or_default() {
+        let behind = backlogs(node);
+        checks.extend(behind.checks.then(|| node.name.clone()));
+        reports.extend(behind.reports.then(|| node.name.clone()));
+    }
+    if checks.is_empty() && reports.is_empty() {
+        return Ok(HashSet::new());
+    }
+    store.delayed_agents(&checks, &reports, now).await
 }
 
 impl View {

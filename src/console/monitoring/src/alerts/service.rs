@@ -52,10 +52,12 @@ pub(crate) fn require_delivery_permission(caller: &Caller, command: &SetUpAlerts
     }
 }
 
-/// Finds a group by its name, preferring the same letter case.
+/// Finds a group by its name, preferring the same letter case, or from `id:12`.
 pub(crate) fn find_group<'a>(groups: &'a [Group], name: &str) -> Option<&'a Group> {
     let exact = groups.iter().find(|group| group.name == name);
-    exact.or_else(|| groups.iter().find(|group| normalize_name(&group.name) == normalize_name(name)))
+    exact
+        .or_else(|| groups.iter().find(|group| normalize_name(&group.name) == normalize_name(name)))
+        .or_else(|| groups.iter().find(|group| Some(group.id.0) == elpis_store::parse_id_reference(name)))
 }
 
 /// Counts the agents and modules that the rule `name` would apply to after `values` are saved.

@@ -105,6 +105,8 @@ impl ReportRequest {
             let exact = groups.iter().find(|group| group.name == name);
             let label = |group: &Group| elpis_reports::labels::group_label(&group.name).to_lowercase();
             let found = exact.or_else(|| groups.iter().find(|group| label(group) == name.to_lowercase()));
+            let id = elpis_store::parse_id_reference(name);
+            let found = found.or_else(|| groups.iter().find(|group| Some(group.id.0) == id));
             found.map(|group| group.id).ok_or("no such group; `elpis group list` shows all groups".to_owned())
         };
         let selection = ModuleSelection {

@@ -28,8 +28,8 @@ use elpis_monitor::setting::{FieldType, module_settings};
 use elpis_monitor::{ModuleId, SettingValues};
 use elpis_store::credentials::is_only_references;
 use elpis_store::{
-    DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ServerKind, SetModules, SettingsUpdate,
-    displayed_value,
+    DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ScopedStore, ServerKind, SetModules,
+    SettingsUpdate, displayed_value,
 };
 use std::sync::Arc;
 
@@ -142,6 +142,25 @@ pub(crate) async fn set(
     Ok(json_response(&command_changes(&caller.execute(&app, &SetModules(vec![change])).await?)))
 }
 
+/// Returns the modules that match. Without an agent, a number that is no module's name is taken as an ID.
+async fn select(store: &ScopedStore, pattern: &ModulePattern) -> Result<Vec<ModuleId>, ApiError> {
+    let named = store.find_modules(pattern).await?;
+    match pattern.name.parse() {
+        Ok(id) if named.is_empty() && pattern.agent.is_empty() => {
+            let has_kind =
+                |row: &ModuleRow| pattern.kind.is_none_or(|kind| kind == ServerKind::of(&row.module));
+            Ok(store
+                .module(ModuleId(id))
+                .await?
+                .into_iter()
+                .filter(has_kind)
+                .map(|row| row.module.id)
+                .collect())
+        }
+        _ => Ok(named.into_iter().map(|(id, ..)| id).collect()),
+    }
+}
+
 pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let request: BulkSetRequest = parse_body(&body)?;
     let settings = resolve_settings(&caller, &app, parse_settings(&request.settings)?).await?;
@@ -156,14 +175,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         [] => {
             let kind = request.checks.then_some(ServerKind::Network);
             let pattern = ModulePattern { name: request.name.clone(), agent: request.agent.clone(), kind };
-            caller
-                .store(&app)?
-                .limited_to_write_scope()
-                .find_modules(&pattern)
-                .await?
-                .into_iter()
-                .map(|(id, ..)| id)
-                .collect()
+            select(&caller.store(&app)?.limited_to_write_scope(), &pattern).await?
         }
         ids => ids.iter().map(|id| ModuleId(*id)).collect(),
     };

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::ui::delay::is_delayed;
+use elpis_console_core::ui::delay::{delayed_agents, is_delayed};
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_reports::labels::module_label;
 use elpis_store::maps::{Item, ItemKind, Map, SaveMap, not_found};
@@ -51,17 +51,20 @@ pub(super) async fn statuses(app: &App, store: &ScopedStore, maps: &[Map]) -> Re
     let agents = store.agent_summaries(only, app.now()).await?;
     let cluster = app.node.get().await.ok();
     let (is_stale, now) = (app.health.fault().is_some(), app.now());
-    Ok(Statuses::calculate(maps, &agents, &modules, &groups, is_stale, |row| {
+    let delayed = delayed_agents(store, cluster.as_deref(), now).await?;
+    Ok(Statuses::calculate(maps, &agents, &modules, &groups, is_stale, &delayed, |row| {
         is_delayed(row, cluster.as_deref(), now)
     }))
 }
 
 pub(super) async fn topology(app: &App, store: &ScopedStore) -> Result<Topology, ApiError> {
     let is_stale = app.health.fault().is_some();
+    let cluster = app.node.get().await.ok();
+    let delayed = delayed_agents(store, cluster.as_deref(), app.now()).await?;
     let to_agent = |row: AgentSummary| Agent {
         id: row.agent.id.0,
         parent: row.agent.parent.0,
-        status: MapStatus::of_agent(&row, is_stale),
+        status: MapStatus::of_agent(&row, is_stale, &delayed),
         name: if row.agent.alias.is_empty() { row.agent.name } else { row.agent.alias },
     };
     let rows = store.agent_summaries(None, app.now()).await?;

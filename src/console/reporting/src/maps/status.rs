@@ -1,7 +1,7 @@
 //! The statuses of map items, calculated from the objects that the viewer may see.
 
 use elpis_console_core::ui::format::state_label;
-use elpis_monitor::{RollupStatus, Status};
+use elpis_monitor::{AgentId, RollupStatus, Status};
 use elpis_reports::value::format_value;
 use elpis_store::maps::{Item, ItemKind, Map};
 use elpis_store::{AgentSummary, Group, ModuleRow};
@@ -42,10 +42,11 @@ impl MapStatus {
     }
 
     /// `is_stale` = monitoring is interrupted, so a stored normal status proves nothing.
-    pub(super) fn of_agent(row: &AgentSummary, is_stale: bool) -> MapStatus {
+    pub(super) fn of_agent(row: &AgentSummary, is_stale: bool, delayed: &HashSet<AgentId>) -> MapStatus {
         match row.severity {
             _ if row.agent.disabled => MapStatus::Disabled,
             RollupStatus::NotInit => MapStatus::NotInit,
+            RollupStatus::Normal if !is_stale && delayed.contains(&row.agent.id) => MapStatus::Delayed,
             RollupStatus::Normal if !is_stale => MapStatus::Normal,
             RollupStatus::Normal | RollupStatus::Unknown => MapStatus::Unknown,
             RollupStatus::Warning => MapStatus::Warning,
@@ -81,12 +82,13 @@ impl Statuses {
         modules: &[ModuleRow],
         groups: &[Group],
         is_stale: bool,
+        delayed_agents: &HashSet<AgentId>,
         is_delayed: impl Fn(&ModuleRow) -> bool,
     ) -> Statuses {
         let mut all = Statuses::default();
         let mut by_group: HashMap<u32, MapStatus> = HashMap::new();
         for row in agents {
-            let status = MapStatus::of_agent(row, is_stale);
+            let status = MapStatus::of_agent(row, is_stale, delayed_agents);
             all.objects.insert((ItemKind::Agent, row.agent.id.0), status);
             let worst = by_group.entry(row.agent.group.0).or_default();
             *worst = status.max(*worst);

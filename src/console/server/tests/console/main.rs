@@ -42,6 +42,7 @@ mod incidents;
 mod input_limits;
 mod jobs;
 mod leaks;
+mod lookup;
 mod maps;
 mod mibs;
 mod module_graph;

@@ -45,3 +45,22 @@ async fn an_overdue_module_is_delayed_only_while_its_node_is_behind() {
     wait_until("the recovery", async || normal_module().await["delayed"] == false).await;
     web.wait_for("/maps/1", "map-symbol normal").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn agents_and_groups_on_maps_are_delayed_while_their_reports_wait() {
+    let world = World::start().await;
+    crate::support::fixtures::fill(&world, 1).await;
+    let overdue = "REPLACE INTO tagent_contact (id_agent, server_type, utimestamp, running_by, seen) VALUES (1, 1, 0, 'n1', ''); \
+        REPLACE INTO tagent_count (id_agent, normal_count) VALUES (1, 20); UPDATE tagent SET id_group=10";
+    world.db.execute(overdue).await.unwrap();
+    for (name, item) in [("Agent", json!({ "agent": "id:1" })), ("Group", json!({ "group": "id:10" }))] {
+        ok(&world, "POST", "maps", json!({ "name": name, "group": "id:10", "items": [item] })).await;
+    }
+    for (lag_ms, status) in [(0, "normal"), (900_000, "delayed"), (0, "normal")] {
+        world.status.lock().unwrap()["nodes"][0]["service_health"] =
+            json!({ "data-server": { "metrics": { "lag_ms": lag_ms } } });
+        for map in ["maps/1", "maps/2"] {
+            wait_until(status, async || ok(&world, "GET", map, Value::Null).await["status"] == status).await;
+        }
+    }
+}

@@ -4,6 +4,7 @@ use super::authority::{self, Authority};
 use crate::db::columns::Reader;
 use crate::db::command::{CommandScope, GroupTargets, top_group};
 use crate::db::pool::read;
+use crate::db::reference::parse_id_reference;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
@@ -177,7 +178,7 @@ impl CreateToken {
         groups.retain(|(id, _)| scope.view.contains(*id));
         let found = groups.into_iter().find(|(id, name)| match wanted.is_empty() {
             true => *id == DEFAULT_GROUP,
-            false => normalize_name(name) == wanted,
+            false => normalize_name(name) == wanted || Some(*id) == parse_id_reference(&self.group),
         });
         let text = || format!("group: there is no group {:?}; `elpis group list` shows them", self.group);
         found.ok_or_else(|| StoreError::invalid(text()).into())

@@ -3,6 +3,7 @@
 
 use super::scope::CommandScope;
 use crate::StoreError;
+use crate::db::reference::parse_id_reference;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
@@ -67,7 +68,7 @@ pub(crate) async fn groups(c: &mut MySqlConnection) -> Result<Vec<(u32, String)>
     sqlx::query_as(GROUP_NAMES).fetch_all(&mut *c).await
 }
 
-/// Resolves a group by name, ignoring case as agents' reports do.
+/// Resolves a group by name, ignoring case as agents' reports do, or from `id:12`.
 pub(crate) async fn group(c: &mut MySqlConnection, name: &str) -> Result<GroupId, TxAbort> {
     Ok(find_group(&groups(c).await?, name)?)
 }
@@ -78,6 +79,7 @@ pub(crate) fn find_group(groups: &[(u32, String)], name: &str) -> Result<GroupId
     let visible = || groups.iter().filter(|(id, _)| view.contains(*id));
     let exact = visible().find(|(_, one)| one == name);
     let found = exact.or_else(|| visible().find(|(_, one)| normalize_name(one) == normalized));
+    let found = found.or_else(|| visible().find(|(id, _)| Some(*id) == parse_id_reference(name)));
     if let Some((id, _)) = found {
         return Ok(GroupId(*id));
     }

@@ -10,7 +10,7 @@ use crate::monitoring::queries::rows::{self};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{Agent, AgentId, GroupId, RollupStatus, StatusCounts};
 use sqlx::mysql::MySqlRow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Maximum number of words in a search.
 pub const MAX_SEARCH_WORDS: usize = 8;
@@ -51,11 +51,15 @@ statements! {
         SELECT c.id_agent, c.id_parent FROM tagent c WHERE c.id_parent>0 \
         AND (c.id_parent IN (SELECT id FROM up) OR EXISTS (SELECT 1 FROM tagent WHERE id_parent=?)) AND ",
         in_scope!("c.id_group"), " AND ", agent_in_scope!("c.id_parent"));
+    DELAYED_AGENTS = concat!("SELECT c.id_agent FROM tagent_contact c JOIN tagent a ON a.id_agent=c.id_agent \
+        WHERE ((c.server_type=2 AND FIND_IN_SET(c.running_by, ?)>0) \
+        OR (c.server_type=1 AND FIND_IN_SET(c.running_by, ?)>0 AND c.utimestamp+2*a.`interval`<?)) AND ", in_scope!("a.id_group"));
     COUNT_AGENTS = concat!("SELECT COUNT(*) FROM tagent WHERE ", in_scope!("id_group"));
     /// Scans each table separately, which is faster than joining them for every agent. The system "Other" has ID 10.
     MATCHING_WORDS = concat!(
         matching_words!("tagent a",
-            "CONCAT_WS(' ', a.name COLLATE utf8mb4_general_ci, a.alias, a.address, a.comments, a.custom_id, a.os_version)"),
+            "CONCAT_WS(' ', a.name COLLATE utf8mb4_general_ci, a.alias, a.address, a.comments, a.custom_id, a.os_version, \
+             a.agent_version)"),
         " UNION ALL ", matching_words!("tconfig_os s STRAIGHT_JOIN tagent a ON a.id_os=s.id_os", "s.id_os<>10 AND s.name"),
         " UNION ALL ", matching_words!("tagent_info i STRAIGHT_JOIN tagent a ON a.id_agent=i.id_agent", "JSON_EXTRACT(i.info, '$.addresses')"),
         " UNION ALL ", matching_words!("tagent_own o STRAIGHT_JOIN tagent a ON a.id_agent=o.id_agent", "JSON_EXTRACT(o.own, '$.addresses')"));
@@ -146,6 +150,23 @@ impl Store {
                 .fetch_all(&mut *c)
                 .await?;
             Ok(rows.into_iter().map(|(child, parent)| (AgentId(child), AgentId(parent))).collect())
+        })
+    }
+
+    /// Returns the agents whose checks run on one of `check_nodes`, and those with an overdue report on one of
+    /// `report_nodes`.
+    #[boxed]
+    pub async fn delayed_agents(
+        &self,
+        check_nodes: &[String],
+        report_nodes: &[String],
+        now: i64,
+    ) -> Result<HashSet<AgentId>, StoreError> {
+        read!(self, "reading delayed agents", |c| {
+            let query =
+                sqlx::query_as(DELAYED_AGENTS).bind(check_nodes.join(",")).bind(report_nodes.join(","));
+            let rows: Vec<(u32,)> = query.bind(now).bind_scope(self.scope()).fetch_all(&mut *c).await?;
+            Ok(rows.into_iter().map(|(id,)| AgentId(id)).collect())
         })
     }
 

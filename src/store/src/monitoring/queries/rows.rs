@@ -8,7 +8,7 @@ use sqlx::mysql::{MySqlConnection, MySqlRow};
 /// A filter for agents.
 #[derive(Clone, Debug)]
 pub struct AgentFilter {
-    /// A substring of the name, alias or address; empty = all.
+    /// A substring of the name, alias, address or version; empty = all.
     pub search: String,
     /// Only agents in this group.
     pub group: Option<GroupId>,

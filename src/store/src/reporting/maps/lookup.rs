@@ -5,6 +5,7 @@ use super::{Item, ItemKind, Map, read_headers};
 use crate::StoreError;
 use crate::db::command::{CommandScope, json_ids};
 use crate::db::named_object::invalid;
+use crate::db::reference::parse_id_reference;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
@@ -41,25 +42,27 @@ pub(super) struct Candidates {
     maps: Vec<Map>,
 }
 
-fn parse_id(reference: &str) -> Option<u32> {
-    reference.strip_prefix("id:")?.parse().ok()
-}
-
 /// Selects the one candidate with the name `wanted`, or with the ID in `id:ID`. An exact name takes precedence over an
-/// alias and over a name that differs in case. Each candidate is an ID, a group, a name and an alias.
+/// alias and over a name that differs in case, and these over a bare ID.
+/// Each candidate is an ID, a group, a name and an alias.
 fn select<'a>(
     field: &str,
     wanted: &str,
     candidates: impl Iterator<Item = (u32, u32, &'a str, &'a str)> + Clone,
 ) -> Found {
-    let wanted_id = parse_id(wanted);
+    let wanted_id = parse_id_reference(wanted);
     let mut matches: Vec<_> =
         candidates.clone().filter(|one| Some(one.0) == wanted_id || one.2 == wanted).collect();
     if matches.is_empty() {
         let normalized = normalize_name(wanted);
         matches.extend(
-            candidates.filter(|one| [one.2, one.3].iter().any(|name| normalize_name(name) == normalized)),
+            candidates
+                .clone()
+                .filter(|one| [one.2, one.3].iter().any(|name| normalize_name(name) == normalized)),
         );
+    }
+    if matches.is_empty() {
+        matches.extend(candidates.filter(|one| wanted.parse() == Ok(one.0)));
     }
     match matches[..] {
         [(id, group, ..)] => Ok((id, group)),
@@ -110,7 +113,8 @@ impl Candidates {
     }
 
     fn agent(&self, name: &str) -> Found {
-        let keys = parse_id(name).map(|id| format!("id:{id}")).into_iter().chain([normalize_name(name)]);
+        let id = parse_id_reference(name).or_else(|| name.parse().ok());
+        let keys = id.map(|id| format!("id:{id}")).into_iter().chain([normalize_name(name)]);
         let mut positions: Vec<usize> =
             keys.filter_map(|key| self.agent_index.get(&key)).flatten().copied().collect();
         positions.sort_unstable();
