@@ -154,9 +154,8 @@ fn translate_perl(text: &str) -> String {
             (':', Some(_)) if chars.peek() == Some(&']') => {
                 // Either the end of `[:name:]`, or a literal colon before the end of the class.
                 out.push(':');
-                if out.rfind("[:").is_some_and(|from| {
-                    out[from + 2..].chars().all(|c| c.is_ascii_alphabetic() || c == ':' || c == '^')
-                }) {
+                let before = out.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c == ':' || c == '^');
+                if before.ends_with('[') && out[before.len()..].starts_with(':') {
                     chars.next();
                     out.push(']');
                 }

@@ -20,6 +20,9 @@ const MAX_DEPTH: usize = 256;
 /// Expressions up to this length compile without charge to the budget.
 const FREE_BYTES: usize = 256;
 const STEPS_PER_BYTE: u64 = 20;
+/// Steps for measuring subexpressions and looking up classes that are not charged to the budget.
+const FREE_STEPS: usize = 32_768;
+const HASHED_BYTES_PER_STEP: usize = 16;
 
 /// With `extracts`, the program records its groups even if the expression does not refer to them.
 pub(crate) fn compile(
@@ -51,6 +54,7 @@ pub(crate) fn compile(
         memo_slots: 0,
         nodes_left: MAX_EXTRA_NODES + 2 * expression.len(),
         unrolled_left: MAX_UNROLLED_NODES,
+        free_steps: FREE_STEPS,
         calls: Vec::new(),
         budget,
     };
@@ -135,6 +139,7 @@ struct Compiler<'e, 'b> {
     memo_slots: u32,
     nodes_left: usize,
     unrolled_left: usize,
+    free_steps: usize,
     /// Groups whose subroutine calls are being inlined.
     calls: Vec<usize>,
     budget: &'b mut Budget,
@@ -143,6 +148,13 @@ struct Compiler<'e, 'b> {
 impl<'e> Compiler<'e, '_> {
     fn here(&self) -> Address {
         self.instructions.len() as Address
+    }
+
+    /// Pays for work that grows with the size of a subexpression, because every subroutine call repeats it.
+    fn charge(&mut self, steps: usize) -> Result<(), Error> {
+        let free = steps.min(self.free_steps);
+        self.free_steps -= free;
+        self.budget.reserve((steps - free) as u64)
     }
 
     fn emit(&mut self, instruction: Instruction) {
@@ -172,6 +184,7 @@ impl<'e> Compiler<'e, '_> {
     }
 
     fn class(&mut self, source: &str, ignore_case: bool) -> Result<(), Error> {
+        self.charge(source.len() / HASHED_BYTES_PER_STEP)?;
         let class = CharClass::get(source, ignore_case, self.budget)?;
         self.emit(Instruction::Class(class));
         Ok(())
@@ -326,6 +339,7 @@ impl<'e> Compiler<'e, '_> {
             LookAround::LookBehind | LookAround::LookBehindNeg => {
                 let (end, scope) = (this.register(), Scope { memoize: false, ..scope });
                 this.emit(Instruction::SavePosition(end));
+                this.charge(count_nodes(body))?;
                 this.repeat(Body::StepBack, width(body), false, scope)?;
                 this.expr(body, scope)?;
                 this.emit(Instruction::JumpIfAt(end, this.here() + 2));
@@ -370,6 +384,7 @@ impl<'e> Compiler<'e, '_> {
             Body::Expr(expr) => (count_nodes(expr), width(expr).0 == 0),
             Body::StepBack | Body::CharUnless(_) => (1, false),
         };
+        self.charge(nodes)?;
         let Some(left) = self.unrolled_left.checked_sub(copies.saturating_sub(1) * nodes) else {
             return self.counted_loop(body, (min, max), greedy, scope);
         };

@@ -171,3 +171,10 @@ fn finds_the_match_or_its_first_group() {
     }
     assert_eq!(Regex::for_first_group("(x+x+)+y").unwrap().find(&"x".repeat(5_000)), Ok(None));
 }
+
+#[test]
+fn subroutine_calls_pay_for_the_size_of_their_group() {
+    let expression = |calls| format!("((?:{}){{0}}){}", ".".repeat(20_000), r"\g<1>".repeat(calls));
+    assert!(Regex::new(&expression(10), false).is_ok());
+    assert_eq!(Regex::new(&expression(8_000), false).unwrap_err(), Error::BudgetExhausted);
+}

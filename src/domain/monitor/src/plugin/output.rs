@@ -6,6 +6,7 @@ use crate::check::plugin::RESULT_ID;
 use crate::format::ellipsize;
 use crate::{ModuleType, Status, ValueKind};
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 
 /// Maximum number of performance values of one check that become modules.
 pub const MAX_METRICS: usize = 32;
@@ -140,6 +141,7 @@ fn split_output(output: &str) -> (String, String) {
 /// value `U`, and repeated labels. Stops after one more than [`MAX_METRICS`].
 fn parse_performance_data(text: &str) -> Vec<Metric> {
     let (mut metrics, mut rest) = (Vec::<Metric>::new(), text.trim_start());
+    let mut labels = HashSet::new();
     while metrics.len() <= MAX_METRICS {
         let entry =
             rest.strip_prefix('\'').map_or_else(|| rest.split_once('='), |quoted| quoted.split_once("'="));
@@ -148,8 +150,9 @@ fn parse_performance_data(text: &str) -> Vec<Metric> {
         rest = next.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
         let label: String =
             label.replace("''", "'").replace(char::is_control, " ").chars().take(MAX_LABEL_CHARS).collect();
-        let is_new = metrics.iter().all(|known| known.label.to_lowercase() != label.trim().to_lowercase());
-        metrics.extend(parse_metric(label.trim(), fields).filter(|_| is_new));
+        metrics.extend(
+            parse_metric(label.trim(), fields).filter(|metric| labels.insert(metric.label.to_lowercase())),
+        );
     }
     metrics
 }
