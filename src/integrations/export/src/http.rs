@@ -122,6 +122,7 @@ impl HttpSender {
                     0
                 }
                 Verdict::Partial(refused) => refused.min(count),
+                Verdict::PartialWithoutCount => count,
                 Verdict::Refused(refusal) => {
                     // A wrong setting can make a server refuse everything, which must not discard the samples.
                     if refusal == Refusal::Other && !std::mem::replace(&mut has_tested, true) {
@@ -255,6 +256,7 @@ mod tests {
     async fn serve(
         listener: tokio::net::TcpListener,
         statuses: &[u16],
+        text: &str,
         requests: Arc<Mutex<Vec<(String, String)>>>,
     ) {
         for status in statuses {
@@ -263,9 +265,38 @@ mod tests {
             let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
             stream.read_exact(&mut body).await.unwrap();
-            requests.lock().push((head, String::from_utf8(body).unwrap()));
-            let response = format!("HTTP/1.1 {status} X\r\nretry-after: 9\r\ncontent-length: 0\r\n\r\n");
+            requests.lock().push((head, String::from_utf8_lossy(&body).into_owned()));
+            let response = format!(
+                "HTTP/1.1 {status} X\r\nretry-after: 9\r\ncontent-length: {}\r\n\r\n{text}",
+                text.len()
+            );
             stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_mimir_stored_in_part_is_not_repeated() {
+        for text in [
+            "its timestamp is too old (err-mimir-sample-timestamp-too-old)",
+            "out-of-order samples are not allowed (err-mimir-sample-out-of-order)",
+            "per-user series limit of 10 exceeded (err-mimir-max-series-per-user)",
+        ] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = format!("http://{}", listener.local_addr().unwrap());
+            let destination = Destination {
+                protocol: Protocol::Prometheus,
+                address,
+                timeout_s: 60,
+                ..Destination::default()
+            };
+            let requests = Arc::new(Mutex::new(Vec::new()));
+            tokio::spawn(serve(listener, &[400; 2], text, requests.clone()));
+            let mut sender = Sender::new(destination, OutboundSettings::default()).await.unwrap();
+            let part = Part { points: points(&Vec::from_iter(0..100)), ..Part::default() };
+            let mut delivery = Delivery { pending: [part].into(), tally: Default::default() };
+            sender.deliver(&mut delivery).await.unwrap();
+            assert_eq!((requests.lock().len(), delivery.tally.refused), (1, 100));
+            assert!(delivery.tally.refusal.contains(text));
         }
     }
 
@@ -281,7 +312,7 @@ mod tests {
             ..Destination::default()
         };
         let requests = Arc::new(Mutex::new(Vec::new()));
-        tokio::spawn(serve(listener, &[400, 400, 413, 204, 204, 429, 204], requests.clone()));
+        tokio::spawn(serve(listener, &[400, 400, 413, 204, 204, 429, 204], "", requests.clone()));
         let mut sender = Sender::new(destination, OutboundSettings::default()).await.unwrap();
         let part = Part { points: points(&[1, 2, 3, 4]), ..Part::default() };
         let mut delivery = Delivery { pending: [part].into(), tally: Default::default() };

@@ -6,6 +6,15 @@ use std::time::Duration;
 const MAX_QUOTED_CHARS: usize = 200;
 /// A target cannot postpone the next attempt for longer than this.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
+/// The errors with which Mimir discards single samples or series, and stores the rest of the request.
+const MIMIR_PARTIAL_ERRORS: [&str; 6] = [
+    "err-mimir-sample-timestamp-too-old",
+    "err-mimir-sample-out-of-order",
+    "err-mimir-sample-duplicate-timestamp",
+    "err-mimir-too-far-in-",
+    "err-mimir-max-series-per-user",
+    "err-mimir-max-series-per-metric",
+];
 
 /// The parts of a response that matter.
 #[derive(Debug, Default)]
@@ -21,6 +30,8 @@ pub(super) enum Verdict {
     Accepted,
     /// This many samples were refused, and the others were stored.
     Partial(u64),
+    /// An unknown number of samples was refused, and the others were stored. Sending them again would gain nothing.
+    PartialWithoutCount,
     /// At least one sample is unacceptable, or there are too many. The others may not have been stored.
     Refused(Refusal),
     /// The same request may succeed later, perhaps after an operator has fixed something.
@@ -42,6 +53,7 @@ impl Response {
         match self.status {
             200..=299 if self.is_web_page() => Verdict::Temporary,
             200..=299 => Verdict::Accepted,
+            400 if MIMIR_PARTIAL_ERRORS.into_iter().any(mentions) => Verdict::PartialWithoutCount,
             // Older versions of Prometheus use 500 for a sample that precedes their out-of-order window.
             400 | 500 if mentions("too old sample") => Verdict::Refused(Refusal::OutOfBounds),
             400 | 409 | 413 | 422 => match self.dropped_points() {
@@ -96,6 +108,9 @@ impl Response {
         let remedy = match self.status {
             200..=299 => "; this is a web page, so check that the URL is that of the write API",
             300..=399 => "; redirects are not followed, so enter the final URL",
+            400 if self.verdict() == Verdict::PartialWithoutCount => {
+                "; the whole request counts as refused, although the target stored its valid samples"
+            }
             401 | 403 => "; check the user, the password or token, and the header",
             404 | 405 => {
                 "; check the URL, and that the database exists or the remote write receiver is enabled"
@@ -133,6 +148,11 @@ mod tests {
             (400, "out of order sample", Verdict::Refused(Refusal::OutOfOrder)),
             (400, "too old sample\n", Verdict::Refused(Refusal::OutOfBounds)),
             (500, "too old sample\n", Verdict::Refused(Refusal::OutOfBounds)),
+            (
+                400,
+                "too large (err-mimir-distributor-max-write-message-size)",
+                Verdict::Refused(Refusal::Other),
+            ),
             (200, "{}", Verdict::Accepted),
             (200, "\n<!DOCTYPE html><title>Sign in</title>", Verdict::Temporary),
             (413, "", Verdict::Refused(Refusal::Other)),
