@@ -15,3 +15,4 @@ pub use config::{Config, DESTINATION_SETTINGS, SETTINGS};
 pub use diagnosis::diagnose;
 pub use directory::{Directory, Membership, SignIn};
 pub use dn::normalize_dn;
+pub use message::{Entry, Outcome, Response, decode};

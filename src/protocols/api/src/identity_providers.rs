@@ -32,6 +32,8 @@ pub struct IdentityProvider {
     pub last_error: String,
     /// The time of that error, in Unix seconds; 0 = none.
     pub last_error_time: i64,
+    /// Why its mappings may admit more people than intended; empty = no known risk.
+    pub warning: String,
     /// The values to register at the provider, by description.
     pub service_urls: BTreeMap<String, String>,
 }

@@ -24,6 +24,7 @@ fn state(view: &View, provider: &IdentityProvider) -> Markup {
             "disabled" => "Disabled",
             _ => "Enabled",
         }
+        @if !provider.warning.is_empty() { span.under-line { strong { "Warning: " } (provider.warning) } }
         @if provider.mappings.is_empty() { span.under-line { "No mappings, so no new user can sign in" } }
     }
 }

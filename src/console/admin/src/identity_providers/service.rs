@@ -53,6 +53,7 @@ pub(super) fn describe(row: &ProviderRow, list: &ProviderList) -> IdentityProvid
         users: list.user_counts.get(&provider.name).copied().unwrap_or(0),
         last_error: last_error.clone(),
         last_error_time: if last_error.is_empty() { 0 } else { *last_error_time },
+        warning: mappings::warning(provider).unwrap_or_default().to_owned(),
         service_urls: service_urls.into_iter().map(|(label, url)| (label.to_owned(), url)).collect(),
     }
 }
@@ -137,6 +138,9 @@ async fn run_test(
         return Err(ApiError::bad_request("the user name, the password or the list of groups is too long"));
     }
     let (mut steps, identity) = types::test(app, provider, user, password).await;
+    steps.extend(
+        mappings::warning(provider).map(|text| TestStep::passed("Mappings", format!("warning: {text}"))),
+    );
     let given = Some(request.groups).filter(|groups| !groups.is_empty() && user.is_empty());
     let groups = identity.map(|identity| identity.groups).or(given);
     let mut roles = Vec::new();

@@ -50,6 +50,7 @@ fn render(
         @if !provider.last_error.is_empty() {
             div.note.bad { strong { "Last error, " (view.relative_time(provider.last_error_time)) ": " } (provider.last_error) }
         }
+        @if !provider.warning.is_empty() { div.note.bad { strong { "Warning: " } (provider.warning) } }
         @if let Some(test) = test { (result_panel(test)) }
         section.panel { form.pad method="post" action={(LIST_PATH) "/" (provider.name) "/test"} {
             (view.csrf())

@@ -289,3 +289,19 @@ async fn the_outcome_of_a_test_is_audited_even_if_the_client_disconnects() {
     wait_until("the test is audited", async || audited().await.len() == 3).await;
     assert!(audited().await[2].contains("corp with the user \"kim\" failed"), "{:?}", audited().await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn warns_if_every_google_account_gets_a_role() {
+    let world = World::start().await;
+    // The provider is disabled and never tested, so nothing connects to the issuer.
+    let provider = json!({
+        "name": "google", "type": "oidc", "enabled": false, "issuer": "https://accounts.google.com",
+        "external_url": "https://elpis.example", "client_id": "elpis", "mappings": ["* => viewer"],
+    });
+    ok(&world, "POST", "identity-providers", provider).await;
+    let mut web = WebClient::signed_in(&world).await;
+    assert!(web.get(PAGE).await.text.contains("every Google account"));
+    let by_domain = json!({ "groups_claim": "hd", "mappings": ["corp.example => viewer"] });
+    ok(&world, "PATCH", "identity-providers/google", by_domain).await;
+    assert!(!web.get(PAGE).await.text.contains("every Google account"));
+}

@@ -31,6 +31,9 @@ fn format_provider(provider: &IdentityProvider) -> String {
             &format!("{}: {}", time::format_utc(provider.last_error_time), provider.last_error),
         );
     }
+    if !provider.warning.is_empty() {
+        add("warning", &provider.warning);
+    }
     add("users", &provider.users.to_string());
     add("trust-second-factor", &format_bool(provider.trust_second_factor));
     add("secret", if provider.has_secret { "stored" } else { "none" });
@@ -55,6 +58,14 @@ fn name_secret_option(error: &Error) -> Error {
         None => line.to_owned(),
     };
     anyhow!(format!("{error:#}").lines().map(rename).collect::<Vec<_>>().join("\n"))
+}
+
+async fn print_warning(cluster: &ClusterClient, path: &str) -> Result<()> {
+    let IdentityProvider { warning, .. } = api::parse(&cluster.call_api(Method::GET, path, None).await?)?;
+    if !warning.is_empty() {
+        output::print_error(&format!("warning: {}", output::sanitize(&warning)));
+    }
+    Ok(())
 }
 
 fn print_test(test: &ProviderTest) {
@@ -89,12 +100,14 @@ pub(super) async fn run(
                 &added,
                 &format!("provider added; `elpis identity-provider test {name}` tests it"),
             );
+            print_warning(cluster, &path(&name)).await?;
         }
         ProviderCommand::Set { name, map, mut settings } => {
             settings.values.extend((!map.is_empty()).then(|| ("mappings".to_owned(), map.join("\n"))));
             let body = required_setting_values(&settings)?;
             let changes = cluster.call_api(Method::PATCH, &path(&name), Some(&body)).await;
             print_changes(scope, &changes.map_err(|error| name_secret_option(&error))?, false)?;
+            print_warning(cluster, &path(&name)).await?;
         }
         ProviderCommand::Test { name, user, password_file, external_group } => {
             let password =

@@ -37,6 +37,11 @@ pub fn normalize_dn(dn: &str) -> Option<String> {
     Some(components(dn)?.iter().map(format).collect::<Vec<_>>().join(","))
 }
 
+/// Returns whether a DN is the root of a domain, such as `dc=example,dc=org`.
+pub(super) fn is_domain(dn: &str) -> bool {
+    components(dn).is_some_and(|components| components.iter().all(|(name, _)| name == "dc"))
+}
+
 /// Returns the labels of the DNS domain with which a DN ends, such as `example` and `org` for
 /// `ou=people,dc=example,dc=org`.
 pub(super) fn domain_labels(dn: &str) -> Vec<String> {

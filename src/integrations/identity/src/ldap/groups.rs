@@ -3,6 +3,7 @@
 use super::account::{escape_bytes, primary_group_sid};
 use super::config::Config;
 use super::connection::Connection;
+use super::dn::is_domain;
 use super::message::Entry;
 use super::result_code::{SIZE_LIMIT_EXCEEDED, SUCCESS};
 use crate::IdentityError;
@@ -15,6 +16,7 @@ const MAX_SEARCHES: usize = 50;
 const MEMBERS_PER_SEARCH: usize = 50;
 /// Active Directory's matching rule that follows nested groups.
 const IN_CHAIN: &str = "1.2.840.113556.1.4.1941";
+const GLOBAL_CATALOG_PORTS: [u16; 2] = [3268, 3269];
 /// Requests no attributes.
 const ONLY_DN: &[&str] = &["1.1"];
 
@@ -49,25 +51,40 @@ pub(super) async fn find(
     config: &Config,
     user: &Entry,
 ) -> Result<Vec<String>, IdentityError> {
-    let groups = match config.is_active_directory {
-        true => find_in_chain(connection, config, user).await?,
-        false => find_breadth_first(connection, config, user).await?,
+    let mut groups = BTreeSet::new();
+    if let Some(sid) = primary_group_sid(user).filter(|_| config.is_active_directory) {
+        groups.extend(search(connection, config, &format!("(objectSid={})", escape_bytes(&sid))).await?);
+    }
+    let groups = match needs_in_chain(config) {
+        true => find_in_chain(connection, config, user, groups).await?,
+        false => find_breadth_first(connection, config, user, groups).await?,
     };
     Ok(groups.into_iter().collect())
+}
+
+/// Returns whether nesting can lead through groups outside the group base DN, which only Active Directory's in-chain
+/// search follows. That search is avoided otherwise, because it examines every group and times out in a large domain.
+fn needs_in_chain(config: &Config) -> bool {
+    let spans_domains = config.servers.iter().any(|server| GLOBAL_CATALOG_PORTS.contains(&server.port));
+    config.is_active_directory && (spans_domains || !is_domain(&config.group_base_dn))
 }
 
 async fn find_in_chain(
     connection: &mut Connection,
     config: &Config,
     user: &Entry,
+    mut groups: BTreeSet<String>,
 ) -> Result<BTreeSet<String>, IdentityError> {
-    let mut groups = BTreeSet::new();
-    if let Some(sid) = primary_group_sid(user) {
-        groups.extend(search(connection, config, &format!("(objectSid={})", escape_bytes(&sid))).await?);
-    }
     let terms = groups.iter().chain([&user.dn]).map(|dn| format!("(member:{IN_CHAIN}:={})", ldap_escape(dn)));
     let filter = format!("(&(objectClass=group)(|{}))", terms.collect::<String>());
-    groups.extend(search(connection, config, &filter).await?);
+    let with_advice = |mut error: IdentityError| {
+        if error.is_provider_fault {
+            error.detail +=
+                ". In a large directory, narrow the group base DN, or clear it and use no global catalog";
+        }
+        error
+    };
+    groups.extend(search(connection, config, &filter).await.map_err(with_advice)?);
     Ok(groups)
 }
 
@@ -75,12 +92,17 @@ async fn find_breadth_first(
     connection: &mut Connection,
     config: &Config,
     user: &Entry,
+    mut groups: BTreeSet<String>,
 ) -> Result<BTreeSet<String>, IdentityError> {
-    let member_terms = |dn: &str| format!("(member={0})(uniqueMember={0})", ldap_escape(dn));
-    let posix_term =
-        user.text(&config.user_attribute).map(|name| format!("(memberUid={})", ldap_escape(name)));
+    // Active Directory has an index only for `member`.
+    let member_terms = |dn: &str| match config.is_active_directory {
+        true => format!("(&(member={})(objectClass=group))", ldap_escape(dn)),
+        false => format!("(member={0})(uniqueMember={0})", ldap_escape(dn)),
+    };
+    let posix_name = user.text(&config.user_attribute).filter(|_| !config.is_active_directory);
+    let posix_term = posix_name.map(|name| format!("(memberUid={})", ldap_escape(name)));
     let mut pending = VecDeque::from([member_terms(&user.dn) + &posix_term.unwrap_or_default()]);
-    let mut groups = BTreeSet::new();
+    pending.extend(groups.iter().map(|dn| member_terms(dn)));
     for _ in 0..MAX_SEARCHES {
         let terms: String = pending.drain(..pending.len().min(MEMBERS_PER_SEARCH)).collect();
         for dn in search(connection, config, &format!("(|{terms})")).await? {
@@ -98,4 +120,23 @@ async fn find_breadth_first(
         }
     }
     Err(too_many())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ldap::config::tests::config;
+
+    #[test]
+    fn a_whole_domain_is_searched_level_by_level() {
+        for (setting, expected) in [
+            (("group_base_dn", ""), false),
+            (("group_base_dn", "DC=example, DC=org"), false),
+            (("group_base_dn", "ou=groups,dc=example,dc=org"), true),
+            (("servers", "ldaps://dc1:3269"), true),
+        ] {
+            assert_eq!(needs_in_chain(&config(&[("active_directory", "yes"), setting]).unwrap()), expected);
+            assert!(!needs_in_chain(&config(&[setting]).unwrap()));
+        }
+    }
 }

@@ -87,7 +87,7 @@ pub(super) fn encode(id: u32, request: StructureTag) -> std::io::Result<BytesMut
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Outcome {
+pub struct Outcome {
     pub(super) code: u32,
     /// The server's diagnostic message.
     pub(super) text: String,
@@ -95,7 +95,7 @@ pub(super) struct Outcome {
 
 /// An entry that a search found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Entry {
+pub struct Entry {
     pub(super) dn: String,
     pub(super) attributes: Vec<(String, Vec<Vec<u8>>)>,
 }
@@ -113,10 +113,12 @@ impl Entry {
     }
 }
 
+/// A message from the server.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Response {
+pub enum Response {
     /// The end of an operation, with the tag that says of which type.
     Done(u8, Outcome),
+    /// A result of a search.
     Entry(Entry),
     /// A referral to another server.
     Reference,
@@ -164,7 +166,7 @@ fn decode_entry(mut content: &[u8]) -> Option<Entry> {
 }
 
 /// Decodes the content of a message into its ID and response. Controls are ignored.
-pub(super) fn decode(mut message: &[u8]) -> Option<(u32, Response)> {
+pub fn decode(mut message: &[u8]) -> Option<(u32, Response)> {
     let id = parse_number(take(&mut message, tag::INTEGER)?)?;
     let operation = *message.first()?;
     let mut content = take(&mut message, operation)?;

@@ -28,7 +28,8 @@ impl Outcome {
         matches!(self.code, 19 | 48 | INVALID_CREDENTIALS | 50 | 53)
     }
 
-    pub(super) fn explain(&self) -> String {
+    /// Describes the result, with the remedy.
+    pub fn explain(&self) -> String {
         let sub_code = SUB_CODES.iter().find(|(code, _)| self.text.contains(&format!("data {code},")));
         let meaning = match (self.code, sub_code) {
             (INVALID_CREDENTIALS, Some((code, meaning))) => {

@@ -139,13 +139,21 @@ impl Config {
         })
     }
 
+    /// Returns the risk of giving a role to every user, if anybody can get an account at the issuer.
+    pub fn public_issuer_warning(&self) -> Option<&'static str> {
+        (self.issuer.host_str() == Some("accounts.google.com")).then_some(
+            "The mapping for * admits every Google account, unless the application is Internal at Google. Set the \
+             groups claim to hd, and map your domain instead of *",
+        )
+    }
+
     /// Returns a note for the provider's test if its ID tokens are known not to report a second factor by default.
     pub fn second_factor_warning(&self) -> Option<TestStep> {
         let is_entra_v2 =
             self.issuer.host_str().is_some_and(|host| host.starts_with("login.microsoftonline."))
                 && self.issuer.path().trim_end_matches('/').ends_with("/v2.0");
         let detail = "warning: Entra ID's v2.0 ID tokens have no amr claim by default, so trust_second_factor has no \
-                      effect without it. Use SAML to rely on Entra ID's second factor";
+                      effect without it. Add amr to the optional claims of the application's ID token";
         is_entra_v2.then(|| TestStep::passed("Second factor", detail))
     }
 }

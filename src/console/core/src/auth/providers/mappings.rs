@@ -2,6 +2,7 @@
 
 use super::{Provider, ProviderType};
 use elpis_identity::ldap::normalize_dn;
+use elpis_identity::oidc;
 use elpis_store::access::NamedGrant;
 use elpis_store::identity_providers::{Mapping, NamedMapping};
 use std::collections::HashSet;
@@ -25,6 +26,14 @@ pub fn matching(provider: &Provider, groups: &[String]) -> Vec<Mapping> {
                 .is_some_and(|group| groups.contains(&group))
     };
     provider.mappings.iter().filter(applies).cloned().collect()
+}
+
+/// Returns a warning if the mappings may admit people from outside the organization.
+pub fn warning(provider: &Provider) -> Option<&'static str> {
+    if provider.provider_type != ProviderType::Oidc || matching(provider, &[]).is_empty() {
+        return None;
+    }
+    oidc::Config::from_settings(&provider.settings, "").ok()?.public_issuer_warning()
 }
 
 /// Formats a mapping as it is entered.

@@ -16,7 +16,7 @@ async fn identity_active_directory_with_samba() {
     for arguments in [
         &["user", "create", "service", PASSWORD][..],
         &["user", "create", "Kim", PASSWORD, "--given-name=Kim", "--surname=Lee (Ops)"],
-        &["group", "add", "Night shift"],
+        &["group", "add", "Night shift", "--groupou=CN=Computers"],
         &["group", "add", "Operators"],
         &["group", "addmembers", "Night shift", "Kim"],
         &["group", "addmembers", "Operators", "Night shift"],
@@ -46,6 +46,11 @@ async fn identity_active_directory_with_samba() {
     }
     assert_eq!(with_password(&world, "kim", "").await.1.status, 401);
     assert_eq!(roles(&world, "kim").await, ["operator in all", "viewer in all"], "nested and primary groups");
+
+    // The nesting leads through a group outside this base.
+    let narrow = json!({ "group_base_dn": "CN=Users,DC=elpis,DC=test", "secret": PASSWORD });
+    ok(&world, "PATCH", "identity-providers/corp", narrow).await;
+    assert_eq!(test(PASSWORD).await["roles"], passed["roles"]);
 
     let (mut kim, _) = with_password(&world, "kim", PASSWORD).await;
     samba.run_tool(&["group", "removemembers", "Operators", "Night shift"]);
