@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use crate::case_folding;
 use crate::diagnostic::Diagnostics;
 use crate::lines::Line;
 use crate::macros::Macros;
+use crate::pattern::MAX_PATTERN_BYTES;
 use crate::tokens::{self, Format};
 use crate::values::{self, DAY_SECONDS};
 use crate::{AbsoluteInterval, Module, Source};
@@ -50,12 +52,14 @@ pub(crate) struct ModuleBuilder<'a> {
     macros: Macros<'a>,
     agent_interval: Duration,
     patterns: usize,
+    folding_visits: u64,
+    macro_steps: usize,
     expanded_bytes: usize,
 }
 
 impl<'a> ModuleBuilder<'a> {
     pub(crate) fn new(macros: Macros<'a>, agent_interval: Duration) -> Self {
-        Self { macros, agent_interval, patterns: 0, expanded_bytes: 0 }
+        Self { macros, agent_interval, patterns: 0, folding_visits: 0, macro_steps: 0, expanded_bytes: 0 }
     }
 
     /// Returns `None` for a disabled or invalid module. The name of a plugin may be empty.
@@ -120,16 +124,40 @@ impl<'a> ModuleBuilder<'a> {
         if self.expanded_bytes > MAX_EXPANDED_BYTES {
             return Err("the modules exceed 8 MiB after macro expansion; shorten the macros".to_owned());
         }
-        let value = local.expand(line.value).and_then(|value| self.macros.expand(&value));
+        let steps = &mut self.macro_steps;
+        let value = local.expand(line.value, steps).and_then(|value| self.macros.expand(&value, steps));
         self.expanded_bytes += value.as_ref().map_or(crate::lines::MAX_LINE_BYTES, String::len);
         let value = value?.trim().to_owned();
-        if line.token == "module_pattern" || (line.token.ends_with("condition") && value.starts_with("=~")) {
-            self.patterns += 1;
-            if self.patterns > MAX_PATTERNS {
-                return Err(format!("there are more than {MAX_PATTERNS} regular expressions; remove some"));
+        let expression = match line.token {
+            "module_pattern" => Some(value.as_str()),
+            "module_intensive_condition" => value.strip_prefix("=~").map(str::trim_start),
+            // A command follows the expression.
+            token if token.ends_with("condition") => {
+                value.strip_prefix("=~").and_then(|rest| rest.split_whitespace().next())
             }
+            _ => None,
+        };
+        if let Some(expression) = expression {
+            self.admit_pattern(expression)?;
         }
         Ok(Entry { line, value })
+    }
+
+    /// Counts a regular expression towards the shared limits.
+    fn admit_pattern(&mut self, expression: &str) -> Result<(), String> {
+        self.patterns += 1;
+        if self.patterns > MAX_PATTERNS {
+            return Err(format!("there are more than {MAX_PATTERNS} regular expressions; remove some"));
+        }
+        // A longer expression is refused without being compiled.
+        let visits = if expression.len() > MAX_PATTERN_BYTES { 0 } else { case_folding::visits(expression) };
+        if self.folding_visits + visits > case_folding::MAX_VISITS {
+            return Err(
+                r"too many large classes such as [\s\S] ignore case; remove (?i), or use a dot".to_owned()
+            );
+        }
+        self.folding_visits += visits;
+        Ok(())
     }
 
     fn module(

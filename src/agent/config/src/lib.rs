@@ -5,6 +5,7 @@
 //! contain passwords.
 
 mod block;
+mod case_folding;
 mod condition;
 mod crontab;
 mod delivery;

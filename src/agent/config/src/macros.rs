@@ -5,6 +5,8 @@ use crate::lines::{Line, MAX_LINE_BYTES};
 
 const MAX_MACROS: usize = 100;
 const MAX_NAME_BYTES: usize = 64;
+/// The characters that may be read, and the names that may be compared, for all modules together.
+const MAX_STEPS: usize = 50_000_000;
 
 /// The macros of one scope, longest name first.
 #[derive(Default)]
@@ -35,12 +37,19 @@ impl<'a> Macros<'a> {
         Ok(())
     }
 
-    /// Replaces each name by its value. Replacement text is not searched again.
-    pub(crate) fn expand(&self, text: &str) -> Result<String, String> {
+    /// Replaces each name by its value. Replacement text is not searched again. Adds its work to `steps`.
+    pub(crate) fn expand(&self, text: &str, steps: &mut usize) -> Result<String, String> {
         let mut expanded = String::new();
+        let mut starts_name = [false; 256];
+        self.0.iter().for_each(|(name, _)| starts_name[usize::from(name.as_bytes()[0])] = true);
         let mut rest = text;
         while let Some(next) = rest.chars().next() {
-            if let Some((name, line)) = self.0.iter().find(|(name, _)| rest.starts_with(name)) {
+            let candidates = if starts_name[usize::from(rest.as_bytes()[0])] { &self.0[..] } else { &[] };
+            *steps += 1 + candidates.len();
+            if *steps > MAX_STEPS {
+                return Err("the macros take too long to expand; use fewer or shorter ones".to_owned());
+            }
+            if let Some((name, line)) = candidates.iter().find(|(name, _)| rest.starts_with(name)) {
                 expanded.push_str(line.value);
                 rest = &rest[name.len()..];
             } else {

@@ -237,6 +237,7 @@ fn build_modules<'a>(
 
 /// Names each unnamed plugin after its program. Arguments and variable assignments may hold passwords.
 fn name_plugins(modules: &mut [Module], mut taken: BTreeSet<String>) {
+    let mut last_numbers = BTreeMap::new();
     for module in modules.iter_mut().filter(|module| module.name.is_empty()) {
         let Source::Plugin(command) = &module.source else { continue };
         let quoted = command.strip_prefix('"').and_then(|rest| Some(rest.split_once('"')?.0));
@@ -245,9 +246,9 @@ fn name_plugins(modules: &mut [Module], mut taken: BTreeSet<String>) {
         let program = program.trim_matches(['"', '\'']);
         let program = if program.is_empty() { "plugin".to_owned() } else { format!("{program:.64}") };
         module.name.clone_from(&program);
-        let mut number = 1;
+        let number = last_numbers.entry(program.to_lowercase()).or_insert(1);
         while !taken.insert(module.name.to_lowercase()) {
-            number += 1;
+            *number += 1;
             module.name = format!("{program} ({number})");
         }
     }

@@ -47,3 +47,21 @@ fn odd_values_do_not_panic() {
         }
     }
 }
+
+#[test]
+fn work_is_bounded() {
+    let classes = r"[\S]".repeat(200);
+    crate::clean(&block(&format!("module_regexp f\nmodule_pattern {classes}")));
+    crate::clean(&block("module_regexp f\nmodule_pattern (?i)error[\\s\\S]+[a-z\\w]"));
+    for lines in [
+        format!("module_regexp f\nmodule_pattern (?i){classes}"),
+        format!("module_exec e\nmodule_condition =~ (?i:{classes}) echo ("),
+        format!("module_exec e\nmodule_intensive_condition =~ a (?i){classes}"),
+    ] {
+        with_problem(&block(&lines), Error, 4, "ignore case");
+    }
+    // The local macro expands to text that a global one removes, so the result is small.
+    let globals: String = (0..99).map(|number| format!("macro{number} x\n")).collect();
+    let lines = format!("{}module_macro@ {}", "module_condition @\n".repeat(200), "_".repeat(60_000));
+    with_problem(&format!("{}macro__\n{globals}", block(&lines)), Error, 19, "take too long");
+}
