@@ -134,8 +134,11 @@ fn add_session_paths(paths: &mut Map<String, Value>, session: &Value) {
                 "headers": { "Set-Cookie": { "description": "The session cookie", "schema": { "type": "string" } } },
             },
             "default": {
-                "description": "The sign-in page, with the error",
-                "content": { "text/html": { "schema": { "type": "string" } } },
+                "description": "The sign-in page, with the error; plain text if the form is malformed",
+                "content": {
+                    "text/html": { "schema": { "type": "string" } },
+                    "text/plain": { "schema": { "type": "string" } },
+                },
             },
         },
     });
