@@ -3,6 +3,7 @@
 use crate::variables::replace_placeholders;
 use crate::{CheckItem, DeviceMatch, ModuleItem, RuleItem, Table, Template, Values, Variable};
 use elpis_monitor::setting::compat::released_key;
+use elpis_yaml::{Limits, Yaml};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -11,8 +12,7 @@ use std::marker::PhantomData;
 
 /// Maximum size of a document, in bytes.
 pub const MAX_TEMPLATE_BYTES: usize = 64 * 1024;
-/// Limits what YAML aliases can expand to.
-const MAX_NODES: usize = 50_000;
+pub(crate) const LIMITS: Limits = Limits { values: 50_000, text_mib: 1 };
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -167,13 +167,13 @@ fn module_patterns(template: &Template) -> Result<String, String> {
 }
 
 /// Formats a parser's error. YAML reads an unquoted placeholder as a mapping, which its messages do not reveal.
-fn describe_error(error: &serde_saphyr::Error, source: &str) -> String {
-    let index = error.location().and_then(|at| usize::try_from(at.line()).ok()?.checked_sub(1));
+fn describe_error(error: &elpis_yaml::Error, source: &str) -> String {
+    let index = error.line.and_then(|line| line.checked_sub(1));
     let before_placeholder = index.and_then(|index| source.lines().nth(index)?.split_once("{{"));
     let is_unquoted =
         before_placeholder.is_some_and(|(before, _)| before.matches(['"', '\'']).count() % 2 == 0);
     let advice = if is_unquoted { "; put quotes around a value that contains a placeholder" } else { "" };
-    format!("{}{advice}", error.without_snippet())
+    format!("{error}{advice}")
 }
 
 impl Template {
@@ -189,14 +189,20 @@ impl Template {
             ));
         }
         let source = yaml.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let options = serde_saphyr::options! { budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: MAX_NODES } };
-        let document: Document = serde_saphyr::from_str_with_options(&source, options)
+        let document: Document = Yaml::new(&source, LIMITS)
+            .map_err(|error| error.to_string())?
+            .read()
             .map_err(|error| describe_error(&error, &source))?;
         let entries = |list: Option<Vec<Entry>>| {
             list.into_iter().flatten().map(Entry::without_filter).collect::<Result<Vec<_>, _>>()
         };
         let to_module = |mut entry: Entry| ModuleItem {
             reason: entry.take("reason"),
+            name: entry.name,
+            settings: entry.settings,
+        };
+        let to_rule = |mut entry: Entry| RuleItem {
+            modules: entry.take("modules"),
             name: entry.name,
             settings: entry.settings,
         };
@@ -213,15 +219,13 @@ impl Template {
                 .flatten()
                 .map(TableEntry::into_table)
                 .collect::<Result<_, _>>()?,
-            rules: Vec::new(),
+            rules: entries(document.rules)?.into_iter().map(to_rule).collect(),
             source,
         };
-        for mut entry in entries(document.rules)? {
-            let modules = match entry.take("modules") {
-                modules if modules.is_empty() => module_patterns(&template)?,
-                modules => modules,
-            };
-            template.rules.push(RuleItem { name: entry.name, modules, settings: entry.settings });
+        template.check_counts()?;
+        let all_modules = module_patterns(&template)?;
+        for rule in template.rules.iter_mut().filter(|rule| rule.modules.is_empty()) {
+            rule.modules.clone_from(&all_modules);
         }
         let mut oids =
             template.matches.iter_mut().flat_map(|one| one.oids.iter_mut().chain(&mut one.sys_object_ids));

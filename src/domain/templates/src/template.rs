@@ -1,7 +1,9 @@
 //! The parts of a template.
 
+use crate::document::LIMITS;
 use crate::variables::placeholders;
 use crate::{DeviceMatch, Table, Values, Variable};
+use elpis_yaml::Yaml;
 
 /// A named set of checks, module settings and alert rules.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,6 +78,16 @@ impl CheckItem {
 }
 
 impl Template {
+    /// Returns every text that may contain placeholders.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
+        let checks = self.checks.iter().chain(self.tables.iter().flat_map(|table| &table.checks));
+        checks
+            .flat_map(CheckItem::texts)
+            .chain(self.tables.iter().flat_map(|table| table.filter.values().chain(table.add_when.values())))
+            .chain(self.modules.iter().flat_map(|item| item.settings.values().chain([&item.name])))
+            .chain(self.rules.iter().flat_map(|rule| rule.settings.values().chain([&rule.modules])))
+    }
+
     /// Returns whether the template has an SNMP check or a table.
     pub fn uses_snmp(&self) -> bool {
         let is_snmp =
@@ -93,7 +105,7 @@ impl Template {
                 lines.join("\n") + "\n"
             }
             // The document is in flow style, such as JSON.
-            None => match serde_saphyr::from_str(&self.source) {
+            None => match Yaml::new(&self.source, LIMITS).and_then(|yaml| yaml.read()) {
                 Ok(serde_json::Value::Object(mut document)) => {
                     document.insert("name".to_owned(), name);
                     format!("{:#}\n", serde_json::Value::Object(document))

@@ -198,14 +198,17 @@ impl Template {
         Ok(())
     }
 
-    pub(crate) fn validate(&self) -> Result<(), String> {
-        check_name(&self.name)?;
-        check_length(&self.description, MAX_TEXT_CHARS).map_err(|why| format!("description: {why}"))?;
+    pub(crate) fn check_counts(&self) -> Result<(), String> {
         let table_checks: usize = self.tables.iter().map(|table| table.checks.len()).sum();
         check_count("checks and modules", self.checks.len() + self.modules.len() + table_checks, MAX_ITEMS)?;
         check_count("variables", self.variables.len(), MAX_ITEMS)?;
         check_count("tables", self.tables.len(), MAX_TABLES)?;
-        check_count("rules", self.rules.len(), MAX_RULES)?;
+        check_count("rules", self.rules.len(), MAX_RULES)
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        check_name(&self.name)?;
+        check_length(&self.description, MAX_TEXT_CHARS).map_err(|why| format!("description: {why}"))?;
         let names =
             self.checks.iter().map(|item| &item.name).chain(self.tables.iter().map(|table| &table.name));
         check_unique("checks or tables", names)?;

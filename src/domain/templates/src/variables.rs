@@ -1,5 +1,6 @@
 //! Variables, and the substitution of `{{placeholders}}`.
 
+use crate::document::LIMITS;
 use crate::{Template, Values};
 use elpis_monitor::check::definition::parse_host_port;
 use elpis_monitor::parse_number;
@@ -115,11 +116,12 @@ pub struct Host<'a> {
 /// Splits a text at its first placeholder into the text before it, its name, and the text after it.
 fn split_at_placeholder(text: &str) -> Option<(&str, &str, &str)> {
     text.match_indices('{').find_map(|(start, _)| {
-        let (name, after) = text[start..].strip_prefix("{{")?.split_once("}}")?;
-        let name = name.trim();
-        let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
-        is_name.then_some((&text[..start], name, after))
+        // Nothing here reads past the next brace, so the search is linear.
+        let inside = text[start..].strip_prefix("{{")?.trim_start();
+        let (name, rest) =
+            inside.split_at(inside.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?);
+        let after = rest.trim_start().strip_prefix("}}")?;
+        name.starts_with(|c: char| c.is_ascii_alphabetic()).then_some((&text[..start], name, after))
     })
 }
 
@@ -265,6 +267,14 @@ impl Template {
             let address = if address.trim().is_empty() { name } else { address.trim() };
             bindings.values.extend([("address".into(), address.into()), ("agent".into(), to_one_line(name))]);
         }
+        let used =
+            self.texts().flat_map(|text| placeholders(text)).filter_map(|name| bindings.values.get(name));
+        if used.map(String::len).sum::<usize>() > LIMITS.text_mib << 20 {
+            return Err(format!(
+                "the placeholders expand to more than {} MiB; use fewer of them, or shorter values",
+                LIMITS.text_mib
+            ));
+        }
         Ok(bindings)
     }
 }
@@ -273,4 +283,16 @@ impl Template {
 pub(crate) fn to_one_line(text: &str) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_placeholders_among_any_number_of_braces() {
+        // A quadratic search would not end within the test's timeout.
+        let text = "{".repeat(1 << 20) + " a.b }}} {{1}} {{c d}} {{}} {{é}} {{e}} {{f";
+        assert_eq!(Vec::from_iter(placeholders(&text)), ["a.b", "e"]);
+    }
 }

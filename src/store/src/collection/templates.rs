@@ -19,7 +19,8 @@ use elpis_templates::{Template, shipped};
 use sqlx::mysql::MySqlConnection;
 use std::sync::Arc;
 
-const MAX_TEMPLATES: usize = 500;
+/// Maximum number of custom templates.
+pub const MAX_TEMPLATES: usize = 500;
 /// The number of characters of a document that the audit log records besides its hash.
 const AUDITED_CHARS: usize = 4000;
 
@@ -270,8 +271,15 @@ impl Store {
     #[boxed]
     pub async fn templates(&self) -> Result<Vec<TemplateRow>, StoreError> {
         let catalog = read!(self, "reading templates", |c| Catalog::load(c).await)?;
-        let visible = catalog.templates.iter().filter(|one| catalog.is_template_visible(one, self.scope()));
-        Ok(visible.map(|one| to_row(&catalog, one, self.scope())).collect())
+        let mut rows = Vec::new();
+        for stored in &catalog.templates {
+            if catalog.is_template_visible(stored, self.scope()) {
+                rows.push(to_row(&catalog, stored, self.scope()));
+                // Parsing all of them can take long, and the caller may have given up.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(rows)
     }
 
     /// Returns the template with this name, ignoring case.

@@ -26,8 +26,9 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
 
 async fn plan_groups(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let groups = plan.store.all_group_settings().await?;
+    let by_name = Plan::by_name(&groups, |one| &one.group.name);
     for (name, object) in Plan::named_items(value)? {
-        let stored = groups.iter().find(|one| normalize_name(&one.group.name) == normalize_name(&name));
+        let stored = by_name.get(&normalize_name(&name)).copied();
         let values = plan.values(&format!("group {name}"), GROUP_SETTINGS, stored, object);
         plan.inventory.groups.push(ConfigGroup { name, values });
     }

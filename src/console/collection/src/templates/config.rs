@@ -6,7 +6,7 @@ use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;
-use elpis_store::templates::{SaveTemplate, TemplateRow};
+use elpis_store::templates::{MAX_TEMPLATES, SaveTemplate, TemplateRow};
 use serde_json::{Value, json};
 
 const KEYS: [schema::Key; 2] = [
@@ -48,10 +48,19 @@ fn parse(name: &str, object: Object, stored: Option<&TemplateRow>) -> Result<Sav
 }
 
 async fn plan_templates(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
+    let items = Plan::named_items(value)?;
+    if items.len() > MAX_TEMPLATES {
+        return Err(ApiError::bad_request(format!(
+            "a cluster holds at most {MAX_TEMPLATES} templates; remove some"
+        )));
+    }
     let rows = plan.store.templates().await?;
-    for (name, object) in Plan::named_items(value)? {
+    let by_name = Plan::by_name(&rows, |row| &row.name);
+    for (name, object) in items {
+        // The request is dropped here if its client has left.
+        tokio::task::yield_now().await;
         let subject = format!("template {name}");
-        let stored = rows.iter().find(|row| normalize_name(&row.name) == normalize_name(&name));
+        let stored = by_name.get(&normalize_name(&name)).copied();
         if let Some(command) = plan.check(&subject, parse(&name, object, stored)) {
             plan.step(&subject, command);
         }

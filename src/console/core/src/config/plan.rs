@@ -158,6 +158,11 @@ impl Plan {
         Ok(items)
     }
 
+    /// Indexes stored objects by their normalized names.
+    pub fn by_name<T>(stored: &[T], name: fn(&T) -> &str) -> HashMap<String, &T> {
+        stored.iter().rev().map(|one| (normalize_name(name(one)), one)).collect()
+    }
+
     /// Replaces the reference under `key`, if there is one, by the secret that the client has resolved it to. An
     /// unresolved reference is removed, and is an error unless a secret is stored already.
     pub fn resolve(&mut self, subject: &str, object: &mut Object, key: &str, is_stored: bool) {

@@ -3,21 +3,20 @@
 
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::setting::parse_bool;
+use elpis_yaml::{Limits, Yaml};
 use serde::de::{
     self, Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
 };
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Map, Value};
-use serde_saphyr::granit_parser::Parser;
-use serde_saphyr::{NonFiniteFloatPolicy, Options};
 use std::fmt;
 
 /// Keys that are written first in each object, in this order.
 const LEADING_KEYS: [&str; 10] =
     ["version", "name", "title", "env", "type", "check", "agent", "module", "group", "to"];
 
-/// Maximum number of YAML nodes and parser events in a file. The largest export has about half a million.
-const MAX_NODES: usize = 1_000_000;
+/// The largest export has about half a million values, and 4 MiB.
+const LIMITS: Limits = Limits { values: 1_000_000, text_mib: 16 };
 
 /// The structure of a value. The parser returns a scalar's literal text only if asked for a string, so a first
 /// pass finds out where the scalars are.
@@ -120,48 +119,27 @@ impl<'de> Visitor<'de> for Children<'_> {
     }
 }
 
-fn options() -> Options {
-    serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: MAX_NODES },
-        non_finite_float_policy: NonFiniteFloatPolicy::AsString
-    }
-}
-
 /// Parses a configuration file into the JSON that the API accepts. A key without a value is `null`.
 ///
 /// # Errors
 /// If the text is not valid YAML or has no version.
 pub fn read(text: &str) -> Result<Value, String> {
-    reject_tags(text)?;
-    // The lines around an error may contain secrets, so only its position is reported.
-    let invalid = |error: serde_saphyr::Error| format!("invalid configuration: {}", error.without_snippet());
-    let shape: Shape = serde_saphyr::from_str_with_options(text, options()).map_err(invalid)?;
-    let document = serde_saphyr::with_deserializer_from_str_with_options(text, options(), |parser| {
-        (&shape).deserialize(parser)
-    });
-    let mut document = document.map_err(invalid)?;
+    let invalid = |error: elpis_yaml::Error| format!("invalid configuration: {error}");
+    let yaml = Yaml::new(text, LIMITS).map_err(invalid)?;
+    // YAML reads an unquoted `!10..20` as a tag without a value, which would silently clear a threshold.
+    if let Some(number) = yaml.custom_tag_line {
+        let line = ellipsize(text.lines().nth(number.saturating_sub(1)).unwrap_or_default().trim(), 200);
+        return Err(format!(
+            "line {number}: `{line}`: YAML treats a value that starts with ! as a tag, so put it in quotes: '!10..20'"
+        ));
+    }
+    let shape: Shape = yaml.read().map_err(invalid)?;
+    let mut document = yaml.read_with(&shape).map_err(invalid)?;
     let version = document["version"].as_str().ok_or("the file must contain `version: 1`")?;
     if let Ok(number) = version.parse::<u64>() {
         document["version"] = number.into();
     }
     Ok(document)
-}
-
-/// Rejects custom tags. YAML reads an unquoted `!10..20` as a tag without a value, which would silently clear
-/// a threshold.
-fn reject_tags(text: &str) -> Result<(), String> {
-    // Syntax errors are reported when the text is deserialized.
-    for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
-        if event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()) {
-            let number = span.tag_start().unwrap_or(span.start).line();
-            let line = ellipsize(text.lines().nth(number.saturating_sub(1)).unwrap_or_default().trim(), 200);
-            return Err(format!(
-                "line {number}: `{line}`: YAML treats a value that starts with ! as a tag, so put it in \
-                 quotes: '!10..20'"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Returns whether a character may be invisible, or may control a terminal.

@@ -2,7 +2,7 @@
 //! no blocking of the runtime.
 //!
 //! When a client disconnects, hyper drops the handler's future, which also cancels the database query of a
-//! read.
+//! read. That can only happen at an `await`, so a loop that parses many documents yields after each.
 
 use super::error::ApiError;
 use super::operation::{Operation, ParamLocation};

@@ -89,8 +89,9 @@ async fn export_channels(exporter: &mut Exporter) -> Result<Value, ApiError> {
 async fn plan_channels(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let channels = plan.store.channels().await?;
     let (mut direct, mut rotations, mut fallbacks) = (Vec::new(), Vec::new(), Vec::new());
+    let by_name = Plan::by_name(&channels, |one| &one.name);
     for (name, object) in Plan::named_items(value)? {
-        let stored = channels.iter().find(|one| normalize_name(&one.name) == normalize_name(&name));
+        let stored = by_name.get(&normalize_name(&name)).copied();
         let stored = stored.map(|channel| channel.settings(&channels));
         let mut values =
             plan.changed_values(&format!("channel {name}"), CHANNEL_SETTINGS, stored.as_ref(), object);
@@ -138,10 +139,10 @@ async fn export_rules(exporter: &mut Exporter) -> Result<Value, ApiError> {
 
 async fn plan_rules(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let rules = plan.store.rules().await?;
+    let by_name = Plan::by_name(&rules, |one| &one.rule.template.name);
     for (name, object) in Plan::named_items(value)? {
         let subject = format!("rule {name}");
-        let stored =
-            rules.iter().find(|one| normalize_name(&one.rule.template.name) == normalize_name(&name));
+        let stored = by_name.get(&normalize_name(&name)).copied();
         let values = plan.changed_values(&subject, RULE_SETTINGS, stored, object);
         check_condition_support(&plan.app, &values)?;
         if stored.is_none() || !values.is_empty() {
@@ -178,8 +179,9 @@ type Pending = (ConfigCompound, Vec<String>);
 async fn plan_compounds(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let compounds = plan.store.compounds().await?;
     let mut pending: Vec<Pending> = Vec::new();
+    let by_name = Plan::by_name(&compounds, |one| &one.name);
     for (name, object) in Plan::named_items(value)? {
-        let stored = compounds.iter().find(|one| normalize_name(&one.name) == normalize_name(&name));
+        let stored = by_name.get(&normalize_name(&name)).copied();
         let values =
             plan.changed_values(&format!("compound alert {name}"), COMPOUND_SETTINGS, stored, object);
         if stored.is_some() && values.is_empty() {

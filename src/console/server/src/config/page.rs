@@ -3,6 +3,7 @@
 use super::service;
 use aws_lc_rs::digest;
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_api::common::{ChangedObject, ChangesWithNotice};
@@ -70,6 +71,13 @@ pub(crate) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Response {
     let form = FormState::new(input);
+    // Browsers send each line break as CR LF.
+    if text(&form).len() - text(&form).matches("\r\n").count() > MAX_FILE_BYTES {
+        let why =
+            format!("the file is larger than {} MiB; split it into several files", MAX_FILE_BYTES >> 20);
+        let page = render(&view, &FormState::default().with_errors(why), None);
+        return (StatusCode::PAYLOAD_TOO_LARGE, page).into_response();
+    }
     // A text that was edited after its preview is previewed again.
     let is_confirmed = form.get(ACTION_FIELD) == "apply" && form.get("previewed") == fingerprint(&form);
     match apply(&view, &app, text(&form), !is_confirmed).await {

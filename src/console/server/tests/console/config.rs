@@ -304,3 +304,24 @@ async fn page_previews_and_applies_an_uploaded_file() {
     );
     assert_no_change(&world, &from_yaml(&download.text).unwrap()).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn page_refuses_a_file_that_is_or_becomes_too_large() {
+    let world = World::start().await;
+    let mut web = WebClient::signed_in(&world).await;
+    let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
+    let aliases: String =
+        (0..10).map(|n| format!("- &a{} [{}]\n", n + 1, format!("*a{n},").repeat(10))).collect();
+    let templates: String = (0..501).map(|n| format!("- name: t{n}\n")).collect();
+    for (text, status, part) in [
+        ("x".repeat((4 << 20) + 1), 413, "larger than 4 MiB"),
+        (format!("- &a0 x\n{aliases}"), 400, "after its aliases are expanded"),
+        (format!("version: 1\ntemplates:\n{templates}"), 400, "at most 500 templates"),
+    ] {
+        let form =
+            format!("csrf={}&text={}", session["csrf"].as_str().unwrap(), elpis_api::url_encode(&text));
+        let page = web.post("/settings/config", &form).await;
+        assert!(page.text.len() < 1 << 20, "the page repeats the file");
+        assert!(page.status == status && page.text.contains(part), "{}", page.text);
+    }
+}

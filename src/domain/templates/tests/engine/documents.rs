@@ -144,3 +144,29 @@ fn a_device_must_meet_all_conditions_of_one_block() {
         assert_eq!(template.is_suggested_for(&facts), is_suggested, "{conditions}");
     }
 }
+
+#[test]
+fn small_documents_that_expand_are_refused() {
+    let described = |text: &str, copies: usize| {
+        let copy = |n| format!("- {{name: c{n}, check: ping a, description: *d}}\n");
+        format!(
+            "checks:\n- {{name: c, check: ping a, description: &d '{text}'}}\n{}",
+            (0..copies).map(copy).collect::<String>()
+        )
+    };
+    let (braces, variable) =
+        ("{".repeat(15_000), format!("variables: [{{name: v, default: {}}}]", "x".repeat(1000)));
+    assert_eq!(parse(&described(&braces, 60)).unwrap().checks.len(), 61);
+    let modules: String = (0..3000).map(|n| format!("name: m{n},")).collect();
+    for (body, part) in [
+        (described(&braces, 80), "more than 1 MiB of text"),
+        (described(&"{{v}}".repeat(10), 200) + &variable, "the placeholders expand to more than 1 MiB"),
+        (
+            format!("modules: [{modules}]\nrules: [&r {{name: r}}{}]", ",*r".repeat(5000)),
+            "the maximum is 500",
+        ),
+    ] {
+        let error = parse(&body).unwrap_err();
+        assert!(error.contains(part), "{error}");
+    }
+}
