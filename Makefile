@@ -1,6 +1,6 @@
 .PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent \
   test-appliance test-boot test-iso test-faults test-identity test-mysql test-agent test-other release-check release-status \
-  bench bench-agent proof soak faults-db fuzz sim mutants check-advisories
+  bench bench-agent proof soak faults-db fuzz fuzz-api sim mutants check-advisories
 DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
 ARCH = amd64
@@ -53,7 +53,8 @@ help:
 	@echo "make bench-agent   measure the agent's memory, CPU and size beside zabbix-agent2 and prometheus-node-exporter (3 min)"
 	@echo "make iso-manifest  download current Debian packages and pin them for releases in iso/manifest (requires root)"
 	@echo "make check-advisories  check an image's bill of materials against OSV or RustSec databases (DATABASE='path ...', SBOM=file)"
-	@echo "make fuzz          fuzz the report parser and the Tentacle session, coverage-guided, for 5 minutes each (SECONDS_EACH=300)"
+	@echo "make fuzz          fuzz the parsers, coverage-guided, for 5 minutes each (SECONDS_EACH=300; ONLY='mib trap' runs some)"
+	@echo "make fuzz-api      send generated requests to the API of a sandboxed cluster with Schemathesis (EXAMPLES=25 per operation)"
 setup:
 	@scripts/setup
 setup-build:
@@ -164,7 +165,9 @@ faults-db: setup-build
 	$(TOOL) faults_db
 	@TZ=UTC target/release/examples/faults_db $(ARGS)
 fuzz: setup-build
-	@scripts/fuzz
+	@scripts/fuzz $(ONLY)
+fuzz-api: dev-build
+	@scripts/fuzz-api target/debug/elpis --phases fuzzing --max-examples $(or $(EXAMPLES),25) $(ARGS)
 sim: setup-build
 	cargo run --release -p elpis-sim --example sim -- --seeds 1..$(or $(SEEDS),20000)
 mutants: setup-build

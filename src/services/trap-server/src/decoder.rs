@@ -20,7 +20,8 @@ const WIRE_VERSION_3: i32 = 3;
 const MAX_OID_BYTES: usize = 128 * 11;
 
 /// The settings, with the users' passwords converted to keys.
-pub(crate) struct Policy {
+#[expect(missing_debug_implementations, reason = "it holds keys")]
+pub struct Policy {
     pub(crate) settings: TrapReceiverSettings,
     engine_id: Bytes,
     users: HashMap<Vec<u8>, UserKeys>,
@@ -28,7 +29,7 @@ pub(crate) struct Policy {
 
 impl Policy {
     /// Derives the keys, which takes milliseconds for each password. A user whose keys cannot be derived is omitted.
-    pub(crate) fn new(settings: TrapReceiverSettings, engine_id: Vec<u8>) -> Policy {
+    pub fn new(settings: TrapReceiverSettings, engine_id: Vec<u8>) -> Policy {
         let entry = |user: &TrapUser| match derive_keys(user) {
             Ok(keys) => Some((user.name.clone().into_bytes(), keys)),
             Err(error) => {
@@ -52,13 +53,17 @@ fn derive_keys(user: &TrapUser) -> Result<UserKeys, AnyError> {
 }
 
 /// An accepted trap or inform.
-pub(crate) struct Notification {
-    pub(crate) trap: Trap,
+#[derive(Debug)]
+pub struct Notification {
+    /// Its content.
+    pub trap: Trap,
     /// The response to an inform.
-    pub(crate) response: Option<Bytes>,
+    pub response: Option<Bytes>,
 }
 
-pub(crate) struct Decoder {
+/// Decodes datagrams according to a [`Policy`].
+#[expect(missing_debug_implementations, reason = "it holds keys")]
+pub struct Decoder {
     /// The accepted communities; `None` = any.
     communities: Option<Vec<String>>,
     engine: Engine,
@@ -67,7 +72,8 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    pub(crate) fn new() -> Result<Decoder, AnyError> {
+    /// Returns a decoder that accepts nothing yet.
+    pub fn new() -> Result<Decoder, AnyError> {
         let mut random = [0; 16];
         aws_lc_rs::rand::fill(&mut random).map_err(|_| "the system provides no random numbers")?;
         Ok(Decoder {
@@ -77,17 +83,14 @@ impl Decoder {
         })
     }
 
-    pub(crate) fn configure(&mut self, policy: Policy) {
+    /// Replaces the policy.
+    pub fn configure(&mut self, policy: Policy) {
         self.communities = (!policy.settings.accepts_any_community()).then_some(policy.settings.communities);
         self.engine.configure(policy.engine_id, policy.users);
     }
 
-    pub(crate) fn decode(
-        &mut self,
-        data: &Bytes,
-        source: IpAddr,
-        now_ms: i64,
-    ) -> Result<Notification, Refusal> {
+    /// Checks and converts one datagram.
+    pub fn decode(&mut self, data: &Bytes, source: IpAddr, now_ms: i64) -> Result<Notification, Refusal> {
         let version =
             BerDecoder::new(data.clone()).read_sequence().and_then(|mut fields| fields.read_integer());
         let mut notification = if version.map_err(|_| Rejection::Malformed)? == WIRE_VERSION_3 {

@@ -24,6 +24,9 @@ mod storm;
 mod usm;
 mod variable;
 
+pub use decoder::{Decoder, Notification, Policy};
+pub use usm::Refusal;
+
 use receiver::Receiver;
 use spool::Spool;
 use state::SharedState;

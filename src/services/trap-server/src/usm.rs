@@ -45,7 +45,8 @@ pub(crate) struct Exchange {
 }
 
 /// A message that was not accepted. `report` is the reply that lets its sender correct it.
-pub(crate) struct Refusal {
+#[derive(Debug)]
+pub struct Refusal {
     /// `None` for the discovery of the engine's ID or time, which is no error.
     pub(crate) reason: Option<Rejection>,
     pub(crate) report: Option<Bytes>,
