@@ -18,6 +18,7 @@ pub(crate) mod events;
 pub(crate) mod fence;
 pub(crate) mod global_settings;
 pub(crate) mod grants;
+pub(crate) mod group_limit;
 pub(crate) mod keep_alive;
 pub(crate) mod like;
 pub(crate) mod named_object;
@@ -48,7 +49,7 @@ pub(crate) const ENTITY: Entity = Entity {
             audit::STATEMENTS, audit::erase::STATEMENTS, audit::values::STATEMENTS,
             changes::write::RESCHEDULE, fence::STATEMENTS, revision::STATEMENTS, agent_overrides::STATEMENTS,
             changes::STATEMENTS, agent_overrides::operator_statements(), events::EVENTS,
-            states::write::STATES, states::write::COUNTS, schema_state::STATEMENTS;
+            states::write::STATES, states::write::COUNTS, schema_state::STATEMENTS, group_limit::STATEMENTS;
     },
     rewinds: &[
         Rewind::State(

@@ -19,6 +19,7 @@ pub(crate) fn entities() -> impl Iterator<Item = &'static Entity> {
 /// What the entities keep in memory. All clones of a store share it.
 #[derive(Default)]
 pub(crate) struct EntityState {
+    pub(crate) address_index: monitoring::traps::AddressIndex,
     pub(crate) conversion: parking_lot::Mutex<admin::secrets::ConversionPosition>,
     pub(crate) history: admin::history::HistoryClient,
     pub(crate) missed_infos: monitoring::agents::info::MissedInfos,

@@ -33,6 +33,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/reports/schedules/new", &ADD, post(form_page::add)),
         page!("/reports/schedules/{id}/edit", &SET, post(form_page::set)),
         page!("/reports/schedules/{id}/send", &SEND, post(detail_page::send)),
+        page!("/reports/schedules/{id}/lift-limit", &SET, post(detail_page::lift_limit)),
         page!("/reports/schedules/{id}/delete", &DELETE, post(detail_page::delete)),
     ],
     menu: &[MenuEntry::new(Menu::Reports, 30, PAGE, "Schedules")],
@@ -54,7 +55,7 @@ operations! {
     LIST = op!("report schedule list", GET "/api/v1/report-schedules", View, api::list, NO_PARAMS,
         "List your report schedules; with edit-alerts in all groups, those of all users")
         .query::<PageQuery>().response::<Vec<ReportSchedule>>()
-        .cli(Cli::table(&["id", "name", "status", "report_name", "when", "next_run_at", "owner"],
+        .cli(Cli::table(&["id", "name", "status", "report_name", "when", "next_run_at", "owner", "limited"],
             "no report schedules; `elpis report schedule add` adds one"));
     SHOW = op!("report schedule show", GET "/api/v1/report-schedules/{id}", View, api::show, id_in_path,
         "Show a report schedule with its latest runs")

@@ -101,6 +101,14 @@ impl Access {
         Access { scopes: scopes.filter(|(_, scope)| !scope.is_empty()).collect() }
     }
 
+    /// Returns this access with a view of only those of its groups that are in `limit`.
+    #[must_use]
+    pub fn with_view_limit(mut self, limit: &Scope) -> Access {
+        self.scopes.entry(Permission::View).and_modify(|view| *view = view.intersection(limit));
+        self.scopes.retain(|_, scope| !scope.is_empty());
+        self
+    }
+
     /// Returns this access without the permissions for which `is_removed` is true.
     #[must_use]
     pub fn without(mut self, is_removed: impl Fn(Permission) -> bool) -> Access {

@@ -15,6 +15,8 @@ pub struct ReportSchedule {
     pub owner: String,
     /// Whether that user has been deleted.
     pub owner_deleted: bool,
+    /// Whether it sends fewer groups than the owner may view, because a user who may not view them has changed the report.
+    pub limited: bool,
     /// The ID of a saved report, or the key of a built-in one.
     pub report: String,
     /// The report's name; `null` = it was deleted or is hidden.
@@ -116,4 +118,7 @@ pub struct SaveReportScheduleRequest {
     /// Whether the report is sent; true by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
+    /// Lets a limited schedule send all of its owner's groups again. Review the report's items first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lift_limit: Option<bool>,
 }

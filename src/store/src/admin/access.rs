@@ -19,7 +19,9 @@ pub(crate) use checks::{check_manageable, manageable_users};
 pub use grants::{ChangeGrants, GrantChange, ManageUser};
 pub(crate) use grants::{assign_initial_grants, delete_for_group, delete_for_user};
 pub use load::Directory;
-pub(crate) use load::{ROLES, ROLES_SHARED, catalog as load_catalog, find_role, user_access};
+pub(crate) use load::{
+    ROLES, ROLES_SHARED, access_of_users, catalog as load_catalog, find_role, user_access,
+};
 pub use passwords::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
 pub use roles::{DeleteRole, RoleUpdate, SaveRole};
 pub(crate) use write::{replace_provider_grants, update_legacy_flags};

@@ -4,7 +4,7 @@ mod validation;
 
 use crate::db::bulk::{Bulk, truncate};
 use crate::db::statements::statements;
-use elpis_monitor::Event;
+use elpis_monitor::{AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
 use sqlx::mysql::MySqlConnection;
 
 pub(crate) const EVENTS: Bulk = Bulk {
@@ -22,6 +22,23 @@ statements! {
     VALIDATE_NO_DATA = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
         STRAIGHT_JOIN tevent e FORCE INDEX (agent) ON e.id_agent=v.id AND e.id_agent_module=0 AND e.status=0 \
         AND e.event_type='going_unknown' SET e.status=1, e.ack_utimestamp=v.t";
+}
+
+/// Returns a warning about the configuration. Only users with a role for all groups see one of group 0.
+pub(crate) fn warning(group: GroupId, text: String, now: i64) -> Event {
+    Event {
+        agent: AgentId(0),
+        module: ModuleId(0),
+        group,
+        event_type: EventType::System,
+        severity: Severity::Warning,
+        text,
+        utimestamp: now,
+        validated: false,
+        validates_earlier: false,
+        data: String::new(),
+        status: Status::NotInit,
+    }
 }
 
 /// Inserts events in order. An event that validates earlier events also validates those before it in the same

@@ -4,9 +4,11 @@
 mod command;
 mod inputs;
 mod names;
+mod scope;
 mod view;
 
 pub use command::{DeleteDerived, MODULE_KEYS, SaveDerived};
+pub(crate) use scope::require_visible_inputs;
 pub use view::{DerivedModule, ServiceTree, TreeRow};
 
 use crate::DbRole::{Console, Worker};

@@ -1,5 +1,6 @@
 //! SNMP traps: storing, listing and deleting them, their configuration, and the state of trap rules.
 
+mod claims;
 mod clear;
 mod commands;
 mod config;
@@ -7,6 +8,7 @@ mod evaluation;
 mod insert;
 mod list;
 mod retention;
+mod sources;
 
 pub use clear::ClearTrapAlert;
 pub use commands::{
@@ -17,6 +19,7 @@ pub use config::TrapRuleRow;
 pub use evaluation::{EvaluatedTraps, QueuedUpdate};
 pub use insert::{TrapNodeRow, TrapNodeUpdate};
 pub use list::{MAX_COUNTED_TRAPS, MAX_TRAP_PAGE, TrapCount, TrapPage, TrapQuery, TrapRow};
+pub(crate) use sources::{AddressIndex, EnteredAddresses};
 
 use crate::DbRole::{Console, Worker};
 use crate::db::entity::Entity;
@@ -38,6 +41,7 @@ pub(crate) const ENTITY: Entity = Entity {
         ("ttrap_alert", &[(Worker, "SIUD")]),
         ("ttrap_node", &[(Worker, "SIUD"), (Console, "S")]),
         ("ttrap_receiver", &[(Worker, "S"), (Console, "SIU")]),
+        ("ttrap_source", &[(Worker, "SIUD"), (Console, "SIUD")]),
         ("ttrap_update", &[(Worker, "SID"), (Console, "I")]),
         ("ttrap_user", &[(Worker, "S"), (Console, "SIUD")]),
     ],
@@ -46,6 +50,7 @@ pub(crate) const ENTITY: Entity = Entity {
             list::ID_RANGE, insert::TRAPS, evaluation::ALERTS, evaluation::UPDATES;
         Console: config::STATEMENTS, clear::STATEMENTS, commands::STATEMENTS, list::STATEMENTS, insert::NODES,
             list::sql_texts();
+        Worker | Console: sources::STATEMENTS, sources::SAVE;
     },
     ..Entity::EMPTY
 };

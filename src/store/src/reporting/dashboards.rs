@@ -76,6 +76,11 @@ pub struct Dashboard {
     pub widgets: Vec<Widget>,
 }
 
+/// Returns whether a widget was added, or changed in more than its place and size.
+pub(crate) fn has_new_content(before: &[Widget], after: &[Widget]) -> bool {
+    !after.iter().all(|new| before.iter().any(|old| old.options == new.options && old.source == new.source))
+}
+
 /// A widget on a dashboard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

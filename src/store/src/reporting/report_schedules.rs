@@ -11,6 +11,7 @@ pub mod calendar;
 mod commands;
 pub mod delivery;
 pub mod generation;
+mod limit;
 pub mod planning;
 mod read;
 mod report_name;
@@ -18,6 +19,7 @@ mod settings;
 
 pub(crate) use commands::resume;
 pub use commands::{DeleteSchedule, SaveSchedule, SendNow};
+pub(crate) use limit::limit_to_editor;
 pub use read::{Requester, Run, ScheduleStatus, not_found};
 pub use report_name::portable_report_name;
 
@@ -43,7 +45,8 @@ pub(crate) const ENTITY: Entity = Entity {
     ],
     statements: by_role! {
         Worker: planning::STATEMENTS, delivery::STATEMENTS;
-        Console: read::STATEMENTS, commands::STATEMENTS, generation::STATEMENTS, planning::IS_IN_USE;
+        Console: read::STATEMENTS, commands::STATEMENTS, generation::STATEMENTS, planning::IS_IN_USE,
+            limit::STATEMENTS;
     },
     expiry: &[("treport_run", planning::DELETE_OLD_RUNS, planning::RUN_RETENTION_DAYS)],
     rewinds: &[

@@ -753,6 +753,7 @@ async fn a_compound_alerts_module_and_agents_stay_in_its_scope() {
         let module = f.admin(&compound(name, other)).await;
         assert_forbidden(f.run(&set_module(module, &[("disabled", "yes")])).await);
         assert_forbidden(f.run(&DeleteModule(module)).await);
+        assert_forbidden(f.run(&DeleteAgent(f.own.agent)).await);
         assert_no_secret(&(f.scoped.module(module).await.unwrap(), f.scoped.compounds().await.unwrap()));
         f.admin(&DeleteModule(module)).await;
     }
@@ -827,4 +828,65 @@ async fn deleting_a_group_records_the_grants_that_it_revokes() {
     let record = f.store.audit_detail(deleted.audit_id.unwrap()).await.unwrap();
     let expected = ("revoked_grants".to_owned(), "kim: operator, sasha: viewer".to_owned());
     assert!(record[0].values.contains(&expected), "{record:?}");
+}
+
+#[tokio::test]
+async fn traps_stay_with_the_group_that_had_their_address_first() {
+    let f = Fixture::new().await;
+    let (own, secret) = (f.own.agent, f.secret.agent);
+    let receiver = async |source: &str| {
+        let key = format!("{:032x}", u128::from_be_bytes(context().key));
+        let content = trap::Trap::from_v1("1.3.9", 2, 0, Vec::new());
+        let trap = trap::Trap { key, received_ms: NOW * 1000, source: source.into(), ..content };
+        f.store.insert_traps(&f.writer, "n1", &[trap]).await.unwrap();
+        let latest = f.db.rows("SELECT id_agent FROM ttrap ORDER BY id_trap DESC LIMIT 1").await.unwrap();
+        AgentId(latest[0].parse().unwrap())
+    };
+    let reported = format!(
+        r#"INSERT INTO tagent_info (id_agent, info) VALUES ({secret}, '{{"addresses":["10.0.0.3","10.0.0.4"]}}')"#
+    );
+    f.db.execute(&reported).await.unwrap();
+    f.admin(&set_agent(secret, &[("address", "10.0.0.1"), ("other_addresses", "FD00:0::2")])).await;
+
+    // The older agent gets the addresses before their first traps.
+    f.run(&set_agent(own, &[("address", "10.0.0.1"), ("other_addresses", "fd00::2, 10.0.0.3")]))
+        .await
+        .unwrap();
+    let events =
+        "SELECT id_group FROM tevent WHERE event LIKE 'The agents secret and own are in different groups%'";
+    assert_eq!(f.db.rows(events).await.unwrap(), ["0"; 3]);
+    for source in ["10.0.0.1", "fd00::2", "10.0.0.3", "10.0.0.4"] {
+        assert_eq!(receiver(source).await, secret, "{source}");
+    }
+    assert_eq!(f.db.rows(events).await.unwrap().len(), 3);
+
+    // A group can give an address up, and an editor of both groups overrules one that was only reported.
+    f.admin(&set_agent(secret, &[("other_addresses", "")])).await;
+    assert_eq!(receiver("fd00::2").await, own);
+    f.admin(&set_agent(own, &[("other_addresses", "10.0.0.4")])).await;
+    assert_eq!((receiver("10.0.0.4").await, receiver("fd00::2").await), (own, AgentId(0)));
+
+    // Reports change main addresses without a command.
+    let report = async |agent: AgentId| {
+        f.db.execute(&format!("UPDATE tagent SET address='10.0.0.5' WHERE id_agent={agent}")).await.unwrap();
+    };
+    report(secret).await;
+    f.store.purge(&f.writer, NOW).await.unwrap();
+    report(own).await;
+    assert_eq!((receiver("10.0.0.5").await, f.db.rows(events).await.unwrap().len()), (secret, 4));
+    f.store.purge(&f.writer, NOW).await.unwrap();
+    assert_eq!(
+        f.db.rows("SELECT address FROM ttrap_source ORDER BY address").await.unwrap(),
+        ["10.0.0.3", "10.0.0.4", "10.0.0.5", "127.0.0.1"]
+    );
+
+    // The previous schema has no records, and its migration keeps each main address with its agent.
+    f.db.undo_migration("DROP TABLE ttrap_source").await.unwrap();
+    assert_eq!(receiver("10.0.0.5").await, own);
+    let migration = elpis_migrations::MAIN.iter().find(|one| one.1 == "group separation").unwrap().2;
+    f.db.execute(&migration[migration.find("CREATE TABLE").unwrap()..]).await.unwrap();
+    assert_eq!(
+        f.db.rows("SELECT id_agent FROM ttrap_source WHERE address='10.0.0.5'").await.unwrap(),
+        [own.to_string()]
+    );
 }

@@ -18,6 +18,8 @@ use std::sync::Arc;
 const REFRESH_S: u32 = 5;
 const PAUSE_NOTICE: &str = "This schedule has been paused since the restore, because the original cluster may still send it. \
     If this cluster replaces the original, run `elpis backup resume`.";
+const LIMIT_NOTICE: &str = "This schedule sends only the groups of a user who changed the report. Before you lift the limit, \
+    open the report and check that the recipients may see all of it.";
 
 pub(super) fn breadcrumbs() -> Markup {
     html! { nav.crumbs aria-label="Breadcrumb" { a href=(PAGE) { "Report schedules" } } }
@@ -85,6 +87,12 @@ pub(super) async fn show(
             }
         }
         @if schedule.status == "paused" { p.note { (with_code(PAUSE_NOTICE)) } }
+        @if schedule.limited {
+            form.note.tools method="post" action={(url) "/lift-limit"} {
+                span { (LIMIT_NOTICE) }
+                @if view.caller.may(&SET) { (view.csrf()) button.button disabled[!view.writable] { "Lift the limit" } }
+            }
+        }
         (warning)
         div.stack { (settings_panel(&view, &schedule)) (history_panel(&view, &runs)) }
     };
@@ -104,6 +112,18 @@ pub(super) async fn send(
         &page_url(id),
         "The report was requested. The history shows its status.",
     ))
+}
+
+pub(super) async fn lift_limit(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(id): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    let (id, values) = (service::parse_id(&id)?, [("lift_limit".to_owned(), "yes".to_owned())].into());
+    let result =
+        view.caller.execute(&app, &service::save_command(&app, &view.caller, Some(id), values)).await?;
+    Ok(flash::redirect_after_save(&page_url(id), &result))
 }
 
 pub(super) async fn confirm_deletion(

@@ -20,6 +20,7 @@ const GENERATION_TIMEOUT: Duration = Duration::from_secs(CLAIM_DURATION_S.unsign
 const FIRST_RETRY_DELAY_S: i64 = 15;
 /// Covers about an hour. It also ends a run whose generation makes consoles stop.
 const MAX_ATTEMPTS: u32 = 9;
+const LIMIT_NOTE: &str = "It covers only the groups of a user who changed the report.";
 
 /// Generates the reports of the runs that this console claims.
 pub(crate) async fn generate_due_reports(app: &App, store: &Store) {
@@ -96,6 +97,11 @@ async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, Str
     let report: ReportRef = schedule.report.parse()?;
     let Some((_, title)) = generate::list(app, &caller).await?.into_iter().find(|(one, _)| *one == report)
     else {
+        if run.is_limited {
+            return Err(ApiError::bad_request(
+                "The report was deleted, or is outside the schedule's limit. Lift the limit, or choose another report.",
+            ));
+        }
         let text = format!(
             "The report was deleted, or the owner {} may no longer view it. Choose another one.",
             schedule.owner
@@ -125,6 +131,7 @@ async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, Str
     let paragraphs = [
         format!("The report \"{title}\" for {days} ({timezone}) is attached."),
         warning.clone(),
+        if run.is_limited { LIMIT_NOTE } else { "" }.to_owned(),
         format!(
             "Elpis sent it for the schedule \"{}\". To stop receiving it, contact {}.\n",
             schedule.name, schedule.owner

@@ -18,7 +18,7 @@ pub(super) fn status_badge(status: &str) -> Markup {
     let state = match status {
         "sent" => "normal",
         "failed" | "overdue" => "critical",
-        "incomplete" | "skipped" | "paused" => "warning",
+        "incomplete" | "skipped" | "paused" | "limited" => "warning",
         _ => "not_init",
     };
     labelled_badge(state, status)
@@ -57,7 +57,8 @@ fn list(view: &View) -> List<'_, ReportSchedule> {
             .primary()
             .class("reason")
             .markup(|row| html! { a href=(page_url(row.id)) { (row.name) } }),
-        Column::new("status", "Status", |row: &ReportSchedule| row.status.clone()).markup(|row| status_badge(&row.status)),
+        Column::new("status", "Status", |row: &ReportSchedule| row.status.clone())
+            .markup(|row| html! { (status_badge(&row.status)) @if row.limited { " " (status_badge("limited")) } }),
         Column::new("report", "Report", |row: &ReportSchedule| row.report_name.clone().unwrap_or_default())
             .class("reason")
             .markup(report_link),

@@ -23,7 +23,7 @@ pub(super) fn built_in_reports() -> Vec<String> {
 }
 
 fn describe(app: &App, status: ScheduleStatus, reports: &[(ReportRef, String)]) -> ReportSchedule {
-    let ScheduleStatus { schedule, has_owner, last_state } = status;
+    let ScheduleStatus { schedule, has_owner, is_limited, last_state } = status;
     let (recurrence, is_paused) = (&schedule.recurrence, schedule.cluster != app.link.welcome().cluster);
     let status = match last_state.as_deref() {
         _ if !schedule.is_enabled => "disabled",
@@ -34,6 +34,7 @@ fn describe(app: &App, status: ScheduleStatus, reports: &[(ReportRef, String)]) 
     ReportSchedule {
         id: schedule.id,
         owner_deleted: !has_owner,
+        limited: is_limited,
         report_name: reports
             .iter()
             .find(|(key, _)| key.to_string() == schedule.report)

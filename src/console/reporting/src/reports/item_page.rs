@@ -124,6 +124,9 @@ async fn submit(
         (Ok(_), Some(moved)) => {
             Ok(Redirect::to(&format!("{}#item-{}", edit_path(id), moved.id)).into_response())
         }
+        (Ok(result), None) if !result.summary().is_empty() => {
+            Ok(flash::redirect_saved(view, &edit_path(id), result.summary()))
+        }
         (Ok(result), None) => Ok(flash::redirect_after_save(&edit_path(id), &result)),
         (Err(error), Some(_)) => Err(error.into()),
         (Err(error), None) => {

@@ -37,6 +37,7 @@ mod every_operation;
 mod export;
 mod generated_client;
 mod graph_layers;
+mod group_separation;
 mod history;
 mod incidents;
 mod input_limits;

@@ -9,6 +9,7 @@ mod mail {
 
 use crate::api_tokens::{create_token, with_token};
 use crate::downtimes::{call, input_value, ok};
+use crate::group_separation::Editor;
 use crate::news_and_links::{assert_contains, assert_refused};
 use crate::support::console_process::wait_until;
 use crate::support::fixtures::fill;
@@ -302,4 +303,64 @@ async fn a_report_has_the_current_permissions_of_its_owner() {
     assert_eq!(smtp.emails().len(), 2);
     let health = world.db.store().await.unwrap().report_schedule_health("test", world.now()).await.unwrap();
     assert_eq!(health[1].problem, Some("has failed"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_limits_a_schedule_to_the_editors_groups() {
+    let world = World::start().await;
+    let smtp = SmtpServer::start(None, json!({}));
+    advance_to(&world, noon_after(&world, 1)).await;
+    let mut kim = Editor::add(&world).await;
+    let _worker = start_jobs(&world, &[REPORTS_JOB]);
+    set_smtp_server(&world, smtp.port).await;
+    let item = json!({ "type": "inventory", "group": "Databases" });
+    ok(&world, "POST", "reports", json!({ "name": "Customer", "group": "Databases", "items": [item] })).await;
+    for owner in ["admin", "kim"] {
+        let schedule = json!({
+            "name": "Daily", "owner": owner, "report": "Customer", "frequency": "daily", "timezone": "UTC",
+            "format": "csv", "recipients": ["customer@example.org"],
+        });
+        ok(&world, "POST", "report-schedules", schedule).await;
+    }
+    let limited = async || {
+        let list = ok(&world, "GET", "report-schedules", Value::Null).await;
+        [0, 1].map(|index| list[index]["limited"] == true)
+    };
+    let send = async |states: &str| {
+        ok(&world, "POST", "report-schedules/1/send", Value::Null).await;
+        wait_for_states(&world, states).await;
+        smtp.emails().last().unwrap().to_string()
+    };
+    kim.call("PATCH reports/1", json!({ "description": "Reads no more than before" }), 200).await;
+    assert_eq!(limited().await, [false, false]);
+
+    let everything = json!({ "type": "inventory" });
+    assert_contains(
+        &kim.call("POST reports/1/items", everything.clone(), 200).await,
+        &["only the editor's groups"],
+    );
+    ok(&world, "POST", "reports/1/items", everything).await;
+    ok(&world, "PATCH", "report-schedules/1", json!({ "report": "Customer", "name": "Renamed" })).await;
+    kim.call("PATCH report-schedules/1", json!({ "lift_limit": true }), 404).await;
+    assert_eq!(limited().await, [true, false]);
+    let events = "SELECT id_group, LEFT(event, 17) FROM tevent WHERE event LIKE '%lift the limit'";
+    assert_eq!(world.db.rows(events).await.unwrap(), ["8|Report schedule 1"]);
+    let email = send("sent").await;
+    assert_contains(&email, &["inside", "covers only the groups"]);
+    assert!(!email.contains("outside"), "{email}");
+
+    let mut admin = WebClient::signed_in(&world).await;
+    let page = admin.get("/reports/schedules/1").await.text;
+    assert_contains(&page, &["Lift the limit"]);
+    let csrf = format!("csrf={}", input_value(&page, "csrf"));
+    assert_eq!(
+        admin.post("/reports/schedules/1/lift-limit", &csrf).await.header("location"),
+        "/reports/schedules/1?done=saved"
+    );
+    assert_contains(&send("sent sent").await, &["outside"]);
+
+    // During an update, an edit whose limit cannot be stored is refused.
+    world.db.undo_migration("ALTER TABLE treport_schedule DROP COLUMN group_limit").await.unwrap();
+    kim.call("POST reports/1/items", json!({ "type": "events" }), 409).await;
+    assert_eq!(limited().await, [false, false]);
 }

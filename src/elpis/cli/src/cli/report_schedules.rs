@@ -28,6 +28,9 @@ pub(crate) enum ReportScheduleCommand {
         /// The new name
         #[arg(long, value_name = "TEXT")]
         name: Option<String>,
+        /// Let a limited schedule send all of its owner's groups again. Review the report's items first
+        #[arg(long)]
+        lift_limit: bool,
         #[command(flatten)]
         options: ReportScheduleOptions,
     },

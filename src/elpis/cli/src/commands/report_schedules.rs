@@ -39,11 +39,16 @@ fn request(name: Option<String>, options: ReportScheduleOptions) -> SaveReportSc
         format,
         owner,
         enabled,
+        lift_limit: None,
     }
 }
 
 fn print_detail(ReportScheduleDetail { schedule, runs }: &ReportScheduleDetail) {
     let report = schedule.report_name.as_deref().unwrap_or("deleted or hidden");
+    let groups = match schedule.limited {
+        true => "only those of a user who changed the report; review it, then set --lift-limit",
+        false => "those of the owner",
+    };
     let settings = [
         ("name", schedule.name.clone()),
         ("status", schedule.status.clone()),
@@ -52,6 +57,7 @@ fn print_detail(ReportScheduleDetail { schedule, runs }: &ReportScheduleDetail) 
         ("next run", schedule.next_run_at.map_or_else(|| "none".to_owned(), format_utc)),
         ("recipients", schedule.recipients.join(", ")),
         ("owner", format!("{}{}", schedule.owner, if schedule.owner_deleted { " (deleted)" } else { "" })),
+        ("groups", groups.to_owned()),
     ];
     let lines = settings.map(|(label, value)| format!("{label:<12}{}\n", output::sanitize(&value)));
     output::print(&lines.concat());
@@ -84,8 +90,11 @@ pub(super) async fn run(
                 &format!("report schedule {id} added; `elpis report schedule send {id}` tests it"),
             );
         }
-        ReportScheduleCommand::Set { id, name, options } => {
-            let request = request(name, options);
+        ReportScheduleCommand::Set { id, name, lift_limit, options } => {
+            let request = SaveReportScheduleRequest {
+                lift_limit: lift_limit.then_some(true),
+                ..request(name, options)
+            };
             ensure!(
                 request != SaveReportScheduleRequest::default(),
                 "nothing to change: specify an option, such as --time"

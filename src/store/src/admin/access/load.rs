@@ -186,6 +186,16 @@ pub(crate) async fn user_access(c: &mut MySqlConnection, name: &str) -> Result<U
     Ok(UserAccess { access: catalog.access(&account.grants), requires_second_factor })
 }
 
+/// See [`Store::access_of_users`].
+pub(crate) async fn access_of_users(
+    c: &mut MySqlConnection,
+    names: &[&str],
+) -> Result<BTreeMap<String, Access>, sqlx::Error> {
+    let Directory { catalog, mut accounts } = Directory::read(c, ROLES).await?;
+    accounts.retain(|account| names.contains(&account.name.as_str()));
+    Ok(accounts.into_iter().map(|account| (account.name, catalog.access(&account.grants))).collect())
+}
+
 /// Returns the role with this name.
 pub(crate) async fn find_role(c: &mut MySqlConnection, name: &str) -> Result<Role, StoreError> {
     Catalog { roles: roles(c, ROLES).await?, groups: BTreeMap::new() }.role(name).cloned()
@@ -201,9 +211,7 @@ impl Store {
     /// Returns the access of those of these users who are active, in three queries however many there are.
     #[boxed]
     pub async fn access_of_users(&self, names: &[&str]) -> Result<BTreeMap<String, Access>, StoreError> {
-        let Directory { catalog, mut accounts } = self.directory().await?;
-        accounts.retain(|account| names.contains(&account.name.as_str()));
-        Ok(accounts.into_iter().map(|account| (account.name, catalog.access(&account.grants))).collect())
+        read!(self, "reading users and their roles", |c| Ok(access_of_users(c, names).await?))
     }
 
     /// Returns the presets, followed by the custom roles by name.

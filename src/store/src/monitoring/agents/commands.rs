@@ -14,6 +14,7 @@ use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::{LOCK, insert_agent};
 use crate::monitoring::custom_fields;
 use crate::monitoring::modules::commands::AGENTS;
+use crate::monitoring::traps::EnteredAddresses;
 use async_trait::async_trait;
 use elpis_monitor::setting::{AGENT_SETTINGS, REPORTED_SETTINGS, apply_changes};
 use elpis_monitor::{
@@ -166,7 +167,7 @@ pub(crate) async fn update_agents(
     let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
     let (mut agents, mut affected, mut changed_overrides) = (Vec::new(), Vec::new(), Vec::new());
-    let mut toggled = Vec::new();
+    let (mut toggled, mut entered) = (Vec::new(), EnteredAddresses::default());
     let mut resolved_parents: HashMap<String, (AgentId, String)> = HashMap::new();
     for agent in current {
         let Some(update) = by_id.get(&agent.id) else { continue };
@@ -227,6 +228,7 @@ pub(crate) async fn update_agents(
         if is_off(&after.agent) != is_off(&before.agent) {
             toggled.push((after.agent.id, ModuleId(0), is_off(&after.agent)));
         }
+        entered.add(&before, &after);
         if after.agent.address != before.agent.address {
             readdressed.push(after.agent.id.0);
         }
@@ -284,6 +286,7 @@ pub(crate) async fn update_agents(
             agent_scope::copy_groups_to_identities(c, &moved).await?;
         }
         agent_overrides::write(c, &changed_overrides).await?;
+        Box::pin(entered.record(c, now)).await?;
         Box::pin(crate::monitoring::availability::record_disabled(c, &toggled, now)).await?;
         record_change(c, agents.iter()).await?;
     }

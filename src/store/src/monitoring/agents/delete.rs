@@ -25,6 +25,7 @@ statements! {
     AGENT_STATES = "SELECT id_agent_module FROM tmodule_state WHERE id_agent=? ORDER BY id_agent_module FOR UPDATE";
     MODULE_AGENT = "SELECT m.id_agent, m.id_module, m.name, a.id_group FROM tagent_module m \
         LEFT JOIN tagent a ON a.id_agent=m.id_agent WHERE m.id_agent_module=? AND m.delete_pending=0";
+    AGENT_MODULES = "SELECT id_agent_module FROM tagent_module WHERE id_agent=? AND delete_pending=0";
     AGENT_CHECKS = "SELECT id_agent_module FROM tagent_module WHERE id_agent=? AND id_module=2 AND delete_pending=0 \
         ORDER BY id_agent_module";
     MARK_LISTED_DELETED = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
@@ -109,6 +110,12 @@ pub(crate) async fn delete_modules(
     Ok(agents)
 }
 
+/// Fails if one of the modules is calculated from groups that are not the caller's.
+async fn require_deletable(c: &mut MySqlConnection, modules: &[ModuleId]) -> Result<(), TxAbort> {
+    crate::monitoring::alerts::compound::scope::require_modules(c, modules).await?;
+    Box::pin(crate::monitoring::derived::require_visible_inputs(c, modules)).await
+}
+
 /// Deletes a module.
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteModule(pub ModuleId);
@@ -125,7 +132,7 @@ impl Command for DeleteModule {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let module = self.0;
         let name = existing_module(c, module).await?.name;
-        crate::monitoring::alerts::compound::scope::require_modules(c, &[module]).await?;
+        require_deletable(c, &[module]).await?;
         let values = values::of_modules(c, &[module.0]).await?.remove(&module.0).unwrap_or_default();
         let agent = delete_modules(c, &[module], now).await?.pop();
         let alias = agent.ok_or_else(|| StoreError::NotFound(format!("module {module}")))?.alias;
@@ -154,6 +161,11 @@ impl Command for DeleteAgent {
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         let agent = self.0;
         agent_scope::require_ids(c, &[agent]).await?;
+        if CommandScope::current().is_limited() {
+            let modules: Vec<u32> =
+                sqlx::query_scalar(AGENT_MODULES).bind(agent.0).fetch_all(&mut *c).await?;
+            require_deletable(c, &modules.into_iter().map(ModuleId).collect::<Vec<_>>()).await?;
+        }
         // Lock in the same order as every other writer: states, contacts, counters, agent, modules.
         sqlx::query(AGENT_STATES).bind(agent.0).fetch_all(&mut *c).await?;
         sqlx::query(DELETE_STATES).bind(agent.0).execute(&mut *c).await?;

@@ -1,5 +1,6 @@
 //! Commands that save and delete derived modules.
 
+use super::scope::{author_groups, group_of};
 use super::{DerivedModule, inputs, names, not_found};
 use crate::db::changes::write::record_change;
 use crate::db::command::{CommandScope, GroupTargets, denied, top_group, writable_agent, writable_group};
@@ -8,7 +9,7 @@ use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::add_modules;
 use crate::{
-    AddAgent, Applied, AuditAction, AuditChange, Command, DeleteModule, Scope, SetModules, SettingsUpdate,
+    AddAgent, Applied, AuditAction, AuditChange, Command, DeleteModule, SetModules, SettingsUpdate,
     StoreError,
 };
 use async_trait::async_trait;
@@ -142,11 +143,7 @@ async fn validate_inputs(
 
 /// Returns the lowest group that contains all inputs, or else that of the first one, if the caller may add agents there.
 fn default_group(definition: &Definition, snapshot: &Snapshot) -> Option<u32> {
-    let group = |input: &Input| match input {
-        Input::Module(one) | Input::Agent(one) => Some(one.group),
-        Input::Pattern(pattern) => pattern.group.as_ref().map(|group| group.id),
-    };
-    let groups: Vec<u32> = definition.inputs.iter().filter_map(group).collect();
+    let groups: Vec<u32> = definition.inputs.iter().filter_map(group_of).collect();
     let (first, write) = (*groups.first()?, CommandScope::current().write);
     let contains_all = |root: &u32| groups.iter().all(|group| snapshot.groups.is_within(*group, *root));
     let common = snapshot.groups.ancestors(first).find(contains_all);
@@ -181,17 +178,14 @@ impl SaveDerived {
         &self,
         c: &mut MySqlConnection,
         values: &SettingValues,
-        previous: &[(InputName, Input)],
+        previous: Option<&Stored>,
     ) -> Result<(Definition, Snapshot), TxAbort> {
         let (formula, names) = Formula::parse(self.kind, values).map_err(StoreError::invalid)?;
         if names.iter().filter(|name| name.is_pattern).count() > MAX_PATTERNS {
             return Err(invalid("expression", &format!("the maximum is {MAX_PATTERNS} patterns")).into());
         }
-        let inputs = names::resolve(c, self.kind, &names, previous).await?;
-        let author_groups = match CommandScope::current().view {
-            Scope::All => None,
-            Scope::Groups(groups) => Some(groups.iter().copied().collect()),
-        };
+        let inputs = names::resolve(c, self.kind, &names, previous.map_or(&[], |one| &one.inputs)).await?;
+        let author_groups = author_groups(c, &inputs, previous.map(|one| &one.definition)).await?;
         let definition = Definition { formula, inputs, author_groups };
         let is_ignored = |(key, value): &(&str, String)| value.is_empty() && !self.get(key).is_empty();
         if let Some((key, _)) = definition.settings(&names).into_iter().find(is_ignored) {
@@ -283,7 +277,7 @@ impl SaveDerived {
         all: Definitions,
         now: i64,
     ) -> Result<Applied<ModuleId>, TxAbort> {
-        let (definition, snapshot) = Box::pin(self.define(c, &self.select(self.kind.keys()), &[])).await?;
+        let (definition, snapshot) = Box::pin(self.define(c, &self.select(self.kind.keys()), None)).await?;
         let module = self.new_module(&definition, &snapshot)?;
         let Applied { output: agent, mut affected } =
             Box::pin(self.agent(c, (&definition, &snapshot), now)).await?;
@@ -352,7 +346,7 @@ impl SaveDerived {
         let before = Stored::read(c, &all, self.kind, id).await?;
         before.view.ensure_unchanged(self.expected_version.as_deref())?;
         let mut affected = self.set_module(c, id, now).await?;
-        let (mut values, mut definition) = (self.select(self.kind.keys()), before.definition);
+        let (mut values, mut definition) = (self.select(self.kind.keys()), before.definition.clone());
         if !values.is_empty() {
             if before.view.hidden_inputs > 0 {
                 return Err(denied("the definition has inputs in groups that you cannot view").into());
@@ -361,7 +355,7 @@ impl SaveDerived {
             for (key, value) in before.view.settings.iter().filter(|_| !has_operations) {
                 values.entry((*key).to_owned()).or_insert_with(|| value.clone());
             }
-            let (requested, _) = Box::pin(self.define(c, &values, &before.inputs)).await?;
+            let (requested, _) = Box::pin(self.define(c, &values, Some(&before))).await?;
             // Saving an unchanged definition must not widen its patterns to the groups of another author.
             let is_same =
                 (&requested.formula, &requested.inputs) == (&definition.formula, &definition.inputs);

@@ -273,7 +273,7 @@ impl Command for SaveGraph {
     }
 }
 
-/// Deletes the saved graph with this ID.
+/// Deletes the saved graph with this ID, unless it has modules that the caller may not see.
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteGraph(pub u32);
 
@@ -288,6 +288,11 @@ impl Command for DeleteGraph {
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let graph = lock(c, self.0).await?;
+        if !graph.hidden.is_empty() {
+            let text =
+                "the graph has modules in groups that you cannot view; ask an administrator to delete it";
+            return Err(StoreError::Conflict(text.to_owned()).into());
+        }
         for sql in [DELETE_SOURCES, DELETE] {
             sqlx::query(sql).bind(graph.id).execute(&mut *c).await?;
         }

@@ -1,5 +1,7 @@
 //! Stores received traps, and what each node's trap server reports about itself.
 
+use super::claims::Holder;
+use super::sources::{Claims, Lookup};
 use super::{explain_outdated_schema, from_json, to_json};
 use crate::db::bulk::{Binder, Bulk, truncate};
 use crate::db::pool::read;
@@ -10,7 +12,8 @@ use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::trap::{ReceiverStatistics, StormNotice, Trap, loss_event};
 use elpis_monitor::{AgentId, Event, GroupId};
 use sqlx::mysql::MySqlConnection;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Maximum length of a stored OID. The longest valid one has 1,407 characters.
 const MAX_OID_CHARS: usize = 1500;
@@ -18,10 +21,6 @@ const MAX_OID_CHARS: usize = 1500;
 const MAX_STORM_EVENTS: usize = 20;
 
 statements! {
-    /// Of several agents with the same address, the last row wins: the oldest that is enabled.
-    AGENTS_BY_ADDRESS = "SELECT v.address, a.id_agent, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (address VARCHAR(64) \
-        CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_ci PATH '$')) v STRAIGHT_JOIN tagent a ON a.address=v.address \
-        ORDER BY a.disabled DESC, a.id_agent DESC";
     ANY_RULE = "SELECT id FROM talert_snmp LIMIT 1";
     SAVE_NODE = "INSERT INTO ttrap_node (node, utimestamp, statistics) VALUES (?,?,?) \
         ON DUPLICATE KEY UPDATE utimestamp=VALUES(utimestamp), statistics=VALUES(statistics)";
@@ -81,26 +80,22 @@ fn storable_oid(oid: &str) -> String {
     oid.chars().take(MAX_OID_CHARS).map(|c| if c.is_ascii() { c } else { '?' }).collect()
 }
 
-/// Returns the agent and group of each of these addresses that has an agent.
-async fn agents_by_address(
+async fn insert(
     c: &mut MySqlConnection,
-    addresses: BTreeSet<&str>,
-) -> Result<HashMap<String, (u32, u32)>, TxAbort> {
-    let rows: Vec<(String, u32, u32)> =
-        sqlx::query_as(AGENTS_BY_ADDRESS).bind(to_json(&addresses)?).fetch_all(&mut *c).await?;
-    Ok(rows.into_iter().map(|(address, agent, group)| (address, (agent, group))).collect())
-}
-
-async fn insert(c: &mut MySqlConnection, node: &str, rows: &[Encoded<'_>]) -> Result<(), TxAbort> {
+    index: &Claims,
+    node: &str,
+    rows: &[Encoded<'_>],
+) -> Result<(), TxAbort> {
     let has_rules = sqlx::query(ANY_RULE).fetch_optional(&mut *c).await?.is_some();
     let sources = rows.iter().map(|row| row.trap.source.as_str()).collect();
-    let agents = agents_by_address(c, sources).await?;
+    let report_at = rows.last().map(|row| row.trap.received_ms.div_euclid(1000));
+    let agents = Lookup { index, entered: BTreeSet::new(), report_at }.holders(c, sources).await?;
     let bind = |b: &mut Binder, Encoded { trap, key, variables }: &Encoded<'_>| {
         b.add(key.as_slice());
         b.add(trap.received_ms);
         b.add(truncate(node, 100));
         b.add(truncate(&trap.source, 64));
-        b.add(agents.get(&trap.source).map_or(0, |(agent, _)| *agent));
+        b.add(agents.get(&trap.source).map_or(0, |holder| holder.agent));
         b.add(trap.version.as_str());
         b.add(trap.is_inform);
         b.add(storable_oid(&trap.oid));
@@ -114,16 +109,21 @@ async fn insert(c: &mut MySqlConnection, node: &str, rows: &[Encoded<'_>]) -> Re
     Ok(TRAPS.run(c, rows, |row| row.variables.len() + 2 * row.trap.oid.len() + 250, bind).await?)
 }
 
-async fn record(c: &mut MySqlConnection, update: &TrapNodeUpdate<'_>, now: i64) -> Result<(), TxAbort> {
+async fn record(
+    c: &mut MySqlConnection,
+    index: &Claims,
+    update: &TrapNodeUpdate<'_>,
+    now: i64,
+) -> Result<(), TxAbort> {
     let TrapNodeUpdate { node, statistics, storms, newly_lost } = *update;
     sqlx::query(SAVE_NODE).bind(node).bind(now).bind(to_json(statistics)?).execute(&mut *c).await?;
     let (listed, further) = storms.split_at(storms.len().min(MAX_STORM_EVENTS));
     let mut events: Vec<Event> = Vec::new();
     if !listed.is_empty() {
         let sources = listed.iter().map(|storm| storm.source.as_str()).collect();
-        let agents = agents_by_address(c, sources).await?;
+        let agents = Lookup { index, entered: BTreeSet::new(), report_at: None }.holders(c, sources).await?;
         for storm in listed {
-            let (agent, group) = agents.get(&storm.source).copied().unwrap_or_default();
+            let Holder { agent, group, .. } = agents.get(&storm.source).copied().unwrap_or_default();
             events.push(Event { agent: AgentId(agent), group: GroupId(group), ..storm.event(node, now) });
         }
     }
@@ -146,7 +146,8 @@ impl Store {
         }
         let rows =
             traps.iter().map(encode).collect::<Result<Vec<_>, _>>().map_err(CommitError::NotCommitted)?;
-        Ok(fenced!(self, w, "storing traps", |c| insert(c, node, &rows)
+        let index = self.address_index().await?;
+        Ok(fenced!(self, w, "storing traps", |c| insert(c, &index, node, &rows)
             .await
             .map_err(explain_outdated_schema))?)
     }
@@ -159,8 +160,9 @@ impl Store {
         update: &TrapNodeUpdate<'_>,
         now: i64,
     ) -> Result<(), CommitError> {
+        let index = if update.storms.is_empty() { Arc::default() } else { self.address_index().await? };
         Ok(fenced!(self, w, "storing trap statistics", |c| {
-            record(c, update, now).await.map_err(explain_outdated_schema)
+            record(c, &index, update, now).await.map_err(explain_outdated_schema)
         })?)
     }
 

@@ -64,10 +64,7 @@ impl HasWidgets for Dashboard {
 
 /// Returns whether a change can make a dashboard show data that it did not show before.
 fn may_show_more(before: &Dashboard, after: &Dashboard) -> bool {
-    let existed = |new: &Widget| {
-        before.widgets.iter().any(|old| old.options == new.options && old.source == new.source)
-    };
-    before.summary.range_s != after.summary.range_s || !after.widgets.iter().all(existed)
+    before.summary.range_s != after.summary.range_s || super::has_new_content(&before.widgets, &after.widgets)
 }
 
 async fn read_one(c: &mut MySqlConnection, id: u32) -> Result<(Dashboard, SourceResolver), TxAbort> {

@@ -2,7 +2,7 @@
 
 use super::read::{Requester, find_user, not_found};
 use super::report_name::find_report;
-use super::{Schedule, select_schedules, unfinished};
+use super::{Schedule, limit, select_schedules, unfinished};
 use crate::admin::access::user_access;
 use crate::db::command::denied;
 use crate::db::named_object::{Audited, explain_duplicate, invalid, require_table};
@@ -10,11 +10,12 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::reporting::reports::read_summaries;
-use crate::{Applied, AuditAction, Command, GroupTargets, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_access::Permission;
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::ellipsize;
+use elpis_monitor::setting::parse_bool;
 use sqlx::mysql::MySqlConnection;
 
 const MAX_SCHEDULES: i64 = 500;
@@ -72,7 +73,7 @@ pub struct SaveSchedule {
     pub requester: Requester,
     /// The schedule to change; `None` = add one.
     pub id: Option<u32>,
-    /// The settings to change, named as in [`Schedule::values`].
+    /// The settings to change, named as in [`Schedule::values`], and `lift_limit` to send all of the owner's groups again.
     pub values: SettingValues,
     /// The keys of the built-in reports.
     pub built_in_reports: Vec<String>,
@@ -192,6 +193,10 @@ impl Command for SaveSchedule {
         if self.id.is_none() {
             return Ok(Applied::single(after.id, after.audit(AuditAction::Added)));
         }
+        let is_lift_requested = parse_bool(self.values.get("lift_limit").map_or("", String::as_str))
+            .map_err(|why| invalid("lift_limit", &why))?;
+        let is_lifted =
+            (is_lift_requested || after.report != before.report) && limit::lift(c, after.id).await?;
         let content = |one: &Schedule| {
             (
                 one.owner.clone(),
@@ -204,14 +209,19 @@ impl Command for SaveSchedule {
         // A schedule that is already disabled can have a run that was requested manually.
         if !after.is_enabled && self.values.contains_key("enabled") {
             sqlx::query(CANCEL_RUNS).bind(now).bind(after.id).execute(&mut *c).await?;
-        } else if content(&before) != content(&after) {
+        } else if is_lifted || content(&before) != content(&after) {
             sqlx::query(REGENERATE_RUNS).bind(now).bind(after.id).execute(&mut *c).await?;
         }
         let mut audited = before.clone();
         if before.owner == after.owner && before.owner_registered != after.owner_registered {
             audited.owner.push_str(" (deleted)");
         }
-        Ok(Applied { output: after.id, affected: audited.audit_change(&after).into_iter().collect() })
+        let mut record = audited.audit_change(&after);
+        if is_lifted {
+            let unchanged = || AuditChange::new(AuditAction::Changed, Schedule::KIND, after.id, &after.name);
+            record.get_or_insert_with(unchanged).changes.push(("limited".into(), "yes".into(), "no".into()));
+        }
+        Ok(Applied { output: after.id, affected: record.into_iter().collect() })
     }
 }
 

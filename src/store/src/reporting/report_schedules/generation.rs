@@ -1,5 +1,6 @@
 //! The consoles' part of a run: claiming it, and storing the generated email.
 
+use super::limit::Limits;
 use super::read::find_user;
 use super::{Schedule, fit_column, select_schedules};
 use crate::admin::access::user_access;
@@ -50,8 +51,10 @@ pub struct ClaimedRun {
     pub claim: Claim,
     /// The schedule.
     pub schedule: Schedule,
-    /// The owner's current permissions; `None` = the owner was deleted.
+    /// The owner's current permissions, with the view limited to the schedule's groups; `None` = the owner was deleted.
     pub access: Option<Access>,
+    /// Whether those are fewer groups than the owner may view.
+    pub is_limited: bool,
     /// Identifies the period within the schedule; `None` = the run was requested manually.
     pub period_key: Option<String>,
     /// The start and the end of the period, in Unix seconds.
@@ -116,14 +119,16 @@ impl Store {
             }
             let row = sqlx::query(CLAIMED).bind(previous.run).fetch_one(&mut *c).await?;
             let schedule = Schedule::from_row(&row)?;
+            let limits = Box::pin(Limits::read(c)).await?;
             let access = match find_user(c, &schedule.owner).await? {
                 Some((name, added)) if added == schedule.owner_registered => {
-                    Some(user_access(c, &name).await?.access)
+                    Some(user_access(c, &name).await?.access.with_view_limit(&limits.scope(schedule.id)))
                 }
                 _ => None,
             };
             Ok(Some(ClaimedRun {
                 claim: Claim { number: previous.number + 1, ..previous },
+                is_limited: limits.is_limited(schedule.id),
                 schedule,
                 access,
                 period_key: row.try_get("period_key")?,

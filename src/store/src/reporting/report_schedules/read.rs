@@ -1,5 +1,6 @@
 //! Reads schedules and their runs, and decides who may access them.
 
+use super::limit::Limits;
 use super::{Schedule, select_schedules};
 use crate::admin::access::user_access;
 use crate::db::command::denied;
@@ -66,6 +67,8 @@ pub struct ScheduleStatus {
     pub schedule: Schedule,
     /// Whether the owner still exists.
     pub has_owner: bool,
+    /// Whether an editor of the report has limited it to fewer groups than the owner may view.
+    pub is_limited: bool,
     /// The state of the latest run that was neither skipped nor cancelled.
     pub last_state: Option<String>,
 }
@@ -106,10 +109,12 @@ pub(super) async fn find_user(
 
 async fn list(c: &mut MySqlConnection, requester: &Requester) -> Result<Vec<ScheduleStatus>, StoreError> {
     let owner = requester.only_owner(c).await?;
+    let limits = Box::pin(Limits::read(c)).await?;
     let rows = or_default_before_migration(sqlx::query(LIST).bind(owner).bind(owner).fetch_all(c).await)?;
     let status = |row| {
         let schedule = Schedule::from_row(row)?;
         Ok(ScheduleStatus {
+            is_limited: limits.is_limited(schedule.id),
             schedule,
             has_owner: row.try_get("has_owner")?,
             last_state: row.try_get("last_state")?,

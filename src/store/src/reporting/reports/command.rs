@@ -2,11 +2,13 @@
 
 use super::{DEFAULT_PERIOD, Report, item_not_found, items, not_found, read};
 use crate::db::command::{CommandScope, GroupTargets, top_group, writable_group};
+use crate::db::group_limit::audit_entry;
 use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::reporting::dashboards::{Container, Editor, Widget, WidgetChange};
+use crate::reporting::dashboards::{Container, Editor, Widget, WidgetChange, has_new_content};
+use crate::reporting::report_schedules::limit_to_editor;
 use crate::reporting::widgets::SourceResolver;
 use crate::reporting::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};
 use crate::{Applied, AuditAction, Command, StoreError};
@@ -155,16 +157,23 @@ impl Command for SaveReport {
         GroupTargets::CheckedByCommand
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<u32>, TxAbort> {
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
         let id = match self.id {
             Some(id) => id,
             None => Box::pin(self.insert(c)).await?,
         };
         let (before, after) = Box::pin(self.update(c, id)).await?;
-        let record = match self.id {
+        let mut record = match self.id {
             Some(_) => audit_change(&before, &after),
             None => Some(audit_with_widgets(&after, AuditAction::Added)),
         };
+        if has_new_content(&before.items, &after.items)
+            && Box::pin(limit_to_editor(c, &after.summary, now)).await?
+            && let Some(record) = &mut record
+        {
+            record.changes.push(audit_entry("schedules"));
+            record.summary = "the schedules of this report now send only the editor's groups, until their owners lift that limit".to_owned();
+        }
         Ok(Applied { output: id, affected: record.into_iter().collect() })
     }
 }

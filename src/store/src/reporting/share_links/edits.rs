@@ -1,11 +1,10 @@
 //! Keeps the editors of a dashboard or map from reading other groups through a link that somebody else created.
 
 use super::SharedObject;
-use crate::Scope;
 use crate::db::command::{CommandScope, json_ids};
+use crate::db::group_limit::{audit_entry, narrow_rows, set_limits};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
-use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
@@ -15,29 +14,7 @@ statements! {
         " WHERE l.object_type=? AND l.id_object=? AND l.object_revision=?");
     LOCK_LIMITS = "SELECT id, group_limit FROM tshare_link WHERE object_type=? \
         AND JSON_CONTAINS(?, CAST(id_object AS CHAR)) ORDER BY id FOR UPDATE";
-    SET_LIMITS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', group_limit MEDIUMTEXT PATH '$[1]')) v \
-        STRAIGHT_JOIN tshare_link l ON l.id=v.id SET l.group_limit=v.group_limit";
-    GROUP_TREE = "SELECT id_group, parent FROM tgroup ORDER BY id_group";
-}
-
-/// Returns the ID and the parent of every group.
-pub(super) async fn group_tree(c: &mut MySqlConnection) -> Result<Vec<(u32, u32)>, sqlx::Error> {
-    sqlx::query_as(GROUP_TREE).fetch_all(c).await
-}
-
-/// Converts a stored limit, which lists groups without their subgroups. `None` = no limit.
-pub(super) fn parse_limit(limit: Option<&str>, tree: &[(u32, u32)]) -> Scope {
-    limit.map_or(Scope::All, |list| {
-        Scope::with_subgroups(&list.split(',').filter_map(|id| id.parse().ok()).collect(), tree)
-    })
-}
-
-/// Returns the limit that allows only what both `limit` and `view` allow; `None` = `limit` is that narrow already.
-fn narrow_limit(limit: Option<&str>, view: &Scope, tree: &[(u32, u32)]) -> Option<String> {
-    let current = parse_limit(limit, tree);
-    let narrowed = current.intersection(view);
-    let topmost = tree.iter().filter(|(id, parent)| narrowed.contains(*id) && !narrowed.contains(*parent));
-    (narrowed != current).then(|| topmost.map(|(id, _)| id.to_string()).collect::<Vec<_>>().join(","))
+    SET_LIMITS = set_limits!("tshare_link", "id");
 }
 
 /// Replaces the revision `previous` in the links of an object with the current one.
@@ -93,37 +70,6 @@ pub(crate) async fn limit_to_editor(
     let query =
         sqlx::query_as(LOCK_LIMITS).bind(first.kind()).bind(json_ids(objects.iter().map(|one| one.id())));
     let links: Vec<(u32, Option<String>)> = or_default_before_migration(query.fetch_all(&mut *c).await)?;
-    if links.is_empty() {
-        return Ok(None);
-    }
-    let tree = group_tree(c).await?;
-    let narrow = |(id, limit): &(u32, Option<String>)| {
-        Some(json!([id, narrow_limit(limit.as_deref(), &view, &tree)?]))
-    };
-    let rows: Vec<Value> = links.iter().filter_map(narrow).collect();
-    if rows.is_empty() {
-        return Ok(None);
-    }
-    sqlx::query(SET_LIMITS).bind(Value::from(rows).to_string()).execute(c).await?;
-    Ok(Some(("share links".to_owned(), String::new(), "limited to the editor's groups".to_owned())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_limit_only_narrows_and_includes_later_subgroups() {
-        let tree = [(1, 0), (2, 1), (3, 0)];
-        for (limit, view, expected) in [
-            (None, Scope::of([1, 2, 3]), Some("1,3")),
-            (Some("1,3"), Scope::of([2]), Some("2")),
-            (Some("2"), Scope::of([1, 2]), None),
-            (Some("2"), Scope::of([3]), Some("")),
-            (Some(""), Scope::of([3]), None),
-        ] {
-            assert_eq!(narrow_limit(limit, &view, &tree).as_deref(), expected, "{limit:?} {view:?}");
-        }
-        assert_eq!(parse_limit(Some("1,9"), &[(1, 0), (4, 1)]), Scope::of([1, 4]));
-    }
+    let narrowed = narrow_rows(c, SET_LIMITS, &links).await?;
+    Ok((!narrowed.is_empty()).then(|| audit_entry("share links")))
 }

@@ -1,9 +1,9 @@
 //! Reads share links, decides what each of them may show, and records their use.
 
-use super::edits::{group_tree, parse_limit};
 use super::{LinkState, ShareLink, SharedObject};
 use crate::admin::api_tokens::{self, ApiToken};
 use crate::db::columns::Reader;
+use crate::db::group_limit::{GroupLimit, group_tree};
 use crate::db::pool::run;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
@@ -106,7 +106,7 @@ impl StoredLink {
             allowed = allowed.intersection(limit);
             link.expires = link.expires.into_iter().chain(token.expires).min();
         }
-        let scope = allowed.intersection(&parse_limit(self.group_limit.as_deref(), &permissions.tree));
+        let scope = GroupLimit::parse(self.group_limit.as_deref()).apply(&allowed, &permissions.tree);
         link.state = if is_expired {
             LinkState::Expired
         } else if !self.is_current {

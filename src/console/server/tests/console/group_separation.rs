@@ -1,0 +1,79 @@
+//! What an administrator of one group can do to the objects that also concern other groups.
+
+use crate::downtimes::{input_value, ok};
+use crate::news_and_links::{assert_contains, assert_refused};
+use crate::support::fixtures::fill;
+use crate::support::node::World;
+use crate::support::web::WebClient;
+use serde_json::{Value, json};
+
+/// An administrator of the group Databases.
+pub(crate) struct Editor {
+    web: WebClient,
+    csrf: String,
+}
+
+impl Editor {
+    /// Adds the user, the agent `inside` in their group, and the agent `outside` in Web.
+    pub(crate) async fn add(world: &World) -> Editor {
+        fill(world, 2).await;
+        let agents = "UPDATE tagent SET id_group=IF(id_agent=1, 8, 12), name=IF(id_agent=1, 'inside', 'outside'), alias=name";
+        world.db.execute(agents).await.unwrap();
+        world.password().await;
+        let password = "violet-anchor-Mango-71";
+        let user =
+            json!({ "name": "kim", "password": password, "role": "administrator", "group": "Databases" });
+        ok(world, "POST", "users", user).await;
+        let mut web = WebClient::open(world).await;
+        assert_eq!(web.post("/sign-in", &format!("name=kim&password={password}")).await.status, 303);
+        Editor { csrf: input_value(&web.get("/services/new").await.text, "csrf"), web }
+    }
+
+    /// Calls the API, asserts the status, and returns the body.
+    pub(crate) async fn call(&mut self, request: &str, body: Value, status: u16) -> String {
+        let (method, path) = request.split_once(' ').unwrap();
+        let headers = [("x-csrf-token", self.csrf.as_str()), ("content-type", "application/json")];
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = self.web.send(method, &format!("/api/v1/{path}"), &body, &headers).await;
+        assert_eq!(response.status, status, "{request} {body}: {}", response.text);
+        response.text
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_edit_does_not_widen_a_pattern() {
+    let world = World::start().await;
+    let mut kim = Editor::add(&world).await;
+    let sum = json!({ "name": "Sum", "agent": "inside", "expression": "sum({*/Uptime})" });
+    kim.call("POST synthetic-modules", sum, 200).await;
+    let path =
+        format!("synthetic-modules/{}", ok(&world, "GET", "synthetic-modules", Value::Null).await[0]["id"]);
+    let store = world.db.store().await.unwrap();
+    let groups_after = async |expression: &str| {
+        ok(&world, "PATCH", &path, json!({ "expression": expression })).await;
+        store.derived_definitions().await.unwrap().0.into_values().next().unwrap().author_groups
+    };
+    assert_eq!(groups_after("sum({*/Uptime}) / 60").await, Some(vec![8]));
+    let wider = json!({ "expression": "sum({*/Uptime}) + {outside/Uptime}" });
+    assert_refused(&world, &format!("PATCH {path}"), wider, 400, "name a group in each pattern").await;
+    assert_eq!(groups_after("sum({*/Uptime} in {Databases}) + {outside/Uptime}").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_with_parts_in_another_group_is_not_deleted() {
+    let world = World::start().await;
+    let mut kim = Editor::add(&world).await;
+    let service =
+        json!({ "name": "Shop", "agent": "inside", "members": ["inside/Uptime", "outside/Uptime"] });
+    let id = ok(&world, "POST", "services", service).await["objects"][0]["id"].clone();
+    ok(&world, "POST", "graphs", json!({ "name": "Mixed", "group": "Databases", "modules": [20, 40] })).await;
+    let service = format!("services/{id}");
+    for (path, status) in
+        [(service.as_str(), 403), (&format!("modules/{id}"), 403), ("agents/inside", 403), ("graphs/1", 409)]
+    {
+        let text = kim.call(&format!("DELETE {path}"), Value::Null, status).await;
+        assert_contains(&text, &["groups that you cannot view"]);
+    }
+    ok(&world, "PATCH", &service, json!({ "members": ["inside/Uptime"] })).await;
+    kim.call(&format!("DELETE {service}"), Value::Null, 200).await;
+}
