@@ -131,14 +131,7 @@ pub fn redact_target(to: &str) -> String {
         };
         return format!("{numbers} via {}", gateway.trim_start_matches("command: "));
     }
-    match to.split_once("://") {
-        Some((scheme, rest)) => {
-            let host = rest.split(['/', '\\', '?', '#']).next().unwrap_or_default();
-            let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-            if host == rest { to.to_owned() } else { format!("{scheme}://{host}/…") }
-        }
-        None => to.to_owned(),
-    }
+    crate::secret_url::only_origin(to)
 }
 
 pub(crate) fn has_http_scheme(text: &str) -> bool {

@@ -37,6 +37,7 @@ mod reevaluate;
 mod rollup;
 pub mod safe_mode;
 pub mod schedule;
+pub mod secret_url;
 pub mod self_monitoring;
 pub mod setting;
 mod shard;

@@ -10,6 +10,7 @@ pub use agent::{AGENT_SETTINGS, AgentOverrides, AgentSettings, REPORTED_SETTINGS
 pub use invalid::{FieldError, Invalid};
 pub use module::module_settings;
 
+use crate::secret_url::UrlSecrets;
 use std::collections::BTreeMap;
 
 /// Requested changes: the value as entered, by setting name.
@@ -41,9 +42,19 @@ pub enum FieldType {
     Sensitive,
     /// Like [`FieldType::Sensitive`], with several lines: HTTP headers, a body or a script.
     SensitiveMultiline,
+    /// A single line that is displayed with the secrets of its URL masked. Submitting that keeps them.
+    Url(UrlSecrets),
 }
 
 impl FieldType {
+    /// Returns a value as it may be displayed, unless the type [hides](FieldType::hides) all of it.
+    pub fn mask(self, value: &str) -> String {
+        match self {
+            FieldType::Url(secrets) => secrets.mask(value),
+            _ => value.to_owned(),
+        }
+    }
+
     /// Returns whether a stored value of this type must not be displayed.
     pub fn hides(self, value: &str) -> bool {
         match self {
@@ -91,7 +102,7 @@ pub struct Setting<T: 'static> {
 pub struct SettingChange {
     /// The setting's name.
     pub name: &'static str,
-    /// The old and new values; both are empty for a secret.
+    /// The old and new values; both are empty for a secret, and a URL is masked.
     pub values: (String, String),
 }
 
@@ -124,14 +135,25 @@ pub fn apply_changes<T>(
         if *input == before {
             continue;
         }
-        if let Err(why) = (setting.set)(target, input) {
+        let result = match setting.field_type {
+            FieldType::Url(secrets) if *input == secrets.mask(&before) => continue,
+            FieldType::Url(secrets) => {
+                secrets.restore(input, &before).and_then(|url| (setting.set)(target, &url))
+            }
+            _ => (setting.set)(target, input),
+        };
+        if let Err(why) = result {
             errors.add(setting.name, why);
             continue;
         }
         let after = (setting.get)(target);
         if before != after {
             let is_hidden = setting.field_type.hides(&before) || setting.field_type.hides(&after);
-            let values = if is_hidden { Default::default() } else { (before, after) };
+            let values = if is_hidden {
+                Default::default()
+            } else {
+                (setting.field_type.mask(&before), setting.field_type.mask(&after))
+            };
             changed.push(SettingChange { name: setting.name, values });
         }
     }

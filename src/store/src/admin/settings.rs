@@ -16,6 +16,7 @@ use crate::db::transaction::TxAbort;
 use crate::{Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::alert::{format_calendar, parse_calendar};
+use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{
     FieldType, Setting, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
 };
@@ -269,7 +270,7 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
     setting!(
         "s3_endpoint",
         "S3 endpoint",
-        FieldType::Text,
+        FieldType::Url(UrlSecrets::Parameters),
         "URL of the S3-compatible storage, such as https://s3.example.org; empty = Amazon S3 in the \
          configured region",
         |g| g.backups.s3_endpoint.clone(),

@@ -1,6 +1,8 @@
 //! Commands that add network checks, copy them, and run one immediately.
 
-use crate::db::command::{Applied, AuditAction, AuditChange, Command, GroupTargets, agent_scope, lookup};
+use crate::db::command::{
+    Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, agent_scope, denied, lookup,
+};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::commands::default_agent;
@@ -8,6 +10,7 @@ use crate::monitoring::agents::create::{COUNT_ROW, add_modules, insert_agent};
 use crate::monitoring::agents::delete::{existing_module, touch_agent};
 use crate::{ServerKind, StoreError};
 use async_trait::async_trait;
+use elpis_monitor::check::http::redirects_url_secret;
 use elpis_monitor::{Agent, AgentId, Check, Module, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -164,8 +167,16 @@ impl Command for CopyChecks {
             let old = check.target.clone();
             if old == from.address || old == from.name {
                 let new = if to.address.is_empty() { &to.name } else { &to.address };
+                let original = check.clone();
                 elpis_monitor::check::http::replace_host(check, &old, new);
                 check.target.clone_from(new);
+                if redirects_url_secret(&original, check) && !CommandScope::current().is_unrestricted() {
+                    let why = format!(
+                        "a copy of {:?} would send the secret in its URL to another host",
+                        module.name
+                    );
+                    return Err(denied(&why).into());
+                }
                 module.name = module.name.replace(&old, new);
             }
         }

@@ -65,6 +65,7 @@ use crate::db::audit;
 use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
+use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{Setting, SettingChange};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -271,10 +272,9 @@ pub fn ensure_unchanged<T>(
     stored: &T,
 ) -> Result<(), StoreError> {
     for (setting, expected) in settings.iter().filter_map(|one| Some((one, expected.get(one.name)?))) {
-        let value = (setting.get)(stored);
-        let value = if setting.field_type.hides(&value) { audit::values::HIDDEN_VALUE } else { &value };
-        if value != expected {
-            return Err(concurrent_change(subject, setting.name, value));
+        let value = audit::values::displayed(setting.field_type, &(setting.get)(stored));
+        if value != setting.field_type.mask(expected) {
+            return Err(concurrent_change(subject, setting.name, &value));
         }
     }
     Ok(())
@@ -295,12 +295,17 @@ pub(crate) fn json_ids(ids: impl Iterator<Item = u32>) -> String {
     serde_json::Value::from(ids).to_string()
 }
 
+/// Returns whether an audited change has the whole previous value. The audit log has no secrets.
+pub(crate) fn is_restorable((name, before, after): &(String, String, String)) -> bool {
+    before != after && !(name == "url" && UrlSecrets::Parameters.is_masked(before))
+}
+
 /// Returns whether a command changed only module and agent settings, and not just secrets.
 pub(crate) fn can_undo(affected: &[AuditChange]) -> bool {
     let is_setting = |one: &AuditChange| {
         one.action == AuditAction::Changed
             && matches!(one.kind.as_str(), "module" | "agent")
-            && one.changes.iter().any(|(_, before, after)| before != after)
+            && one.changes.iter().any(is_restorable)
     };
     !affected.is_empty() && affected.iter().all(is_setting)
 }

@@ -3,7 +3,8 @@
 use crate::StoreError;
 use crate::db::audit;
 use crate::db::command::{
-    Applied, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, can_undo, json_ids,
+    Applied, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, can_undo, is_restorable,
+    json_ids,
 };
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
@@ -78,8 +79,7 @@ impl Undo {
             )
             .await?,
         );
-        let is_complete =
-            affected.iter().flat_map(|one| &one.changes).all(|(_, before, after)| before != after);
+        let is_complete = affected.iter().flat_map(|one| &one.changes).all(is_restorable);
         Ok(Applied { output: is_complete, affected: reverted })
     }
 }
@@ -87,7 +87,7 @@ impl Undo {
 fn inverse_updates<Id>(affected: &[AuditChange], kind: &str, id: fn(u32) -> Id) -> Vec<SettingsUpdate<Id>> {
     let change = |one: &AuditChange| {
         // Secrets are not stored in the audit log, so they cannot be restored.
-        let readable = || one.changes.iter().filter(|(_, before, after)| before != after);
+        let readable = || one.changes.iter().filter(|change| is_restorable(change));
         let values: SettingValues =
             readable().map(|(name, before, _)| (name.clone(), before.clone())).collect();
         let expected: SettingValues =

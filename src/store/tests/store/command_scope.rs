@@ -831,6 +831,21 @@ async fn deleting_a_group_records_the_grants_that_it_revokes() {
 }
 
 #[tokio::test]
+async fn a_groups_editor_cannot_send_data_or_secrets_elsewhere() {
+    let f = Fixture::new().await;
+    let target =
+        values(&[("protocol", "prometheus"), ("address", "http://metrics.invalid"), ("groups", "own")]);
+    assert_forbidden(f.run(&SaveExportTarget::new("own", target, true)).await);
+
+    let module = elpis_monitor::check::definition::parse("http http://own/?token=hush", None, 0).unwrap();
+    f.admin(&AddChecks(&[NewCheck { agent: Some("own".into()), module }])).await;
+    f.run(&AddAgent { name: "second".into(), values: values(&[]) }).await.unwrap();
+    let copy = CopyChecks { from: "own".into(), to: "second".into() };
+    assert!(f.run(&copy).await.unwrap_err().to_string().contains("to another host"));
+    assert_eq!(f.admin(&copy).await, 2);
+}
+
+#[tokio::test]
 async fn traps_stay_with_the_group_that_had_their_address_first() {
     let f = Fixture::new().await;
     let (own, secret) = (f.own.agent, f.secret.agent);

@@ -17,7 +17,9 @@ pub(crate) async fn show(caller: Caller, State(app): State<Arc<App>>) -> ApiResu
     let readable = GENERAL_SETTINGS.iter().filter(|setting| setting.field_type != FieldType::Secret);
     let is_set = |secret: &Secret| if secret.expose().is_empty() { "no" } else { "yes" }.to_owned();
     Ok(json_response(&GeneralSettings {
-        settings: readable.map(|setting| (setting.name.to_owned(), (setting.get)(&general))).collect(),
+        settings: readable
+            .map(|setting| (setting.name.to_owned(), setting.field_type.mask(&(setting.get)(&general))))
+            .collect(),
         agents_password_is_set: is_set(&general.agents_password),
         s3_secret_key_is_set: is_set(&general.s3_secret_key),
         sftp_key_is_set: is_set(&general.sftp_key),

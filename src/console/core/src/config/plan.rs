@@ -203,7 +203,7 @@ impl Plan {
             object.iter().filter(|(_, value)| value.is_object()).map(|(key, _)| key.clone()).collect();
         for key in references {
             let setting = table.iter().find(|one| one.name == released_key(&key));
-            if let Some(setting) = setting.filter(|one| secret::accepts_reference(one.name, one.field_type)) {
+            if let Some(setting) = setting.filter(|one| secret::accepts_reference(one.field_type)) {
                 let is_stored = stored.is_some_and(|stored| !(setting.get)(stored).is_empty());
                 self.resolve(subject, &mut object, &key, is_stored);
             }

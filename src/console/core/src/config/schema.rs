@@ -12,9 +12,9 @@ pub type Key = (&'static str, FieldType, &'static str);
 /// The key that identifies an item of a list.
 pub const NAME: Key = ("name", FieldType::Text, "Name, which identifies the object");
 
-fn property((name, field_type, help): Key) -> Value {
+fn property((_, field_type, help): Key) -> Value {
     let mut schema = match field_type {
-        _ if accepts_reference(name, field_type) => {
+        _ if accepts_reference(field_type) => {
             json!({ "anyOf": [{ "type": "string" }, { "$ref": format!("{REFERENCE_PREFIX}SecretReference") }] })
         }
         FieldType::Number | FieldType::Duration | FieldType::Time => json!({ "type": ["integer", "string"] }),

@@ -2,20 +2,21 @@
 
 use aws_lc_rs::digest;
 use elpis_api::config::SecretReference;
+use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::secrets::redact_stored_target;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 
-/// Settings that are not masked in forms, but whose URL or command arguments may contain a key.
-const TARGET_SETTINGS: [&str; 2] = ["to", "heartbeat"];
 /// Separates a variable's name from the hash that tells similar names apart.
 const HASH_SEPARATOR: &str = "__";
 
 /// Returns whether a setting's value may be a reference.
-pub(super) fn accepts_reference(name: &str, field_type: FieldType) -> bool {
-    matches!(field_type, FieldType::Secret | FieldType::Sensitive | FieldType::SensitiveMultiline)
-        || TARGET_SETTINGS.contains(&name)
+pub(super) fn accepts_reference(field_type: FieldType) -> bool {
+    matches!(
+        field_type,
+        FieldType::Secret | FieldType::Sensitive | FieldType::SensitiveMultiline | FieldType::Url(_)
+    )
 }
 
 /// Returns a reference if the setting's value is or may contain a secret.
@@ -23,7 +24,11 @@ pub(super) fn reference_for<T>(setting: &Setting<T>, value: &str, path: &[&str])
     if setting.field_type.hides(value) {
         return Some(reference(path, None));
     }
-    let hint = TARGET_SETTINGS.contains(&setting.name).then(|| redact_stored_target(value))?;
+    let hint = match setting.field_type {
+        // A channel's target may also be a command, with a key among its arguments.
+        FieldType::Url(UrlSecrets::Path) => redact_stored_target(value),
+        other => other.mask(value),
+    };
     (hint != value).then(|| reference(path, Some(hint)))
 }
 

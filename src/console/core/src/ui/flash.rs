@@ -25,7 +25,7 @@ const MESSAGES: [(&str, &str); 16] = [
     ("undone", "The change was undone."),
     (
         "undone-but",
-        "The change was undone, except for passwords and SNMP communities, which keep their current values.",
+        "The change was undone, except for passwords, SNMP communities and URLs with secrets, which keep their current values.",
     ),
     ("added", "Added."),
     ("acknowledged", "Acknowledged. Notifications stop until the problem is resolved or gets worse."),

@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// Returns all settings except secrets.
 pub(crate) fn readable_settings<T>(object: &T, list: &'static [Setting<T>]) -> SettingValues {
     let readable = list.iter().filter(|one| one.field_type != FieldType::Secret);
-    readable.map(|one| (one.name.to_owned(), (one.get)(object))).collect()
+    readable.map(|one| (one.name.to_owned(), one.field_type.mask(&(one.get)(object)))).collect()
 }
 
 pub(crate) async fn save(

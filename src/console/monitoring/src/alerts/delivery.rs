@@ -36,7 +36,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
     let delivery = view.caller.delivery(&app).await?;
     let mut form = FormState::default();
     for setting in DELIVERY_SETTINGS.iter().filter(|setting| !is_secret(setting)) {
-        form.set(setting.name, (setting.get)(&delivery));
+        form.set(setting.name, setting.field_type.mask(&(setting.get)(&delivery)));
     }
     smtp::set(&mut form, &delivery.smtp_servers);
     let initial = read_settings(&mut FormState::new(form.values().clone()));

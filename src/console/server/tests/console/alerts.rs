@@ -40,7 +40,7 @@ async fn viewers_see_only_the_host_of_a_url() {
     let to = async |web: &mut WebClient| {
         get_json(web, "/api/v1/alerts/ways").await[1]["to"].as_str().unwrap().to_owned()
     };
-    assert_eq!(to(&mut admin).await, "https://hooks.slack.com/services/x");
+    assert_eq!(to(&mut admin).await, "https://hooks.slack.com/…");
     assert_eq!(to(&mut viewer).await, "https://hooks.slack.com/…");
     for path in [
         "/settings/alerts",

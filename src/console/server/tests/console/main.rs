@@ -81,6 +81,7 @@ mod sso;
 mod support;
 mod sync;
 mod traps;
+mod url_secrets;
 mod user_management;
 mod web_baseline;
 mod web_hardening;

@@ -18,6 +18,7 @@ use super::common::{CA, EXPECT, TARGET, TIMEOUT, TRIES, VERIFY_TLS};
 use super::definition::{Definition, apply_arguments, invalid};
 use super::{CheckType, Variant, certificate};
 use crate::format::ellipsize;
+use crate::secret_url::UrlSecrets;
 use crate::setting::may_contain_secret;
 use crate::{AgentId, Check, Module, ModuleType, Threshold};
 use address::Address;
@@ -192,6 +193,13 @@ pub fn line_may_contain_secret(line: &str) -> bool {
         Ok((name, value)) => header::value_may_be_secret(&name, &value),
         Err(_) => may_contain_secret(line) && script::line_may_contain_secret(line),
     }
+}
+
+/// Returns whether a changed check sends a secret in its URL to another target or proxy than before.
+pub fn redirects_url_secret(before: &Check, after: &Check) -> bool {
+    let url = after.parameter("url");
+    (&before.target, before.parameter("proxy")) != (&after.target, after.parameter("proxy"))
+        && UrlSecrets::Parameters.mask(url) != url
 }
 
 /// Replaces the host `old` by `new` in the check's URL and in the URLs of its script.

@@ -127,7 +127,11 @@ pub(super) fn option(operation: &str, field: &Field) -> clap::Arg {
         FieldType::Secret => argument
             .value_name("FILE")
             .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),
-        FieldType::Text | FieldType::Multiline | FieldType::Sensitive | FieldType::SensitiveMultiline => {
+        FieldType::Text
+        | FieldType::Url(_)
+        | FieldType::Multiline
+        | FieldType::Sensitive
+        | FieldType::SensitiveMultiline => {
             argument.value_name("TEXT").help(field.help).allow_hyphen_values(true)
         }
     }

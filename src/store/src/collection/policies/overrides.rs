@@ -68,6 +68,11 @@ fn is_confidential(name: &str, value: &str) -> bool {
         || module_settings().iter().any(|setting| setting.name == name && setting.field_type.hides(value))
 }
 
+/// Such a value is not exported. It can be imported, because the exports of earlier releases contain it.
+fn has_url_secret(name: &str, value: &str) -> bool {
+    module_settings().iter().any(|setting| setting.name == name && setting.field_type.mask(value) != value)
+}
+
 async fn read_overrides(
     c: &mut MySqlConnection,
     scope: &crate::Scope,
@@ -98,8 +103,9 @@ async fn read_overrides(
         let module = item.module.and_then(|id| modules.get(&id));
         let mut values = module.map_or(item.imported, |module| setting_values(module_settings(), module));
         values.retain(|name, _| item.overridden.contains(name));
-        let (withheld, settings): (Values, Values) =
-            values.into_iter().partition(|(name, value)| is_confidential(name, value));
+        let (withheld, settings): (Values, Values) = values
+            .into_iter()
+            .partition(|(name, value)| is_confidential(name, value) || has_url_secret(name, value));
         let is_deleted = item.state == ItemState::Deleted;
         let changes = CheckOverride { agent: agent.name.clone(), check: item.name, settings, is_deleted };
         exported.push(ExportedOverride {

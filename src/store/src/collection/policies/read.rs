@@ -4,11 +4,12 @@ use super::PolicySpec;
 use super::catalog::{Catalog, StoredPolicy, from_json};
 use super::commands::to_spec;
 use super::state::{read_agents, read_managed_module};
+use crate::db::audit::values::displayed;
 use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope, scoped_reads};
 use crate::db::statements::statements;
-use crate::{AgentSummary, HIDDEN_VALUE, ScopedStore, Store, StoreError, boxed, displayed_value};
+use crate::{AgentSummary, ScopedStore, Store, StoreError, boxed, displayed_value};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::setting::module_settings;
 use elpis_monitor::{AgentId, Module, ModuleId, RollupStatus};
@@ -167,8 +168,7 @@ fn setting_origins(module: &Module, item: &Item) -> Vec<SettingOrigin> {
         let Some(policy_value) = managed.get(setting.name) else { continue };
         let overridden = (setting.get)(module) != *policy_value;
         if overridden || item.applied.contains_key(setting.name) {
-            let policy_value =
-                if setting.field_type.hides(policy_value) { HIDDEN_VALUE } else { policy_value }.to_owned();
+            let policy_value = displayed(setting.field_type, policy_value);
             let (name, value) = (setting.name.to_owned(), displayed_value(setting, module));
             origins.push(SettingOrigin { name, policy_value, value, overridden });
         }

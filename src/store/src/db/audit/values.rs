@@ -7,7 +7,7 @@ use crate::db::keep_alive::KeepAlive;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use elpis_monitor::AgentSettings;
-use elpis_monitor::setting::{AGENT_SETTINGS, Setting, module_settings};
+use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, Setting, module_settings};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
@@ -25,12 +25,16 @@ statements! {
 /// Setting names and their values.
 pub(crate) type Values = Vec<(String, String)>;
 
+/// Returns a value without its secrets.
+pub(crate) fn displayed(field_type: FieldType, value: &str) -> String {
+    if field_type.hides(value) { HIDDEN_VALUE.to_owned() } else { field_type.mask(value) }
+}
+
 /// Returns the settings of `object` that have a value. Secrets are hidden.
 pub(crate) fn of<T>(settings: &[Setting<T>], object: &T) -> Values {
     let value = |setting: &Setting<T>| {
         let value = Some((setting.get)(object)).filter(|value| !value.is_empty())?;
-        let value = if setting.field_type.hides(&value) { HIDDEN_VALUE.to_owned() } else { value };
-        Some((setting.name.to_owned(), value))
+        Some((setting.name.to_owned(), displayed(setting.field_type, &value)))
     };
     settings.iter().filter(|setting| (setting.applies_to)(object)).filter_map(value).collect()
 }

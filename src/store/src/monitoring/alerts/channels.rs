@@ -22,6 +22,7 @@ use crate::{NewNotification, Secret, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window};
 use elpis_monitor::channel::{SERVICES, Target, validate_channel_name};
+use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{
     FieldType, Invalid, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
 };
@@ -63,7 +64,7 @@ pub static CHANNEL_SETTINGS: &[Setting<ChannelSettings>] = &[
     setting!(
         "to",
         "To",
-        FieldType::Text,
+        FieldType::Url(UrlSecrets::Path),
         "Email addresses separated by commas; the URL of a webhook or a service such as Slack; syslog://HOST; snmp://HOST or \
          snmp://USER@HOST; command: NAME ARGUMENT…; sms: NUMBER via NAME; or an on-call rotation such as weekly: Kim, Robin",
         |w| w.channel.target.clone(),

@@ -17,6 +17,7 @@ use async_trait::async_trait;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::SmtpRelay;
 use elpis_monitor::channel::{Mailbox, ascii_host};
+use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, check_length, parse_line};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -143,7 +144,7 @@ pub static DELIVERY_SETTINGS: &[Setting<DeliverySettings>] = &[
     setting!(
         "oauth_token_url",
         "OAuth token URL",
-        FieldType::Text,
+        FieldType::Url(UrlSecrets::Parameters),
         "Enables OAuth 2.0 for SMTP. Microsoft 365: \
          https://login.microsoftonline.com/TENANT/oauth2/v2.0/token; Google: \
          https://oauth2.googleapis.com/token",
@@ -192,7 +193,7 @@ pub static DELIVERY_SETTINGS: &[Setting<DeliverySettings>] = &[
     setting!(
         "heartbeat",
         "Heartbeat URL",
-        FieldType::Text,
+        FieldType::Url(UrlSecrets::Path),
         "URL of an external service that is requested every minute, so that it can alert you when the whole cluster is down",
         |d| d.heartbeat.clone(),
         |d, input| d.heartbeat = parse_optional_url(input)?

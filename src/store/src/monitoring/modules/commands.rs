@@ -2,7 +2,7 @@
 
 use crate::StoreError;
 use crate::db::agent_overrides;
-use crate::db::audit::values::HIDDEN_VALUE;
+use crate::db::audit::values::{HIDDEN_VALUE, displayed};
 use crate::db::bulk::Bulk;
 use crate::db::changes::write::{record_change, schedule};
 use crate::db::columns::{
@@ -17,9 +17,15 @@ use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::{COUNT_ROWS, module_bytes, run_interval_s};
 use async_trait::async_trait;
+use elpis_monitor::check::http::redirects_url_secret;
+use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::self_monitoring::is_built_in;
-use elpis_monitor::setting::{REPORTED_SETTINGS, Setting, SettingChange, apply_changes, module_settings};
-use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, Status, StatusCounts, normalize_name};
+use elpis_monitor::setting::{
+    Invalid, REPORTED_SETTINGS, Setting, SettingChange, apply_changes, module_settings,
+};
+use elpis_monitor::{
+    Agent, AgentId, AgentOverrides, Module, ModuleId, SettingValues, Status, StatusCounts, normalize_name,
+};
 use elpis_regex::Budget;
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -150,8 +156,21 @@ impl LockedRows {
 
 /// Returns the value of a module's setting as users may see it.
 pub fn displayed_value(setting: &Setting<Module>, module: &Module) -> String {
-    let value = (setting.get)(module);
-    if setting.field_type.hides(&value) { HIDDEN_VALUE.to_owned() } else { value }
+    displayed(setting.field_type, &(setting.get)(module))
+}
+
+/// Fails if a change would send a secret in a URL, which the caller has not entered, to another host. Administrators can
+/// read all secrets from a backup, and so are exempt.
+fn require_entered_url(before: &Module, after: &Module, values: &SettingValues) -> Result<(), Invalid> {
+    let (Some(old), Some(new)) = (&before.check, &after.check) else { return Ok(()) };
+    let is_kept = values.get("url").is_none_or(|url| UrlSecrets::Parameters.is_masked(url));
+    if is_kept && redirects_url_secret(old, new) && !CommandScope::current().is_unrestricted() {
+        return Err(Invalid::field(
+            "url",
+            "enter the URL with its secret again to change the target or the proxy",
+        ));
+    }
+    Ok(())
 }
 
 /// Applies the updates and returns the modules that changed.
@@ -194,6 +213,8 @@ pub(crate) async fn update_modules(
             .run(|| apply_changes(module_settings(), &mut module, &values))
             .map_err(|why| StoreError::invalid_in(&subject, why))?;
         if module.check != before.check {
+            require_entered_url(before, &module, &values)
+                .map_err(|why| StoreError::invalid_in(&subject, why))?;
             budget.run(|| module.validate_check()).map_err(|why| StoreError::invalid_in(&subject, why))?;
         }
         let agent_overrides = locked.overrides.entry(agent.id).or_default();

@@ -64,7 +64,7 @@ impl FormState {
         input: impl FnOnce(Field<'_>) -> Markup,
     ) -> Markup {
         let has_secret = setting.field_type.hides(current);
-        let current = if has_secret { SECRET_PLACEHOLDER } else { current };
+        let current = if has_secret { SECRET_PLACEHOLDER } else { &setting.field_type.mask(current) };
         let original_name = format!("{ORIGINAL_PREFIX}{}", setting.name);
         let hint = format!("{}.", setting.help);
         html! {
@@ -82,7 +82,7 @@ pub fn default_input<T>(setting: &Setting<T>, field: Field<'_>) -> Markup {
         (FieldType::Multiline | FieldType::SensitiveMultiline, _) => field.multiline(),
         (FieldType::Number, _) => field.number(),
         (FieldType::Secret, _) => field.secret(),
-        (FieldType::Sensitive, _) => field.text(),
+        (FieldType::Sensitive | FieldType::Url(_), _) => field.text(),
         (FieldType::Text, "group") => field.picker(Picker::Group),
         (FieldType::Text, "agent") => field.picker(Picker::Agent),
         (FieldType::Text, "module") => field.picker(Picker::ModuleName),

@@ -3,11 +3,9 @@
 
 use super::Proxy;
 use crate::check::definition::{OMITTED_TEXT, invalid, parse_host};
+use crate::secret_url::{Parts, replace_secrets, split};
 use crate::setting::may_contain_secret;
 use url::{Host, Url, form_urlencoded};
-
-/// A query parameter whose name contains one of these is treated as a secret.
-const SECRET_KEYS: [&str; 7] = ["token", "key", "secret", "pass", "pwd", "sig", "auth"];
 
 /// A valid `http` or `https` URL.
 pub(super) struct Address {
@@ -19,28 +17,6 @@ pub(super) struct Address {
     pub(super) port: u16,
     /// The user and password that the URL contained, decoded.
     pub(super) login: Option<(String, String)>,
-}
-
-/// The parts of a URL as they were entered.
-struct Parts<'a> {
-    scheme: Option<&'a str>,
-    login: Option<&'a str>,
-    host_port: &'a str,
-    /// The path, query and fragment.
-    rest: &'a str,
-}
-
-fn split(text: &str) -> Parts<'_> {
-    let scheme = text.split_once("://").filter(|(scheme, _)| !scheme.contains(['/', '?', '#']));
-    let address = scheme.map_or(text, |(_, address)| address);
-    let (authority, rest) = address.split_at(address.find(['/', '\\', '?', '#']).unwrap_or(address.len()));
-    let login = authority.rsplit_once('@');
-    Parts {
-        scheme: scheme.map(|(scheme, _)| scheme),
-        login: login.map(|(login, _)| login),
-        host_port: login.map_or(authority, |(_, host_port)| host_port),
-        rest,
-    }
 }
 
 impl Address {
@@ -117,13 +93,7 @@ pub(super) fn parse_proxy(text: &str) -> Result<Proxy, String> {
 /// Returns the URL without its fragment, and without the values of query parameters that look like secrets.
 pub(super) fn without_secrets(url: &str) -> String {
     let url = url.split_once('#').map_or(url, |(url, _)| url);
-    let Some((page, query)) = url.split_once('?') else { return url.to_owned() };
-    let is_secret = |key: &str| SECRET_KEYS.iter().any(|part| key.to_ascii_lowercase().contains(part));
-    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-        Some((key, _)) if is_secret(key) => format!("{key}={OMITTED_TEXT}"),
-        _ => pair.to_owned(),
-    });
-    format!("{page}?{}", pairs.collect::<Vec<_>>().join("&"))
+    replace_secrets(url, |_, _| OMITTED_TEXT)
 }
 
 /// Returns whether a text is not a URL, or has a login or a query value that is not a reference to a credential.

@@ -4,6 +4,7 @@ use super::address::{Address, parse_proxy};
 use super::transaction::{DEFAULT_REDIRECTS, MAX_REDIRECTS};
 use super::{Assertion, Extraction, RESPONSE_TIME_ID, StatusSet, Step, header, script, set_requests};
 use crate::check::common::{get_parameter, has_setting, parameter, parse_choice, parse_lines, set_check};
+use crate::secret_url::{ENTER_AGAIN, UrlSecrets};
 use crate::setting::{FieldType, Setting, parse_line, parse_u32};
 use crate::{Module, Pattern};
 use serde_json_path::JsonPath;
@@ -16,8 +17,8 @@ const MAX_LINE_CHARS: usize = 4_000;
 pub(super) static URL: Setting<Module> = Setting {
     name: "url",
     label: "URL",
-    help: "The http or https address to request. It is displayed, so write a secret as ${credential:NAME}",
-    field_type: FieldType::Text,
+    help: "The http or https address to request. Parameters such as token and key are masked; write any other secret as ${credential:NAME}",
+    field_type: FieldType::Url(UrlSecrets::Parameters),
     applies_to: |m| has_setting(m, "url"),
     get: |m| get_parameter(m, "url", ""),
     set: set_url,
@@ -150,6 +151,9 @@ fn parse_text(input: &str) -> Result<String, String> {
 /// Sets the URL, and moves a user and password in it to their own settings.
 fn set_url(module: &mut Module, input: &str) -> Result<(), String> {
     let text = parse_text(input)?;
+    if UrlSecrets::Parameters.is_masked(&text) {
+        return Err(ENTER_AGAIN.to_owned());
+    }
     let address = (!text.is_empty()).then(|| Address::parse(&text)).transpose()?;
     let (url, login) = address.map(|address| (address.url, address.login)).unwrap_or_default();
     if let Some((user, password)) = login {

@@ -13,7 +13,7 @@ pub(super) fn changes(delivery: &DeliverySettings, changed: &[SettingChange]) ->
     for SettingChange { name, values: (_, value) } in changed {
         let checked = match *name {
             _ if value.is_empty() => Ok(()),
-            "heartbeat" => validate_url(value).map(drop),
+            "heartbeat" => validate_url(&delivery.heartbeat).map(drop),
             "console_address" => console_url(value),
             "ca_certificates" => certificates(value),
             _ => Ok(()),
