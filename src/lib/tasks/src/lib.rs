@@ -19,6 +19,7 @@ mod pace;
 mod task;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
 pub use cached::Cached;
 pub use pace::Next;

@@ -2,6 +2,7 @@
 
 use crate::Tasks;
 use crate::pace::{Next, Pace, Pause};
+use crate::watchdog::Watchdog;
 use std::fmt::Display;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -11,6 +12,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 const FAILURE_THRESHOLD: u32 = 2;
 /// Minimum interval between log messages about single failures of a task.
 const RETRY_LOG_INTERVAL: Duration = Duration::from_secs(600);
+/// Default time after which a step counts as hung.
+const STEP_LIMIT: Duration = Duration::from_secs(900);
 
 /// The state of a task between its steps.
 #[derive(Debug)]
@@ -22,6 +25,7 @@ pub struct Task {
     failures: u32,
     failing_since: Option<Instant>,
     retry_logged_at: Option<Instant>,
+    watchdog: Option<Watchdog>,
 }
 
 impl Task {
@@ -35,13 +39,23 @@ impl Task {
             failures: 0,
             failing_since: None,
             retry_logged_at: None,
+            watchdog: None,
         }
+        .with_step_limit(Some(STEP_LIMIT))
     }
 
     /// Sets the longest delay between retries. The default is four intervals, up to 10 s.
     #[must_use]
     pub fn with_max_backoff(mut self, max_backoff: Duration) -> Task {
         self.pace.max_backoff = max_backoff;
+        self
+    }
+
+    /// Sets the time after which a step is reported as hung. The default is 15 minutes. `None` is for a task that may be
+    /// busy indefinitely, and whose work has a timeout of its own.
+    #[must_use]
+    pub fn with_step_limit(mut self, limit: Option<Duration>) -> Task {
+        self.watchdog = limit.map(|limit| Watchdog::start(self.tasks.health.clone(), self.purpose, limit));
         self
     }
 
@@ -88,11 +102,19 @@ impl Task {
         if self.withdraw_error() {
             tracing::info!(task = self.purpose, "a background task has recovered");
         }
-        self.pace.after_success(next)
+        self.reset_watchdog(self.pace.after_success(next))
+    }
+
+    fn reset_watchdog(&self, pause: Pause) -> Pause {
+        if let Some(watchdog) = &self.watchdog {
+            watchdog.reset(pause.max);
+        }
+        pause
     }
 
     fn record_failure(&mut self, why: &dyn Display) -> Pause {
         self.failures = self.failures.saturating_add(1);
+        let pause = self.reset_watchdog(self.pace.after_failures(self.failures));
         self.failing_since.get_or_insert_with(Instant::now);
         if self.failures >= FAILURE_THRESHOLD && self.tasks.health.set(self.purpose, Some(why.to_string())) {
             tracing::warn!(task = self.purpose, %why, "a background task is failing");
@@ -100,7 +122,7 @@ impl Task {
             self.retry_logged_at = Some(Instant::now());
             tracing::info!(task = self.purpose, %why, "a background task will be retried");
         }
-        self.pace.after_failures(self.failures)
+        pause
     }
 
     /// Returns whether the task counted as failing.

@@ -104,3 +104,22 @@ async fn only_a_revision_that_is_known_to_be_the_same_is_not_a_change() {
         assert_eq!(changes.borrow_and_update().has_changed(), is_change, "{read:?}");
     }
 }
+
+#[tokio::test]
+async fn a_hung_step_is_published_until_it_finishes_but_a_long_pause_is_not() {
+    let (tasks, mut health) = tasks();
+    let mut task = tasks.start("work", INTERVAL).with_step_limit(Some(INTERVAL));
+    let is_hung = |text: &String| text.starts_with("cannot work: it has not finished within");
+    for _ in 0..2 {
+        timeout(TIMEOUT, health.wait_for(is_hung)).await.unwrap().unwrap();
+        drop(task.finish_step(Ok::<_, &str>(Next::Interval)));
+        assert_eq!(*health.borrow(), "");
+    }
+    timeout(INTERVAL * 10, task.wait(Next::OnChange)).await.unwrap_err();
+    assert_eq!(*health.borrow(), "");
+
+    let cancelled = tasks.start("work", INTERVAL).with_step_limit(Some(INTERVAL));
+    timeout(TIMEOUT, health.wait_for(is_hung)).await.unwrap().unwrap();
+    drop(cancelled);
+    assert_eq!(*health.borrow(), "");
+}

@@ -85,7 +85,8 @@ impl JobRunner {
         let since = self.now();
         let node = &self.link.welcome().name;
         self.with_retries(|| store.acquire_job(&self.writer, self.job.description(), node)).await;
-        let (mut planned, mut task) = (0, self.tasks.start("schedule a job", POLL_INTERVAL));
+        let (mut planned, mut task) =
+            (0, self.tasks.start("schedule a job", POLL_INTERVAL).with_step_limit(None));
         loop {
             let row = self
                 .with_retries(async || store.job(&self.writer).await.map_err(CommitError::NotCommitted))

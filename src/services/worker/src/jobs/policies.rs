@@ -51,7 +51,7 @@ impl Job for Policies {
             let (started, now) = (Instant::now(), || run.now_ms().div_euclid(1000));
             let mut reconciler = Reconciler::new(run.store.clone(), run.writer.clone());
             let (mut walks, mut prober, mut walk_count) = (JoinSet::new(), None, 0);
-            let mut task = run.tasks.start("apply the policies", POLL_INTERVAL);
+            let mut task = run.tasks.start("apply the policies", POLL_INTERVAL).with_step_limit(None);
             while started.elapsed() < RUN_DURATION {
                 let results = std::iter::from_fn(|| walks.try_join_next()).collect::<Result<Vec<_>, _>>()?;
                 walk_count += results.len();

@@ -51,7 +51,7 @@ impl Job for Reports {
             // The job's fence was raised before this run, so the previous worker can no longer record a result.
             store.requeue_interrupted_reports(&run.writer, cluster).await?;
             let (started, mut sender, mut sent) = (Instant::now(), None, 0);
-            let mut task = run.tasks.start("send scheduled reports", POLL_INTERVAL);
+            let mut task = run.tasks.start("send scheduled reports", POLL_INTERVAL).with_step_limit(None);
             let mut is_in_use = run.tasks.cached();
             while started.elapsed() < RUN_DURATION {
                 if !*is_in_use.get(store.has_scheduled_reports()).await? {

@@ -23,7 +23,8 @@ pub(super) const RECHECK_FAILED: &str = "users could not be re-checked";
 
 /// Re-checks each directory when it is due. One node claims each re-check.
 pub(crate) async fn recheck_directories(app: &App) {
-    let mut task = app.tasks.start("re-check directory users", POLL_INTERVAL);
+    let mut task =
+        app.tasks.start("re-check directory users", POLL_INTERVAL).with_step_limit(Some(RECHECK_TIMEOUT * 2));
     loop {
         task.finish_step(recheck_all(app).await).await;
     }
