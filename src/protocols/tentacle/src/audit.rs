@@ -3,6 +3,7 @@
 //! Connections only append to a bounded queue in memory, which a background task writes several times a second.
 
 use crate::connection::Peer;
+use elpis_tasks::{Next, Tasks};
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::fs::{self, File};
@@ -78,16 +79,19 @@ impl AuditLog {
     }
 
     /// Writes the queued records until `stop` is cancelled, and then the remaining ones. The start of a failure is
-    /// logged and sent to `failures`.
+    /// logged and sent to `failures`. The task then counts as failing until a write succeeds.
     pub(crate) async fn run(
         self,
         destination: AuditDestination,
         failures: Option<mpsc::Sender<String>>,
+        tasks: Tasks,
         stop: CancellationToken,
     ) {
         let (mut lost, mut is_running) = (0, true);
+        let mut task = tasks.start("write the audit log", FLUSH_INTERVAL).with_max_backoff(FLUSH_INTERVAL);
+        let mut result = Ok(Next::Interval);
         while is_running {
-            is_running = stop.run_until_cancelled(tokio::time::sleep(FLUSH_INTERVAL)).await.is_some();
+            is_running = stop.run_until_cancelled(task.finish_step(result.clone())).await.is_some();
             let Queue { records, dropped } = std::mem::take(&mut *self.0.lock());
             if records.is_empty() {
                 continue;
@@ -99,6 +103,7 @@ impl AuditLog {
                 Ok(()) => Some((dropped, "the disk is too slow".to_owned())),
                 Err(error) => Some((dropped + count, error.to_string())),
             };
+            result = failure.as_ref().map_or(Ok(Next::Interval), |(_, why)| Err(why.clone()));
             match failure {
                 Some((missing, why)) => {
                     if lost == 0 {
@@ -166,12 +171,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reports_a_failure_to_write() {
-        let (log, stop) = (AuditLog::default(), CancellationToken::new());
+    async fn reports_a_failure_until_a_write_succeeds() {
+        let (log, dir) = (AuditLog::default(), tempfile::tempdir().unwrap());
         let (sender, mut failures) = mpsc::channel(1);
-        log.record(&Peer::plaintext([10, 0, 0, 1].into()), "SEND", "a".into(), 1, "ok");
-        stop.cancel();
-        log.run(AuditDestination::File("/dev/full".into()), Some(sender), stop).await;
-        assert!(failures.recv().await.unwrap().contains("losing records: No space left"));
+        let (publish, mut health) = mpsc::channel(2);
+        let tasks = Tasks::new(move |errors| publish.try_send(errors).unwrap());
+        let destination = AuditDestination::File(dir.path().join("missing/audit.log"));
+        tokio::spawn(log.clone().run(destination, Some(sender), tasks, CancellationToken::new()));
+        let record = || log.record(&Peer::plaintext([10, 0, 0, 1].into()), "SEND", "a".into(), 1, "ok");
+        record();
+        assert!(failures.recv().await.unwrap().contains("losing records: No such file"));
+        assert!(health.recv().await.unwrap().starts_with("cannot write the audit log: No such file"));
+        fs::create_dir(dir.path().join("missing")).unwrap();
+        record();
+        assert_eq!(health.recv().await.unwrap(), "");
     }
 }

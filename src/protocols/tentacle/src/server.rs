@@ -269,11 +269,12 @@ async fn run_until_stopped(
         None => None,
     };
     let replicator = Replicator::new(cluster.clone(), intake.clone(), peers);
-    tasks.spawn(clean_up_journal(intake.clone(), background, stop.clone()));
+    tasks.spawn(clean_up_journal(intake.clone(), background.clone(), stop.clone()));
     tasks.spawn(metrics::publish(intake.clone(), cluster.clone(), config.progress.clone(), stop.clone()));
     let (gateway, audit_stop) = (Gateway::new(config.session_limits.clone()), CancellationToken::new());
     let destination = AuditDestination::File(config.audit_log.clone());
-    let audit = gateway.audit.clone().run(destination, config.audit_failures.clone(), audit_stop.clone());
+    let audit =
+        gateway.audit.clone().run(destination, config.audit_failures.clone(), background, audit_stop.clone());
     let audit = AbortOnDropHandle::new(tokio::spawn(audit));
     let uploads = uploads::Uploads::default();
     let shared = Arc::new(Shared { config, shard_of, cluster, files, uploads, replicator, gateway, auth });

@@ -12,6 +12,7 @@ use crate::protocol::Limits;
 use crate::sync::ServerInfo;
 use crate::tls::ServerTls;
 use agent_storage::AgentStorage;
+use elpis_tasks::Tasks;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -99,7 +100,12 @@ impl StandaloneServer {
     /// Serves clients until `stop` is cancelled.
     pub async fn run(self, listeners: Vec<TcpListener>, stop: CancellationToken) {
         let audit_stop = CancellationToken::new();
-        let audit = self.gateway.audit.clone().run(self.config.audit_log.clone(), None, audit_stop.clone());
+        let audit = self.gateway.audit.clone().run(
+            self.config.audit_log.clone(),
+            None,
+            Tasks::new(drop),
+            audit_stop.clone(),
+        );
         let permits = Arc::new(Semaphore::new(self.config.max_connections));
         let (server, tasks) = (Arc::new(self), TaskTracker::new());
         for listener in listeners {
