@@ -182,6 +182,20 @@ async fn a_plugin_that_cannot_run_says_why() {
 }
 
 #[tokio::test]
+async fn runs_fail_as_soon_as_a_ping_shows_that_the_server_hangs() {
+    let server = Server::start().await;
+    server.install_script("one", "echo 1");
+    let pid = nix::unistd::Pid::from_raw(server.process.id().cast_signed());
+    nix::sys::signal::kill(pid, nix::sys::signal::SIGSTOP).unwrap();
+    let run = server.assert_fails("plugin one", "is not available (timed out)");
+    let ping = server.prober.ping_plugin_server(Duration::from_millis(300));
+    let (run, ping) = tokio::join!(tokio::time::timeout(Duration::from_secs(20), run), ping);
+    assert!(run.is_ok() && ping.is_err());
+    nix::sys::signal::kill(pid, nix::sys::signal::SIGCONT).unwrap();
+    assert_eq!(server.value("plugin one").await, "1");
+}
+
+#[tokio::test]
 async fn a_plugin_that_exceeds_a_limit_is_stopped_with_all_its_processes() {
     let server = Server::start().await;
     let detach = r#"echo $$ >>"$1"; (setsid sleep 300 & echo $! >>"$1")"#;

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 
 /// Maximum number of plugins that one prober runs at once.
@@ -30,12 +30,14 @@ pub(crate) struct PluginClient {
     /// One permit for each check that runs or waits.
     admitted: Semaphore,
     running: Semaphore,
+    /// Signals each ping that has timed out.
+    hung: Notify,
 }
 
 impl Default for PluginClient {
     fn default() -> PluginClient {
         let admitted = Semaphore::new(MAX_RUNNING + MAX_WAITING);
-        PluginClient { socket: None, admitted, running: Semaphore::new(MAX_RUNNING) }
+        PluginClient { socket: None, admitted, running: Semaphore::new(MAX_RUNNING), hung: Notify::new() }
     }
 }
 
@@ -88,8 +90,23 @@ pub(crate) fn run_wmi<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
     })
 }
 
-/// Waits for a turn, runs the plugin, and removes the check's secrets from the result.
+fn unavailable(error: &io::Error) -> Failure {
+    Failure::failed(format!(
+        "the plugin server on this node is not available ({error}); see `systemctl status 'elpis-plugin*'`"
+    ))
+}
+
+/// Runs the plugin, but gives up as soon as a ping shows that the server hangs.
 async fn execute(job: &ProbeJob<'_>, request: &RunRequest) -> Result<PluginExit, Failure> {
+    tokio::select! {
+        biased;
+        () = job.prober.plugins.hung.notified() => Err(unavailable(&io::ErrorKind::TimedOut.into())),
+        result = execute_in_turn(job, request) => result,
+    }
+}
+
+/// Waits for a turn, runs the plugin, and removes the check's secrets from the result.
+async fn execute_in_turn(job: &ProbeJob<'_>, request: &RunRequest) -> Result<PluginExit, Failure> {
     let (client, start) = (&job.prober.plugins, Instant::now());
     let socket =
         client.socket.as_deref().ok_or_else(|| Failure::failed("this service has no plugin server"))?;
@@ -108,11 +125,9 @@ async fn execute(job: &ProbeJob<'_>, request: &RunRequest) -> Result<PluginExit,
     // Only the server knows the plugin's own timeout.
     let limit = Duration::from_secs(effective_timeout_s(MAX_TIMEOUT_S, request.timeout_s).into());
     let response = timeout(limit + RESPONSE_MARGIN, exchange(socket, request)).await;
-    let response = response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
-        Failure::failed(format!(
-            "the plugin server on this node is not available ({error}); see `systemctl status 'elpis-plugin*'`"
-        ))
-    })?;
+    let response = response
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        .map_err(|error| unavailable(&error))?;
     let secrets = Secrets::of(job.check);
     let exit = response.map_err(|reason| Failure::Failed(secrets.redact_text(reason)))?;
     Ok(PluginExit {
@@ -126,6 +141,9 @@ async fn execute(job: &ProbeJob<'_>, request: &RunRequest) -> Result<PluginExit,
 pub(crate) async fn ping(client: &PluginClient, limit: Duration) -> io::Result<()> {
     let socket = client.socket.as_deref().ok_or_else(|| io::Error::other("no socket is configured"))?;
     let response = timeout(limit, exchange(socket, &RunRequest::default())).await;
+    if response.is_err() {
+        client.hung.notify_waiters();
+    }
     response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(drop)
 }
 
