@@ -15,6 +15,8 @@ const MAX_CAUSES: usize = 20;
 /// Maximum number of root causes in a status text.
 const MAX_NAMED_CAUSES: usize = 3;
 const MAX_NAME_CHARS: usize = 100;
+/// The condition of an input that has never had a value.
+const NO_DATA_YET: &str = "has no data yet";
 
 /// The state of a service's member, or of another input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub struct Member {
 pub struct Evaluation {
     /// The value; `None` = the module is unknown.
     pub value: Option<f64>,
+    /// Whether the value is missing only because the inputs have not collected enough data yet.
+    pub awaits_data: bool,
     /// The status of a service that is not unknown. Thresholds decide that of other modules.
     pub status: Option<Status>,
     /// The status text: the root cause, the prediction in words, or the reason for being unknown. Everyone who can view the
@@ -61,9 +65,23 @@ impl Evaluation {
         Evaluation { note: format!("Cannot be calculated: {reason}"), ..Evaluation::default() }
     }
 
+    /// Like [`Evaluation::unknown`], for a reason that may end with the condition of an input.
+    pub fn from_input_error(reason: &str) -> Evaluation {
+        Evaluation { awaits_data: reason.ends_with(NO_DATA_YET), ..Evaluation::unknown(reason) }
+    }
+
+    /// Returns the module's status if there is no value. A new module is no problem while it awaits data.
+    pub fn status_without_value(&self, module: &ModuleInfo) -> Status {
+        if self.awaits_data && module.status == Status::NotInit { Status::NotInit } else { Status::Unknown }
+    }
+
     /// Returns what the data server must record.
-    pub fn observation(&self) -> Observation {
-        self.value.map_or(Observation::Unreadable, |value| Observation::Value {
+    pub fn observation(&self, module: &ModuleInfo) -> Observation {
+        let missing = match self.status_without_value(module) {
+            Status::NotInit => Observation::NotApplicable,
+            _ => Observation::Unreadable,
+        };
+        self.value.map_or(missing, |value| Observation::Value {
             value,
             default_status: self.status,
             max_status: None,
@@ -95,7 +113,7 @@ pub fn evaluate(
                 let operands = |input| evaluator.operands(input, definition, (*id, module));
                 match expression.evaluate(&definition.inputs.iter().map(operands).collect::<Vec<_>>()) {
                     Ok(value) => Evaluation::value(value, String::new()),
-                    Err(why) => Evaluation::unknown(&why),
+                    Err(why) => Evaluation::from_input_error(&why),
                 }
             }
             Formula::Prediction(_) => continue,
@@ -140,7 +158,7 @@ fn member(label: String, group: u32, status: Result<Status, &'static str>) -> Me
         Ok(Status::Warning) => (Status::Warning, "is in warning"),
         Ok(Status::Critical) => (Status::Critical, "is critical"),
         Ok(Status::Unknown) => (Status::Unknown, "is unknown"),
-        Ok(Status::NotInit) => (Status::Unknown, "has no data yet"),
+        Ok(Status::NotInit) => (Status::Unknown, NO_DATA_YET),
         Err(condition) => (Status::Unknown, condition),
     };
     Member { module: None, agent: None, label, group, status, condition, is_cause: false }
@@ -169,7 +187,7 @@ impl Evaluator<'_> {
         let id = ModuleId(reference.id);
         let Some(module) = self.snapshot.modules.get(&id) else { return deleted(reference) };
         let status = match self.results.get(&id) {
-            Some(result) if result.value.is_none() => Status::Unknown,
+            Some(result) if result.value.is_none() => result.status_without_value(module),
             Some(Evaluation { status: Some(status), .. }) if !module.has_thresholds => *status,
             _ => module.status,
         };
@@ -259,7 +277,16 @@ impl Evaluator<'_> {
             _ => format!("Root cause: {named}; and more"),
         };
         let status = Some(assessment.status).filter(|status| *status != Status::Unknown);
-        Evaluation { value: status.map(|_| assessment.value), status, note, members, root_causes }
+        let awaits_data = status.is_none()
+            && members.iter().all(|one| one.status != Status::Unknown || one.condition == NO_DATA_YET);
+        Evaluation {
+            value: status.map(|_| assessment.value),
+            awaits_data,
+            status,
+            note,
+            members,
+            root_causes,
+        }
     }
 
     fn root_causes(&self, members: &[Member], definition: &Definition) -> Vec<Member> {

@@ -259,7 +259,7 @@ impl Prediction {
         match result {
             Ok((value, note)) if value.is_finite() => Evaluation::value(value, note),
             Ok(_) => Evaluation::unknown("the values are too large"),
-            Err(why) => Evaluation::unknown(&why),
+            Err(too_little_data) => Evaluation { awaits_data: true, ..Evaluation::unknown(&too_little_data) },
         }
     }
 }

@@ -99,3 +99,17 @@ fn finds_cycles_through_agents_and_patterns() {
     site.define(40, Kind::Service, &[("members", "a")]);
     assert_eq!(site.graph().cycle_through(ModuleId(40)).unwrap(), [40, 40].map(ModuleId));
 }
+
+#[test]
+fn only_a_new_module_whose_inputs_are_new_has_no_data_yet() {
+    for (input, own, expected) in
+        [(NotInit, NotInit, NotInit), (Unknown, NotInit, Unknown), (NotInit, Normal, Unknown)]
+    {
+        let mut site = Site::default();
+        site.set(1, input, None);
+        site.define(2, Kind::Synthetic, &[("expression", "2 * {a/1}")]);
+        site.define(3, Kind::Service, &[("members", "a/2")]);
+        let module = site.set(3, own, None).clone();
+        assert_eq!(site.evaluate(3).status_without_value(&module), expected, "{input:?} {own:?}");
+    }
+}

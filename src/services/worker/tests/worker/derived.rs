@@ -108,8 +108,17 @@ async fn derived_modules_follow_their_inputs_through_outages_and_a_failover() {
     world.wait_for(share, "normal 75.0").await;
     world.wait_for(full, "warning ").await;
     assert_eq!(world.store.module(full).await.unwrap().unwrap().state.last_error, "Reaches 120 in 5 days");
-    world.wait_for(new, "unknown  Cannot be calculated: too little data").await;
-    world.wait_for(new_2, "unknown").await;
+    world.wait_for(new, "not_init  Cannot be calculated: too little data").await;
+    world.wait_for(new_2, "not_init  Cannot").await;
+    for (kind, settings) in [
+        (Kind::Service, &[("name", "A"), ("members", "web-1/New")][..]),
+        (Kind::Synthetic, &[("name", "B"), ("expression", "2 * {web-1/New}")]),
+        (Kind::Prediction, &[("name", "C"), ("source", "web-1/New"), ("ahead", "1d")]),
+    ] {
+        let prefix = if kind == Kind::Service { "Root cause" } else { "Cannot be calculated" };
+        let id = world.derive(kind, settings).await;
+        world.wait_for(id, &format!("not_init  {prefix}: New on web-1 has no data yet")).await;
+    }
 
     // After an outage of the cluster, all reports are old. That alone does not mean that an agent has stopped.
     let status = async |id| {

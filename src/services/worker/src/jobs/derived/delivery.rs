@@ -44,7 +44,7 @@ impl Sent {
 /// it, or stored a late value from the node that ran the job before.
 fn is_contradicted(result: &Evaluation, module: &ModuleInfo) -> bool {
     match (result.value, result.status) {
-        (None, _) => module.status != Status::Unknown,
+        (None, _) => module.status != result.status_without_value(module),
         (Some(_), Some(status)) if !module.has_thresholds => module.status != status,
         (Some(_), _) => matches!(module.status, Status::Unknown | Status::NotInit),
     }
@@ -102,8 +102,11 @@ impl Delivery {
         let mut due: BTreeMap<(NodeId, &str), Vec<DerivedValue>> = BTreeMap::new();
         for (id, result) in results {
             let Some(module) = enabled(id) else { continue };
-            let value =
-                DerivedValue { module: *id, observation: result.observation(), note: result.note.clone() };
+            let value = DerivedValue {
+                module: *id,
+                observation: result.observation(module),
+                note: result.note.clone(),
+            };
             let (node, sent) = (owner(&map, &module.agent_name), self.sent.get(id));
             let is_busy =
                 self.connections.get(&node).is_some_and(|connection| !connection.pending.is_empty());
@@ -154,8 +157,11 @@ mod tests {
     #[test]
     fn repeats_a_value_sooner_if_the_stored_status_contradicts_it() {
         let result = Evaluation::unknown("no data");
-        let value =
-            DerivedValue { module: ModuleId(1), observation: result.observation(), note: String::new() };
+        let value = DerivedValue {
+            module: ModuleId(1),
+            observation: result.observation(&ModuleInfo::default()),
+            note: String::new(),
+        };
         for (status, corrections, delay_s) in [
             (Status::Unknown, 0, 60),
             (Status::Normal, 0, 1),

@@ -72,7 +72,7 @@ impl Predictions {
                 definitions.get(id).filter(|definition| **definition == calculated.definition)?;
             match prediction_source(definition, snapshot.modules.get(id)?, snapshot) {
                 Ok(_) => Some((*id, calculated.result.clone().filter(|_| now <= calculated.due + GRACE_S)?)),
-                Err(why) => Some((*id, Evaluation::unknown(&why))),
+                Err(why) => Some((*id, Evaluation::from_input_error(&why))),
             }
         };
         self.0.lock().iter().filter_map(current).collect()
@@ -108,7 +108,7 @@ impl Predictions {
                 (Formula::Prediction(prediction), Some(module)) => {
                     match prediction_source(&definition, module, &snapshot) {
                         Ok(source) => predict(run, prediction, source, now).await?.map(Some),
-                        Err(why) => Ok(Some(Evaluation::unknown(&why))),
+                        Err(why) => Ok(Some(Evaluation::from_input_error(&why))),
                     }
                 }
                 _ => Ok(None),
