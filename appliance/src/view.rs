@@ -218,10 +218,9 @@ pub fn detail_lines(info: &MachineInfo, status: Option<&Status>) -> Vec<(&'stati
             let role = node.database.as_ref().map_or("", |replica| replica.role.as_str());
             let services = node.services.values();
             let (up, all) = (services.clone().filter(|state| *state == "up").count(), services.count());
-            let line = format!(
-                "{:<14} {:<20} {:<9} {role:<8} {up}/{all} services",
-                node.name, node.address, node.state
-            );
+            let services = if all == 0 { "unknown".to_owned() } else { format!("{up}/{all} services") };
+            let line =
+                format!("{:<14} {:<20} {:<9} {role:<8} {services}", node.name, node.address, node.state);
             detail_lines.push(("Node", line));
         }
         if let Some(event) = status.events.first() {

@@ -46,6 +46,7 @@ mod recover;
 pub mod registry;
 mod restore;
 mod roles;
+mod run_marker;
 mod sock;
 mod status;
 mod timing;
@@ -54,6 +55,7 @@ mod watchdog;
 mod worker_state;
 
 pub use add_node::AdmissionStatus;
+use elpis_node_api::restart::NODE_DAEMON;
 use formation::JoinProgress;
 pub use formation::{CompletedStep, JoinStatus};
 pub use history::HistoryStatus;
@@ -201,8 +203,10 @@ pub async fn run(config: DaemonConfig, stop: CancellationToken) -> Result<(), Da
         None => None,
     };
     let is_member = identity.enrollment.is_some();
+    let mut registry = Registry::new(&config.roles, counters, boot_ms());
+    registry.record_start(NODE_DAEMON, run_marker::create(&config.raft.data_dir), boot_ms());
     let daemon = Arc::new(Daemon {
-        registry: Mutex::new(Registry::new(&config.roles, counters, boot_ms())),
+        registry: Mutex::new(registry),
         member: RwLock::default(),
         identity: Arc::new(tokio::sync::Mutex::new(identity)),
         join: Mutex::default(),
@@ -246,6 +250,9 @@ pub async fn run(config: DaemonConfig, stop: CancellationToken) -> Result<(), Da
     daemon.tasks.spawn(watchdog::run(Arc::clone(&daemon)));
     daemon.tasks.spawn(timing::measure(Arc::clone(&daemon)));
     daemon.stop.cancelled().await;
+    if !matches!(*daemon.fatal_error.lock(), Some(DaemonError::RaftStopped(_))) {
+        run_marker::remove(&daemon.config.raft.data_dir);
+    }
     daemon.tasks.close();
     daemon.tasks.wait().await;
     let member = daemon.member.write().take();

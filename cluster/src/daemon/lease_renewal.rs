@@ -125,6 +125,7 @@ fn build_request(daemon: &Daemon, member: &Member, view: &RaftView) -> RenewRequ
         },
         services: registry.services(now),
         service_health: registry.health(now),
+        starts: registry.recent_starts(now),
         database: member.supervisors.main.report(view.term),
         history: member.supervisors.history.report(view.term),
         update: daemon.image_store.version_report(),

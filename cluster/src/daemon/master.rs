@@ -18,6 +18,7 @@ use crate::raft_node::NodeError;
 use crate::state::{Command, Failover};
 use crate::types::{boot_ms, unix_ms};
 use crate::update::{Planner, UpdateCommand, UpdateReport};
+use elpis_node_api::restart::ProcessStart;
 use elpis_node_api::{DatabaseKind, NodeId, PerDatabase, ServiceHealth};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ struct RolloutState {
 struct NodeReport {
     services: BTreeMap<String, String>,
     service_health: BTreeMap<String, ServiceHealth>,
+    starts: BTreeMap<String, ProcessStart>,
     skew_ms: i64,
     margins: Option<LatencyStats>,
 }
@@ -190,6 +192,7 @@ fn handle_renewal(
     let node_report = NodeReport {
         services: services.map(|(role, state)| (truncate(role), truncate(state))).collect(),
         service_health: renew.service_health.into_iter().take(16).map(truncate_health).collect(),
+        starts: renew.starts.iter().take(16).map(|(process, start)| (truncate(process), *start)).collect(),
         skew_ms: renew.renewal.unix_ms.saturating_sub(grant.cluster_now_ms),
         margins: renew.margins,
     };
@@ -275,6 +278,7 @@ pub(super) fn master_info(daemon: &Daemon, member: &Member) -> Option<MasterInfo
                     lease_ms_left,
                     services: reported.services,
                     service_health: reported.service_health,
+                    starts: reported.starts,
                     health_error,
                     skew_ms: reported.skew_ms,
                     profile: shown.get(&id).copied(),

@@ -16,6 +16,7 @@ use crate::lease::{Grant, Renewal};
 use crate::profile::ReportedProfile;
 use crate::profile::headroom::LatencyStats;
 use crate::update;
+use elpis_node_api::restart::ProcessStart;
 use elpis_node_api::{NodeId, ServiceHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -58,6 +59,9 @@ pub struct RenewRequest {
     /// Health and metrics of the services that have a running process.
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
+    /// The processes that have started recently.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub starts: BTreeMap<String, ProcessStart>,
     /// Status report on the node's database server, if the database is managed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<GroupReport>,
@@ -236,6 +240,9 @@ pub struct NodeInfo {
     pub services: BTreeMap<String, String>,
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
+    /// The processes that have started recently.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub starts: BTreeMap<String, ProcessStart>,
     /// Reason why the node cannot own shards; empty if it is healthy.
     #[serde(default, rename = "unfit")]
     pub health_error: String,

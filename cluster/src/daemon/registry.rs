@@ -12,6 +12,7 @@ use super::messages::{MAX_LOADS, MAX_RELEASED};
 use super::pidfd::Process;
 use crate::capabilities::Capabilities;
 use crate::profile::Profile;
+use elpis_node_api::restart::ProcessStart;
 use elpis_node_api::{Heartbeat, Hello, Released, Role, RoleSpec, SHARDS, ServiceHealth, ServiceMetrics};
 use limits::{Limits, Phase};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -88,6 +89,10 @@ struct RoleState {
     current: Option<Registration>,
     /// Exit times of the role's most recent processes.
     exits: VecDeque<i64>,
+    /// The incarnation of the latest process. Unlike `current`, it outlives the process.
+    last_incarnation: Option<u64>,
+    /// Whether the exit of that process is no failure.
+    is_exit_expected: bool,
     /// How often the startup timeout is doubled, until a process of this role completes its startup.
     doublings: u32,
     /// Epoch of the acknowledged move, by shard. Outlives the process, because a release is never revoked.
@@ -113,6 +118,8 @@ pub struct Registry {
     /// Shards whose load has not been reported to the master yet.
     unreported_loads: BTreeSet<u16>,
     started: i64,
+    /// The time of each process's latest start, and whether it was unplanned.
+    starts: BTreeMap<&'static str, (i64, bool)>,
     limits: Limits,
 }
 
@@ -135,6 +142,7 @@ impl Registry {
             superseded: Vec::new(),
             unreported_loads: BTreeSet::new(),
             started: now,
+            starts: BTreeMap::new(),
             limits: Limits::for_profile(Profile::Lan),
         }
     }
@@ -179,6 +187,7 @@ impl Registry {
                 current
             }
         };
+        let is_same_process = role_state.current.as_ref().is_some_and(|current| current.process == process);
         if let Some(before) = role_state.current.take() {
             if before.incarnation == incarnation && before.process != process && before.process.is_running() {
                 let holder = before.process.pid();
@@ -206,7 +215,34 @@ impl Registry {
             task_error: String::new(),
             metrics: ServiceMetrics::default(),
         });
+        let previous = role_state.last_incarnation.replace(incarnation);
+        if previous != Some(incarnation) {
+            let was_expected = std::mem::take(&mut role_state.is_exit_expected);
+            self.record_start(role.as_str(), previous.is_some() && !is_same_process && !was_expected, now);
+        }
         Ok(incarnation)
+    }
+
+    /// Records the start of a service or of the node daemon.
+    pub fn record_start(&mut self, process: &'static str, is_unplanned: bool, now: i64) {
+        self.starts.insert(process, (now, is_unplanned));
+    }
+
+    /// Records that the role's process was asked to stop.
+    pub fn expect_exit(&mut self, role: Role) {
+        if let Some(role_state) = self.roles.get_mut(&role) {
+            role_state.is_exit_expected = true;
+        }
+    }
+
+    /// Returns the processes that have started recently.
+    #[must_use]
+    pub fn recent_starts(&self, now: i64) -> BTreeMap<String, ProcessStart> {
+        let recent = |(process, &(at, unplanned)): (&&str, &(i64, bool))| {
+            let start = ProcessStart { id: at, age_s: (now - at) / 1000, unplanned };
+            (start.age_s < ProcessStart::MAX_AGE_S).then(|| ((*process).to_owned(), start))
+        };
+        self.starts.iter().filter_map(recent).collect()
     }
 
     /// Records a heartbeat.
@@ -307,6 +343,8 @@ impl Registry {
                 current.is_killed = true;
                 if current.phase != Phase::Running {
                     role_state.doublings = doublings.saturating_add(1);
+                    // This is how the timeout adapts to a slow machine.
+                    role_state.is_exit_expected = true;
                 }
                 kill.push(current.process.clone());
                 let text =

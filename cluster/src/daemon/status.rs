@@ -23,6 +23,7 @@ use crate::beacon::WaitingMachine;
 use crate::raft_node::RaftView;
 use crate::state::{ClusterState, NodeState};
 use crate::types::boot_ms;
+use elpis_node_api::restart::ProcessStart;
 use elpis_node_api::{NodeId, SHARDS, ServiceHealth, VIP_JOB_PREFIX};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -107,10 +108,14 @@ pub struct NodeStatus {
     pub shards: usize,
     /// Remaining lease time; 0 if the node has no lease or there is no master to report it.
     pub lease_ms_left: i64,
+    /// The state of each service; empty if it is unknown, as while the node is down.
     pub services: BTreeMap<String, String>,
     /// Health and metrics of the services that have a process; empty on nodes of older versions.
     #[serde(default)]
     pub service_health: BTreeMap<String, ServiceHealth>,
+    /// The processes that have started recently.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub starts: BTreeMap<String, ProcessStart>,
     /// Reason why the node should own no shards; empty if it is healthy.
     #[serde(rename = "unfit")]
     pub health_error: String,
@@ -241,7 +246,11 @@ fn build_status(state: &ClusterState, view: &RaftView, info: Option<&MasterInfo>
     let nodes: Vec<NodeStatus> = state
         .members()
         .map(|(id, node)| {
-            let info = info.and_then(|info| info.nodes.get(&id)).cloned().unwrap_or_default();
+            let mut info = info.and_then(|info| info.nodes.get(&id)).cloned().unwrap_or_default();
+            if node.state == NodeState::Down {
+                // The master still has the node's last report.
+                (info.services, info.service_health, info.starts) = Default::default();
+            }
             let (roles, roles_off) = roles::node_roles(state, master_info, id);
             NodeStatus {
                 id,
@@ -261,6 +270,7 @@ fn build_status(state: &ClusterState, view: &RaftView, info: Option<&MasterInfo>
                 lease_ms_left: info.lease_ms_left,
                 services: info.services,
                 service_health: info.service_health,
+                starts: info.starts,
                 health_error: info.health_error,
                 roles,
                 roles_off,

@@ -86,6 +86,19 @@ pub struct PrimaryChange {
     pub reason: String,
 }
 
+impl PrimaryChange {
+    /// The reason of a switchover, including one during a rolling update.
+    pub const REQUESTED: &str = "requested by an operator";
+    /// The reason of a handover after a change of the node's roles.
+    pub const LEAVING: &str = "its node is set to hold no database copy";
+
+    /// Returns whether an operator has caused the change. The records of all versions have only the reason.
+    #[must_use]
+    pub fn is_planned(&self) -> bool {
+        self.reason.starts_with(Self::REQUESTED) || self.reason == Self::LEAVING
+    }
+}
+
 /// A change to the database replication group. A Raft log entry carries the epoch in which it was planned, so
 /// that a stale entry is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -406,7 +406,7 @@ impl Planner {
             () if stalled => "it failed the write probe",
             () if not_open => "it did not start accepting connections",
             () if isolated => "no other node can reach its database",
-            () if hands_over && is_leaving => "its node is set to hold no database copy",
+            () if hands_over && is_leaving => super::PrimaryChange::LEAVING,
             () if hands_over => "its disk is nearly full",
             () => "",
         };

@@ -3,9 +3,9 @@
 //! services do nothing. The node therefore needs no other node in order to return.
 
 use super::record::{Kind, Step};
-use crate::daemon::Daemon;
 use crate::daemon::member::Member;
 use crate::daemon::pidfd::Process;
+use crate::daemon::{Daemon, run_marker};
 use crate::types::boot_ms;
 use elpis_node_api::DatabaseKind;
 use rustix::process::{Signal, getpid, kill_process};
@@ -36,6 +36,7 @@ pub(super) async fn schedule(daemon: &Arc<Daemon>, member: &Member, id: i64) -> 
     let marker = daemon.config.raft.data_dir.join(MARKER_FILE);
     let written = tokio::fs::write(marker, (boot_ms() + OFFLINE_MS).to_string()).await;
     written.map_err(|error| format!("cannot write {MARKER_FILE}: {error}"))?;
+    run_marker::remove(&daemon.config.raft.data_dir);
     tracing::warn!(drill = id, "failover drill: killing all processes of this node");
     let daemon = Arc::clone(daemon);
     tokio::spawn(async move {

@@ -161,7 +161,7 @@ pub(super) fn plan(
     let what = kind.display_name();
     let event = match event {
         Some(PrimaryChangeEvent::Started) => {
-            let why = if plan_reason.is_empty() { "requested by an operator" } else { plan_reason };
+            let why = change_reason(group, plan_reason);
             let text = format!("replacing {} as primary of the {what}: {why}", name(group.primary));
             daemon.record_event(None, "database", &text);
             None
@@ -196,6 +196,15 @@ pub(super) fn plan(
     }
 }
 
+/// Returns why the primary is being replaced. `plan_reason` is empty unless this master has decided it.
+fn change_reason<'a>(group: &Group, plan_reason: &'a str) -> &'a str {
+    match plan_reason {
+        "" if group.prefer.or(group.adopting).is_some() => PrimaryChange::REQUESTED,
+        "" => "it failed under the previous master",
+        reason => reason,
+    }
+}
+
 enum PrimaryChangeEvent {
     Started,
     Completed(PrimaryChange),
@@ -212,7 +221,7 @@ impl Inner {
     ) -> Option<PrimaryChangeEvent> {
         let starts = (!why.is_empty() || group.failing_over) && self.primary_change.is_none();
         if starts {
-            let reason = if why.is_empty() { "requested by an operator" } else { why };
+            let reason = change_reason(group, why);
             let record = PrimaryChange {
                 epoch: group.epoch + 1,
                 from: group.primary,
@@ -226,7 +235,7 @@ impl Inner {
         }
         let primary_change = self.primary_change.as_mut()?;
         if group.adopting.is_some() {
-            "requested by an operator, without the lost nodes".clone_into(&mut primary_change.record.reason);
+            primary_change.record.reason = format!("{}, without the lost nodes", PrimaryChange::REQUESTED);
         }
         if group.failing_over || group.epoch < primary_change.record.epoch {
             return None;

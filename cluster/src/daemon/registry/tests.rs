@@ -310,3 +310,29 @@ fn the_timeout_is_relaxed_until_heartbeats_are_punctual() {
         now = assert_killed_after(&mut table, sleeper, now, timeout_ms);
     }
 }
+
+#[test]
+fn a_restart_is_unplanned_unless_it_was_announced_or_ends_a_slow_startup() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut table = registry(&folder, &[ROLE]);
+    let start = |table: &mut Registry, now, is_unplanned: bool| {
+        let sleeper = Sleeper::new();
+        let incarnation = table.register(&hello(ROLE, None), sleeper.process(), now).unwrap();
+        table.register(&hello(ROLE, Some(incarnation)), sleeper.process(), now + 1).unwrap();
+        let expected = ProcessStart { id: now, age_s: 0, unplanned: is_unplanned };
+        assert_eq!(table.recent_starts(now + 1)[ROLE.as_str()], expected);
+        (sleeper, incarnation)
+    };
+    drop(start(&mut table, 0, false));
+    drop(start(&mut table, 100, true));
+    table.expect_exit(ROLE);
+    let _slow = start(&mut table, 200, false);
+    assert_eq!(table.tick(false, 5000).1[0].kind, "hung");
+    let (_hung, incarnation) = start(&mut table, 6000, false);
+    for second in 7..60 {
+        table.record_heartbeat(ROLE, &beat(incarnation, ""), second * 1000).unwrap();
+    }
+    assert_eq!(table.tick(false, 70_000).1[0].kind, "hung");
+    drop(start(&mut table, 71_000, true));
+    assert!(table.recent_starts(1_000_000).is_empty());
+}

@@ -9,6 +9,7 @@ use crate::daemon::{
     recover, restore, roles, status, timing, update, worker_state,
 };
 use crate::types::boot_ms;
+use elpis_node_api::restart::STOPPING_EVENT;
 use elpis_node_api::{
     BackupRequest, EventReport, Heartbeat, Hello, Released, Role, TrafficAck, VERSION, Welcome, WorkerState,
 };
@@ -96,6 +97,9 @@ async fn route(
             check_version(report.version)?;
             peer.trust.authorize_role(report.role)?;
             daemon.registry.lock().ensure_current(report.role, report.incarnation)?;
+            if report.kind == STOPPING_EVENT {
+                daemon.registry.lock().expect_exit(report.role);
+            }
             let kind: String = report.kind.chars().take(64).collect();
             let message: String = report.text.chars().take(MAX_EVENT_CHARS).collect();
             daemon.record_event(Some(report.role), &kind, &message);

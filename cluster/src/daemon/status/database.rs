@@ -18,6 +18,9 @@ pub struct PrimaryChangeStatus {
     pub promoted_ms: i64,
     pub opened_ms: i64,
     pub reason: String,
+    /// Whether a failure caused the change, rather than an operator or an update.
+    #[serde(default)]
+    pub unplanned: bool,
 }
 
 /// Status of a node's database server.
@@ -94,6 +97,7 @@ pub(super) fn database(
         promoted_ms: moved.promoted_ms,
         opened_ms: moved.opened_ms,
         reason: moved.reason.clone(),
+        unplanned: !moved.is_planned(),
     };
     DatabaseStatus {
         mode: group.map_or_else(|| config.mode.clone(), |group| group.mode.as_str().to_owned()),

@@ -135,3 +135,13 @@ fn json_has_the_fields_that_scripts_rely_on() {
         assert!(status["nodes"][0].get(field).is_some(), "{field}");
     }
 }
+
+#[test]
+fn the_services_of_a_node_that_is_down_are_unknown() {
+    let (mut state, view, mut info) = cluster();
+    info.nodes.values_mut().for_each(|node| node.services = [("console".into(), "up".into())].into());
+    state.apply(201, &Command::LeaseOver { node: 4, session: 1, at_ms: 0, reason: String::new() }).unwrap();
+    let nodes = build_status(&state, &view, Some(&info), Status::default()).nodes;
+    let shown: Vec<_> = nodes.iter().map(|node| (node.state.as_str(), node.services.len())).collect();
+    assert_eq!(shown, [("up", 1), ("up", 1), ("down", 0)]);
+}

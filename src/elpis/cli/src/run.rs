@@ -431,6 +431,7 @@ fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
             tokio::spawn(async move {
                 tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
                 tracing::info!("stopping");
+                elpis_node_api::restart::announce_stop().await;
                 stop_on_signal.cancel();
             });
             tokio::select! {

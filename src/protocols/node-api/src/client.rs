@@ -93,6 +93,7 @@ impl NodeClient {
 
     async fn try_connect(socket: &Path, role: Role) -> Result<NodeClient, NodeApiError> {
         let welcome = hello(socket, role, None).await?;
+        crate::restart::set_registration(socket, role, welcome.incarnation);
         let stop = CancellationToken::new();
         let shared = Arc::new(Shared {
             socket: socket.to_path_buf(),

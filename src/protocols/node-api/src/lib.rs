@@ -16,6 +16,7 @@ mod http;
 mod lease_guard;
 pub mod log;
 mod metrics;
+pub mod restart;
 mod role;
 pub mod status;
 mod types;

@@ -390,8 +390,9 @@ fn node_row(status: &Value, node: &Value) -> Vec<String> {
         .map(|(name, state)| format!("{} {}", sanitize(name), sanitize(state.as_str().unwrap_or("?"))))
         .collect();
     let services = match services.iter().all(|s| s.ends_with(" up")) {
-        true if !services.is_empty() => format!("all {} up", services.len()),
-        _ => services.join(", "),
+        true if services.is_empty() => "unknown".to_owned(),
+        true => format!("all {} up", services.len()),
+        false => services.join(", "),
     };
     vec![
         cell(node, "name"),
