@@ -70,6 +70,7 @@ mod tests {
         (46, "38ef342214e44ea737a88e8d"),
         (47, "b68b9164f1ce13b18b6c2828"),
         (48, "a3326a0343b2c0c3e9dd7cf4"),
+        (49, "977c86194b52d33be24184d7"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -134,6 +134,7 @@ pub use monitoring::checklist::DataSources;
 pub use monitoring::downtimes::{AddDowntime, EndDowntime, EndOccurrence, ExtendDowntime, SetDowntime};
 pub use monitoring::events::commands::{EventStatus, UpdateEvents};
 pub use monitoring::events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
+pub use monitoring::expiring::ExpiringToken;
 pub use monitoring::graphs::module_events::ModuleEvent;
 pub use monitoring::graphs::samples::{ModuleHistory, SampleReader, Samples};
 pub use monitoring::module_alerts::ModuleAlert;
@@ -157,7 +158,7 @@ pub use monitoring::problems::{
 pub use monitoring::queries::{
     AgentFilter, AgentRow, GroupRow, ModuleFilter, ModulePattern, ModuleRow, Overview,
 };
-pub use monitoring::self_monitoring::{SelfMonitoringState, UndeliveredCount};
+pub use monitoring::self_monitoring::{PastFailure, SelfMonitoringState, UndeliveredCount};
 pub use monitoring::undo::Undo;
 pub use monitoring::{agent_contacts, availability, custom_fields, derived, incidents, saved_graphs, traps};
 pub use recovery::discard_secrets::DiscardUnreadable;

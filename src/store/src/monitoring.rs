@@ -9,6 +9,7 @@ pub mod custom_fields;
 pub mod derived;
 pub(crate) mod downtimes;
 pub(crate) mod events;
+pub(crate) mod expiring;
 pub(crate) mod graphs;
 pub mod incidents;
 pub(crate) mod module_alerts;
@@ -43,7 +44,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
 const CORE: Entity = Entity {
     statements: by_role! {
         Data: agents::create::STATEMENTS, queries::GROUPS, agents::create::sql_texts();
-        Worker: on_call::overrides::STATEMENTS, self_monitoring::STATEMENTS;
+        Worker: on_call::overrides::STATEMENTS, self_monitoring::STATEMENTS, expiring::STATEMENTS;
         Console: agents::commands::STATEMENTS, downtimes::STATEMENTS, downtimes::edit::STATEMENTS,
             on_call::commands::STATEMENTS, events::commands::STATEMENTS, problems::ack_link::STATEMENTS,
             notifications::commands::STATEMENTS, module_alerts::commands::STATEMENTS,

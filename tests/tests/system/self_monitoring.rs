@@ -2,8 +2,10 @@
 //! recording webhook receiver.
 
 use crate::support::dev::{DevCluster, node};
-use crate::support::recorder::Recorder;
+use crate::support::recorder::{Behavior, Recorder};
 use elpis_monitor::self_monitoring::AGENT_NAME as AGENT;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -11,16 +13,31 @@ use std::time::{Duration, Instant};
 
 const PROBLEMS: [&str; 2] = ["problem", "list"];
 const MODULES: [&str; 4] = ["module", "list", "--agent", AGENT];
+const RESTARTS: &str = "Unplanned restarts";
+const FAILOVERS: &str = "Database failovers";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const LONG_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Sets up the default rules without a group wait, and waits until every module is normal.
-fn set_up(dev: &DevCluster) -> Recorder {
+/// Sets up the default rules, with no group wait for critical and unknown modules.
+fn set_up_rules(dev: &DevCluster) -> Recorder {
     let webhook = Recorder::webhook();
     dev.run(&["alert", "setup", "--webhook", &format!("http://127.0.0.1:{}/secret-path", webhook.port)]);
     for rule in ["Critical", "Silent"] {
         dev.run(&["alert", "rule", "set", rule, "--gather", "0"]);
     }
+    // The disk is shared with whatever else runs on this machine.
+    dev.run(&["downtime", "add", "--agent", AGENT, "--module", "*disk space", "--for", "1h"]);
+    webhook
+}
+
+/// Removes the delays of the default rule for warnings.
+fn notify_warnings_at_once(dev: &DevCluster) {
+    dev.run(&["alert", "rule", "set", "Cluster warnings", "--gather", "0", "--consecutive-samples", "1"]);
+}
+
+/// Sets up the default rules, and waits until every module is normal.
+fn set_up(dev: &DevCluster) -> Recorder {
+    let webhook = set_up_rules(dev);
     wait_until_healthy(dev);
     dev.wait_until("/healthz succeeds", TIMEOUT, || {
         ["n1", "n2", "n3"].iter().all(|node| healthz(dev, node).starts_with("HTTP/1.1 200"))
@@ -34,9 +51,11 @@ fn wait_until_healthy(dev: &DevCluster) {
             module(modules, name)
                 .is_some_and(|module| module["value"].as_str().is_some_and(|value| value.starts_with('1')))
         };
-        // The disk is shared with whatever else runs on this machine.
+        // The disk is shared with whatever else runs on this machine, and a restart counts for a day.
         let is_normal = |module: &Value| {
-            module["status"] == "normal" || module["name"].to_string().contains("disk space")
+            module["status"] == "normal"
+                || module["name"] == RESTARTS
+                || module["name"].to_string().contains("disk space")
         };
         ["Node n1", "Node n2", "Node n3", "Fault tolerance"].into_iter().all(is_up)
             && rows(modules).iter().all(is_normal)
@@ -114,6 +133,83 @@ fn assert_problems_are_unknown(dev: &DevCluster) {
     assert!(!succeeded || output.contains("may be out of date"), "{output}");
 }
 
+fn signal(dev: &DevCluster, process: &str, signal: Signal) {
+    let pid = dev.read(&format!("n1/run/{process}.pid"));
+    kill(Pid::from_raw(pid.trim().parse().unwrap()), signal).unwrap();
+}
+
+/// Ends a process of n1. Returns whether the start of its successor, which the status calls `name`, is unplanned.
+fn restart(dev: &DevCluster, (process, name): (&str, &str), with: Signal) -> bool {
+    let start = |status: &Value| status["nodes"][0]["starts"][name].clone();
+    let wait_for_other = |id: &Value| {
+        dev.wait_for_json(name, LONG_TIMEOUT, &["cluster", "status"], |status| {
+            ![id, &Value::Null].contains(&&start(status)["id"])
+        });
+        start(&dev.json(&["cluster", "status"]))
+    };
+    let before = wait_for_other(&Value::Null);
+    signal(dev, process, with);
+    wait_for_other(&before["id"])["unplanned"] == true
+}
+
+fn wait_for_module(dev: &DevCluster, name: &str, status: &str, text: &str) {
+    dev.wait_for_json(&format!("{name} is {status}: {text}"), LONG_TIMEOUT, &MODULES, |modules| {
+        module(modules, name).is_some_and(|one| one["status"] == status && one.to_string().contains(text))
+    });
+}
+
+#[test]
+fn crashes_and_a_database_failover_are_notified_once_and_planned_restarts_never() {
+    const DAEMON: (&str, &str) = ("node", "node daemon");
+    const SERVICE: (&str, &str) = ("network-server", "network-server");
+    let dev = DevCluster::managed(&["--nodes", "1"]);
+    let webhook = set_up_rules(&dev);
+    notify_warnings_at_once(&dev);
+    assert!(!restart(&dev, DAEMON, Signal::SIGTERM));
+    assert!(!restart(&dev, SERVICE, Signal::SIGTERM));
+    dev.wait_for_json("the restart explains no failover", LONG_TIMEOUT, &["cluster", "status"], |status| {
+        status["nodes"][0]["starts"]["db-gate"]["age_s"].as_i64() > Some(30)
+    });
+    for name in [RESTARTS, FAILOVERS] {
+        wait_for_module(&dev, name, "normal", "");
+    }
+    assert_eq!(alerts(&webhook), []);
+
+    assert!(restart(&dev, SERVICE, Signal::SIGKILL));
+    signal(&dev, "mariadbd", Signal::SIGKILL);
+    wait_for_module(&dev, RESTARTS, "warning", "network-server on n1");
+    wait_for_module(&dev, FAILOVERS, "warning", "the primary on n1 (its server exited)");
+    let notified = || [RESTARTS, FAILOVERS].map(|name| count(&webhook, false, name));
+    dev.wait_until("both are notified", TIMEOUT, || notified() == [1, 1]);
+    assert!(restart(&dev, DAEMON, Signal::SIGKILL));
+    wait_for_module(&dev, RESTARTS, "warning", "node daemon on n1");
+    let queued = dev.json(&["alert", "notification", "list"]);
+    assert_eq!(rows(&queued).iter().filter(|one| one["module"] == RESTARTS).count(), 1, "{queued}");
+}
+
+#[test]
+fn an_expired_certificate_and_a_missed_recipient_are_problems() {
+    const MISSED: &str = "Missed email recipients";
+    let (dev, smtp) = (DevCluster::up(&["--nodes", "1"]), Recorder::smtp(Behavior::RejectGone));
+    wait_for_module(&dev, "Next expiry", "normal", "Nothing expires");
+    let mut expired = rcgen::CertificateParams::default();
+    expired.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let file = dev.dir().join("expired.pem").display().to_string();
+    std::fs::write(&file, expired.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()).unwrap();
+    let server = format!("smtp://127.0.0.1:{}", smtp.port);
+    dev.run(&["alert", "delivery", "--smtp-server", &server, "--ca-certificates-file", &file]);
+    for (recipients, status) in
+        [("gone@example.org, kim@example.org", "warning"), ("kim@example.org", "normal")]
+    {
+        dev.run(&["alert", "channel", "set", "Mail", "--to", recipients]);
+        dev.run(&["alert", "test", "Mail"]);
+        // Any change saves the wait for the next minute's reading.
+        dev.run(&["group", "add", status]);
+        wait_for_module(&dev, MISSED, status, "");
+    }
+    wait_for_module(&dev, "Next expiry", "critical", "for notifications expired on 2020-01-01");
+}
+
 #[test]
 fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     let dev = DevCluster::up(&[]);
@@ -167,6 +263,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
     dev.wait_until("the recovery is notified", TIMEOUT, || webhook.received().len() > 1);
     assert_eq!(alerts(&webhook), [(false, name.clone()), (true, name)]);
     assert_eq!(outages(&dev), Vec::<Value>::new(), "a failover must not count as an outage");
+    assert_eq!(module(&dev.json(&MODULES), RESTARTS).unwrap()["status"], "normal");
     assert!(module(&dev.json(&MODULES), "forged").is_none());
     assert!(dev.run(&["module", "show", &lag]).contains("777"));
 }
@@ -223,7 +320,7 @@ fn a_node_without_quorum_notifies_once_even_across_restarts() {
 }
 
 #[test]
-#[ignore = "takes a minute: make test-faults"]
+#[ignore = "takes three minutes: make test-faults"]
 fn a_power_loss_is_recorded_with_its_start_and_end() {
     let dev = DevCluster::managed(&[]);
     let webhook = set_up(&dev);
@@ -237,7 +334,8 @@ fn a_power_loss_is_recorded_with_its_start_and_end() {
     wait_until_healthy(&dev);
     let events = outages(&dev);
     assert!(events.len() == 1 && events[0]["criticity"] == 4, "{events:?}");
-    assert_eq!(alerts(&webhook), []);
+    dev.wait_until("the restarts are notified", LONG_TIMEOUT * 2, || !webhook.received().is_empty());
+    assert_eq!(alerts(&webhook), [(false, RESTARTS.to_owned())]);
 }
 
 #[test]

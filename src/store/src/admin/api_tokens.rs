@@ -8,9 +8,10 @@ mod usage;
 pub(crate) use commands::delete_for_user;
 pub use commands::{CreateApiToken, RevokeApiToken};
 pub(crate) use read::view_limits;
+pub(crate) use usage::IN_USE_PERIOD_S;
 pub use usage::{ApiTokenUse, USE_INTERVAL_S};
 
-use crate::DbRole::Console;
+use crate::DbRole::{Console, Worker};
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
 use elpis_access::{Access, Grant, GroupId, Permission, Scope};
@@ -115,7 +116,7 @@ pub struct TokenActor {
 }
 
 pub(crate) const ENTITY: Entity = Entity {
-    grants: &[("tapi_token", &[(Console, "SIUD")])],
+    grants: &[("tapi_token", &[(Worker, "S"), (Console, "SIUD")])],
     statements: by_role! { Console: commands::STATEMENTS, read::STATEMENTS, usage::STATEMENTS; },
     ..Entity::EMPTY
 };

@@ -30,6 +30,10 @@ statements! {
         WHERE m.kind<>'test' AND (m.state='held' OR (m.state='failed' AND m.due_ms>?) \
         OR (m.state IN ('queued', 'claimed', 'handing') AND IF(m.tried_ms=0, m.due_ms, m.tried_ms)<?)) GROUP BY 1, 2, 3 ORDER BY 2";
     LATEST_SENT = "SELECT id_alert_action, MAX(id) FROM tmessage WHERE id>? AND state='sent' GROUP BY id_alert_action";
+    /// Reads only the newest notifications, which bounds its cost after a storm.
+    CHANNELS_BY_LAST_RESULT = "SELECT a.name FROM (SELECT id, id_alert_action, state, LOCATE(?, result)=1 AS is_match \
+        FROM tmessage ORDER BY id DESC LIMIT 2000) m JOIN talert_actions a ON a.id=m.id_alert_action AND a.disabled=0 \
+        WHERE m.state='sent' GROUP BY a.name HAVING MAX(m.id)=MAX(IF(m.is_match, m.id, 0)) ORDER BY a.name";
 }
 
 /// Finds a module of any agent other than the built-in one. Used by the console.
@@ -53,6 +57,24 @@ pub struct SelfMonitoringState {
     pub timers: BTreeMap<String, i64>,
     /// The last error of each job that is failing.
     pub job_errors: BTreeMap<String, String>,
+    /// The unplanned restarts of the last day, oldest first.
+    pub restarts: Vec<PastFailure>,
+    /// The database failovers of the last day, oldest first.
+    pub database_failovers: Vec<PastFailure>,
+}
+
+/// A failure from which the cluster has recovered by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PastFailure {
+    /// Identifies the failure among those with the same description.
+    pub id: i64,
+    /// What has failed.
+    pub description: String,
+    /// When it was first observed, in Unix seconds.
+    pub seen_at: i64,
+    /// Whether maintenance or another problem accounts for it.
+    pub is_explained: bool,
 }
 
 impl SelfMonitoringState {
@@ -166,6 +188,14 @@ impl Store {
                 .fetch_optional(&mut *c)
                 .await?
                 .is_some())
+        })
+    }
+
+    /// Returns the names of the enabled channels whose last sent notification has a result that starts with `prefix`.
+    #[boxed]
+    pub async fn channels_by_last_result(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        read!(self, "reading the results of notifications", |c| {
+            Ok(sqlx::query_scalar(CHANNELS_BY_LAST_RESULT).bind(prefix).fetch_all(&mut *c).await?)
         })
     }
 

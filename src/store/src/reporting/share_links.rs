@@ -27,7 +27,7 @@ pub(crate) use commands::delete_for_object;
 pub use commands::{CreateShareLink, RevokeShareLink};
 pub(crate) use edits::{ObjectEdit, limit_to_editor};
 
-use crate::DbRole::Console;
+use crate::DbRole::{Console, Worker};
 use crate::db::entity::{Cascade, Entity};
 use crate::db::statements::by_role;
 use crate::db::transaction::TxAbort;
@@ -36,7 +36,7 @@ use elpis_monitor::GroupId;
 use sqlx::mysql::MySqlConnection;
 
 pub(crate) const ENTITY: Entity = Entity {
-    grants: &[("tshare_link", &[(Console, "SIUD")])],
+    grants: &[("tshare_link", &[(Worker, "S"), (Console, "SIUD")])],
     statements: by_role! { Console: commands::STATEMENTS, edits::STATEMENTS, read::STATEMENTS; },
     cascade: Some(|c, change| Box::pin(cascade(c, change))),
     ..Entity::EMPTY

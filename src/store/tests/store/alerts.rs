@@ -140,14 +140,43 @@ async fn initial_setup_creates_a_channel_and_rules_and_later_setups_extend_them(
     };
     assert_eq!(
         rules.iter().map(describe).collect::<Vec<_>>(),
-        ["Critical critical Mail, Web", "Silent unknown Mail, Web"]
+        ["Cluster warnings warning Mail, Web", "Critical critical Mail, Web", "Silent unknown Mail, Web"]
     );
-    assert_eq!(rules[0].rule.template.limits.min_alerts, 1);
+    assert_eq!(rules[1].rule.template.limits.min_alerts, 1);
     let alerting = store.alerting(Some(0)).await.unwrap().unwrap();
-    assert_eq!((alerting.rules.len(), store.alerting(Some(alerting.revision)).await.unwrap()), (2, None));
+    assert_eq!((alerting.rules.len(), store.alerting(Some(alerting.revision)).await.unwrap()), (3, None));
     // A channel that a rule uses cannot be deleted.
     let error = store.run_command(w, &DeleteChannel("mail".into()), NOW).await.unwrap_err().to_string();
     assert!(error.contains("used by Critical, Silent"), "{error}");
+}
+
+#[tokio::test]
+async fn an_upgrade_adds_the_rule_for_cluster_warnings_only_where_it_is_missing() {
+    let world = World::new().await;
+    let (store, w) = (&world.store, &world.operator);
+    let (.., sql) = elpis_migrations::MAIN.iter().find(|one| one.2.contains("'Cluster warnings'")).unwrap();
+    let upgrade = async || {
+        world.db.execute(sql).await.unwrap();
+        let mut rules = store.rules().await.unwrap();
+        rules.iter_mut().for_each(|one| one.rule.id = 0);
+        rules
+    };
+    assert_eq!(upgrade().await, []);
+    let setup = SetUpAlerts { webhook_url: "https://example.org/".into(), ..SetUpAlerts::default() };
+    store.run_command(w, &setup, NOW).await.unwrap();
+    let defaults = upgrade().await;
+    assert_eq!(defaults.len(), 3);
+
+    store.run_command(w, &DeleteRule("Cluster warnings".into()), NOW).await.unwrap();
+    let revision = store.alerting(None).await.unwrap().unwrap().revision;
+    assert_eq!(upgrade().await, defaults);
+    assert!(store.alerting(Some(revision)).await.unwrap().is_some(), "the data servers must reload");
+
+    store.run_command(w, &DeleteRule("Cluster warnings".into()), NOW).await.unwrap();
+    let own =
+        PutRule { name: "Own".into(), values: setting_values(&[("when", "not normal"), ("tell", "Web")]) };
+    store.run_command(w, &own, NOW).await.unwrap();
+    assert_eq!(upgrade().await[0].rule.template.name, "Critical");
 }
 
 #[tokio::test]

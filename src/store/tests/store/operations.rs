@@ -267,6 +267,28 @@ async fn undelivered_notifications_count_until_their_channel_works_again() {
 }
 
 #[tokio::test]
+async fn only_long_lived_tokens_that_are_in_use_count_as_expiring() {
+    let (db, store, _) = setup().await;
+    // Created, expires and last used, in days from now.
+    let tokens = [[-90, 5, -1], [-90, 5, -40], [-1, 1, 0], [-90, -2, -2], [-90, -8, -8]];
+    for (id, days) in (1..).zip(tokens) {
+        let [created, expires, used] = days.map(|days| NOW + days * 86_400);
+        let insert = format!(
+            "INSERT INTO tapi_token (id, token_hash, id_user, name, created, expires, last_used) \
+             VALUES ({id}, '{id}', 'kim', '{id}', {created}, {expires}, {used})"
+        );
+        db.execute(&insert).await.unwrap();
+    }
+    let link = format!(
+        "INSERT INTO tshare_link (id, token_hash, object_type, id_object, label, id_user, user_registered, \
+         created_by, created, expires, last_used) VALUES (7, '', 'map', 1, '', 'kim', 0, 'kim', 0, {NOW}, {NOW})"
+    );
+    db.execute(&link).await.unwrap();
+    let names: Vec<_> = store.expiring_tokens(NOW).await.unwrap().into_iter().map(|one| one.name).collect();
+    assert_eq!(names, ["API token 4", "Share link 7", "API token 1"]);
+}
+
+#[tokio::test]
 async fn events_and_samples_round_trip() {
     let (_db, store, w) = setup().await;
     let added = store.add_check(&w, &ping("10.0.0.1"), NOW).await.unwrap();

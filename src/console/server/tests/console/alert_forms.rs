@@ -133,7 +133,7 @@ async fn creates_a_channel_and_a_rule_without_typing_syntax() {
         ("recovery", "yes"),
         ("disabled", "no"),
     ] {
-        assert_eq!(rules[1][setting], expected, "{setting}");
+        assert_eq!(rules[2][setting], expected, "{setting}");
     }
     check_layout(&driver, "rules").await;
 
@@ -148,7 +148,7 @@ async fn creates_a_channel_and_a_rule_without_typing_syntax() {
     driver.wait_text("Deleted.").await;
     assert_eq!(
         world.db.rows("SELECT name FROM talert_templates ORDER BY name").await.unwrap(),
-        ["Critical", "Silent"]
+        ["Cluster warnings", "Critical", "Silent"]
     );
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
 }
@@ -295,7 +295,7 @@ async fn api_states_how_many_modules_a_rule_matches() {
         put(&world, "rules/Disks?dry_run=true", &json!({ "modules": "disc*", "tell": "Mail" })).await;
     assert_eq!(mistyped["matched_modules"], 0);
     assert!(mistyped["notice"].as_str().unwrap().contains("nothing matches \"disc*\""), "{mistyped}");
-    assert_eq!(world.db.rows("SELECT COUNT(*) FROM talert_templates").await.unwrap(), ["2"]);
+    assert_eq!(world.db.rows("SELECT COUNT(*) FROM talert_templates").await.unwrap(), ["3"]);
     put(&world, "rules/Disks", &json!({ "modules": "disk*", "tell": "Mail" })).await;
     let edited = put(&world, "rules/disks", &json!({ "priority": "warning" })).await;
     assert_eq!(edited["notice"], "the rule applies to 6 modules on 3 agents");
@@ -322,7 +322,7 @@ async fn lists_are_paged_with_exact_totals() {
         .await
         .unwrap();
     let mut web = WebClient::signed_in(&world).await;
-    for (list, total) in [("rules", 2), ("channels", 2), ("compounds", 1), ("notifications", 64)] {
+    for (list, total) in [("rules", 3), ("channels", 2), ("compounds", 1), ("notifications", 64)] {
         let all: Value =
             serde_json::from_str(&web.get(&format!("/api/v1/alerts/{list}")).await.text).unwrap();
         assert_eq!(all.as_array().unwrap().len(), total);

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alert {
-    /// Create a notification channel and default rules for critical modules and missing data
+    /// Create a notification channel and default rules for critical modules, missing data and the cluster's warnings
     ///
     /// Example: `elpis alert setup --email me@example.org --smtp-server smtp://mail.example.org:587`
     Setup {

@@ -84,6 +84,14 @@ impl IdpMetadata {
         })
     }
 
+    /// Returns when metadata or its newest certificate expires, in Unix seconds. A certificate that expired before
+    /// `cutoff` does not count, because it is still accepted.
+    pub fn expiry(text: &str, cutoff: i64) -> Result<Option<i64>, String> {
+        let metadata = IdpMetadata::parse(text)?;
+        let newest = metadata.certificates.iter().map(|certificate| certificate.expires).max();
+        Ok(newest.filter(|expires| *expires >= cutoff).into_iter().chain(metadata.valid_until).min())
+    }
+
     pub(super) fn check_validity(&self, now: i64) -> Result<(), String> {
         match self.valid_until.filter(|limit| *limit <= now) {
             Some(limit) => {

@@ -265,6 +265,8 @@ async fn explains_unusable_metadata() {
     }
     let expiring =
         format!("\u{feff}{}", valid.replace("entityID", r#"validUntil="2026-01-01T00:00:01Z" entityID"#));
+    assert_eq!(super::IdpMetadata::expiry(&expiring, NOW), Ok(Some(NOW + 1)));
+    assert_eq!(super::IdpMetadata::expiry(&valid, i64::MAX), Ok(None));
     let (cache, settings) = (Cache::default(), [("metadata_xml", expiring.as_str())]);
     assert!(client(&settings, &cache, NOW).test().await.iter().all(|step| step.is_ok));
     let url = client(&settings, &cache, NOW).authorization_url(&request()).await.unwrap();

@@ -146,9 +146,22 @@ impl Transport for EmailTransport {
                 let body = MultiPart::alternative_plain_html(notification.text(), notification.html());
                 envelope(&headers, body, sender, to)
             };
-            self.deliver(&build, pending).await.map_or_else(|failure| failure, |(outcome, _)| outcome)
+            match self.deliver(&build, pending).await {
+                Ok((Outcome::Sent(reason), refused)) if !refused.is_empty() => {
+                    Outcome::Sent(describe_missed(&refused, &reason))
+                }
+                Ok((outcome, _)) | Err(outcome) => outcome,
+            }
         })
     }
+}
+
+/// The start of the result of an email that only some of its recipients got. Self-monitoring searches for it.
+pub const MISSED_RECIPIENTS_PREFIX: &str = "not delivered to ";
+
+/// Returns the result of an email that these recipients will not get.
+pub fn describe_missed(recipients: &[String], reason: &str) -> String {
+    format!("{MISSED_RECIPIENTS_PREFIX}{}: {reason}", recipients.join(", "))
 }
 
 fn envelope(

@@ -9,14 +9,17 @@ mod clocks;
 mod database_settings;
 mod discovery;
 mod encryption;
+mod expiry;
 mod export_targets;
 mod gap;
 mod identity_providers;
 mod ingest;
 mod job_metrics;
+mod missed_recipients;
 mod nodes;
 mod outage;
 mod overload;
+mod past_failures;
 mod plugin_servers;
 mod policies;
 mod recording;
@@ -36,7 +39,9 @@ use crate::{Job, JobResult, NodeContext, Requirements, RunContext, Schedule};
 use elpis_command_runner::Runner;
 use elpis_monitor::alert::Condition;
 use elpis_node_api::SELF_MONITORING_LEVEL;
+use elpis_notify::MISSED_RECIPIENTS_PREFIX;
 use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store, StoreError};
+use elpis_tasks::Cached;
 use futures_util::future::BoxFuture;
 use gap::Gap;
 use ingest::Ingest;
@@ -69,6 +74,21 @@ pub(super) struct SelfMonitoring {
     runner: Option<Runner>,
 }
 
+/// The metrics that are read only once a minute, and after a change of the configuration.
+struct SlowMetrics {
+    expiring: Cached<Vec<expiry::Expiring>>,
+    incomplete_channels: Cached<Vec<String>>,
+}
+
+impl SlowMetrics {
+    async fn measure(&mut self, store: &Store, report: &mut Report<'_>, status: &ClusterStatus) {
+        let expiring = self.expiring.get(Box::pin(expiry::read(store, report.now))).await;
+        expiry::measure(report, status, expiring);
+        let channels = store.channels_by_last_result(MISSED_RECIPIENTS_PREFIX);
+        missed_recipients::measure(report, self.incomplete_channels.get(channels).await);
+    }
+}
+
 impl SelfMonitoring {
     pub(super) fn new(jobs: &[Arc<dyn Job>], runner: Option<Runner>) -> SelfMonitoring {
         let schedules = jobs.iter().map(|job| (job.name(), job.schedule())).collect();
@@ -94,6 +114,12 @@ impl SelfMonitoring {
                 .report(&run, &mut state, &mut ingest, &mut errors, &mut recording, &mut retention)
                 .await
             {
+        let mut recording = RecordingMonitor::default();
+        let mut slow = SlowMetrics { expiring: run.tasks.cached(), incomplete_channels: run.tasks.cached() };
+        let (mut last_stored, mut reports) = (Instant::now(), 0);
+        while started.elapsed() < RUN_DURATION {
+            let next = Instant::now() + REPORT_INTERVAL;
+            match self.report(&run, &mut state, &mut ingest, &mut errors, &mut recording, &mut slow).await {
                 Ok(()) => {
                     (last_stored, reports) = (Instant::now(), reports + 1);
                     sleep_until(next).await;
@@ -117,6 +143,7 @@ impl SelfMonitoring {
         errors: &mut ErrorCounters,
         recording: &mut RecordingMonitor,
         retention: &mut RetentionMonitor,
+        slow: &mut SlowMetrics,
     ) -> Result<(), crate::job::JobError> {
         let status = ClusterStatus::fetch(&run.link).await?;
         if !status.is_complete() {
@@ -128,6 +155,10 @@ impl SelfMonitoring {
         let now = run.now_ms().div_euclid(1000);
         let mut report = Report::new(now, &state.timers);
         nodes::measure(&mut report, &status, errors);
+        let restarts = past_failures::restarts(&mut report, &status, &state.restarts);
+        let database_failovers =
+            past_failures::database_failovers(&mut report, &status, &state.database_failovers);
+        slow.measure(&run.store, &mut report, &status).await;
         plugin_servers::measure(&mut report, &status);
         let job_errors =
             job_metrics::measure(&mut report, &status, &operations, &self.schedules, &state.job_errors);
@@ -172,6 +203,15 @@ impl SelfMonitoring {
         };
         let next = SelfMonitoringState { started_at: state.started_at, stored_at, timers, job_errors };
         let servers = servers::rows(&status, &trap_nodes, now);
+        let next = SelfMonitoringState {
+            started_at: state.started_at,
+            stored_at,
+            timers,
+            job_errors,
+            restarts,
+            database_failovers,
+        };
+        let servers = servers::rows(&status, now);
         run.store.record_self_monitoring(&run.writer, &next, outage.as_ref(), &servers).await?;
         *state = next;
         recording.mark_minute(run, &status, stored_at).await?;

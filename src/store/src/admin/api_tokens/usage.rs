@@ -16,7 +16,7 @@ const DAY_S: i64 = 86_400;
 /// How long before its expiry a token is reported, but at most a quarter of its lifetime.
 const WARNING_PERIOD_S: i64 = 14 * DAY_S;
 /// A token is in use if it was used within this time, which covers monthly jobs.
-const IN_USE_PERIOD_S: i64 = 35 * DAY_S;
+pub(crate) const IN_USE_PERIOD_S: i64 = 35 * DAY_S;
 
 statements! {
     RECORD_USES = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', used BIGINT PATH '$[1]', \

@@ -4,9 +4,11 @@ use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
+use std::collections::BTreeMap;
 
 statements! {
     PROVIDER_STATES = "SELECT name, last_error FROM tidentity_provider WHERE enabled<>0 ORDER BY name";
+    PROVIDER_SETTINGS = "SELECT name, settings FROM tidentity_provider WHERE enabled<>0 ORDER BY name";
 }
 
 /// The state of an enabled provider.
@@ -19,6 +21,22 @@ pub struct ProviderState {
 }
 
 impl Store {
+    /// Returns the settings of each enabled provider, by name. They do not include its secret.
+    #[boxed]
+    pub async fn provider_settings(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>, StoreError> {
+        read!(self, "reading the settings of identity providers", |c| {
+            let rows: Vec<(String, String)> =
+                or_default_before_migration(sqlx::query_as(PROVIDER_SETTINGS).fetch_all(&mut *c).await)?;
+            let parse = |(name, settings): (String, String)| match serde_json::from_str(&settings) {
+                Ok(settings) => Ok((name, settings)),
+                Err(_) => {
+                    Err(StoreError::invalid(format!("the settings of the provider {name} are damaged")))
+                }
+            };
+            rows.into_iter().map(parse).collect::<Result<BTreeMap<_, _>, _>>()
+        })
+    }
+
     /// Returns the state of each enabled provider, by name. Before the migration, there are none.
     #[boxed]
     pub async fn provider_states(&self) -> Result<Vec<ProviderState>, StoreError> {

@@ -1,7 +1,7 @@
 //! Decides what happens to a notification after an attempt: sent, retry, needs review, or the fallback
 //! channel. Performs no I/O.
 
-use elpis_notify::{Outcome, Retry};
+use elpis_notify::{Outcome, Retry, describe_missed};
 use elpis_store::{DeliveryResult, DeliveryState, NotificationChannel, QueuedNotification};
 
 /// The delay after the first failure. It doubles up to the maximum.
@@ -55,7 +55,7 @@ pub(super) fn result(
                 && !retry.pending.is_empty()
                 && failing_ms(group, now_ms) > PARTIAL_GIVE_UP_AFTER_MS =>
         {
-            let result = format!("not delivered to {}: {}", retry.pending.join(", "), retry.reason);
+            let result = describe_missed(&retry.pending, &retry.reason);
             (DeliveryState::Sent(now_ms), result, Vec::new())
         }
         Outcome::Retry(retry) if failing_ms(group, now_ms) > GIVE_UP_AFTER_MS => (

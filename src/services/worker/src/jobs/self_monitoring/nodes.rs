@@ -77,18 +77,25 @@ fn fault_tolerance(report: &mut Report<'_>, status: &ClusterStatus, failed: &[&s
         (None, String::new())
     } else if status.nodes.len() == 1 {
         (Some(Status::Normal), "A single node has no redundancy".to_owned())
+    } else if status.nodes.len() == 2 && lacks_third_node(report, planned) {
+        (Some(Status::Warning), "Automatic failover requires three nodes".to_owned())
     } else if !failed.is_empty() {
-        (Some(Status::Warning), format!("Caused by the failure on {}", failed.join(", ")))
+        (Some(Status::Normal), format!("Caused by the failure on {}", failed.join(", ")))
     } else if !planned.is_empty() {
         (Some(Status::Normal), format!("Expected during maintenance on {}", planned.join(", ")))
-    } else if report.duration_s(&definition.name) < TOLERANCE_GRACE_S {
+    } else if status.nodes.len() == 2 || report.duration_s(&definition.name) < TOLERANCE_GRACE_S {
         (Some(Status::Normal), status.reason.clone())
-    } else if status.nodes.len() == 2 {
-        (Some(Status::Warning), "Automatic failover requires three nodes".to_owned())
     } else {
         (None, status.reason.clone())
     };
     report.add(definition, capped(f64::from(status.tolerated_failures), max_status), &note);
+}
+
+/// Returns whether a cluster of two nodes has finished forming. Later maintenance does not resolve its warning.
+fn lacks_third_node(report: &mut Report<'_>, planned: &[&str]) -> bool {
+    const TIMER: &str = "two nodes";
+    report.keep_timer(TIMER);
+    (planned.is_empty() || report.timers.contains_key(TIMER)) && report.duration_s(TIMER) >= TOLERANCE_GRACE_S
 }
 
 struct NodeModules<'a, 'r> {

@@ -48,6 +48,10 @@ pub(super) fn round_to_tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
+fn notifiable_timer(module: &str) -> String {
+    format!("{module} notifiable")
+}
+
 impl<'a> Report<'a> {
     pub(super) fn new(now: i64, previous: &'a Timers) -> Report<'a> {
         Report { now, previous, timers: Timers::new(), measurements: Vec::new() }
@@ -87,9 +91,18 @@ impl<'a> Report<'a> {
             return false;
         };
         let is_critical = !expected && self.duration_s(&definition.name) >= grace_s;
+        if is_critical && self.duration_s(&format!("{} critical", definition.name)) > 0 {
+            self.duration_s(&notifiable_timer(&definition.name));
+        }
         let note = if expected { format!("{error} (planned maintenance)") } else { error };
         self.add(definition, capped(0.0, (!is_critical).then_some(Status::Normal)), &note);
         is_critical
+    }
+
+    /// Returns whether a check is, or until this report was, critical twice in a row, which fires the default rule.
+    pub(super) fn was_notifiable(&self, module: &str) -> bool {
+        let timer = notifiable_timer(module);
+        self.timers.contains_key(&timer) || self.previous.contains_key(&timer)
     }
 
     /// Adds a module whose metric cannot be read. If that is `expected`, the module is omitted instead.

@@ -1,5 +1,6 @@
 //! The parts of the node daemon's `GET /v1/status` that self-monitoring reads.
 
+use elpis_node_api::restart::ProcessStart;
 use elpis_node_api::{Method, NodeApiError, NodeClient, NodeId, Role, ServiceHealth};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -50,6 +51,7 @@ pub(super) struct Node {
     /// `up`, `starting`, `hung` or `down`, by role.
     pub(super) services: BTreeMap<String, String>,
     pub(super) service_health: BTreeMap<String, ServiceHealth>,
+    pub(super) starts: BTreeMap<String, ProcessStart>,
     #[serde(rename = "roles_off")]
     pub(super) disabled_roles: Vec<String>,
     /// The node's Elpis version.
@@ -93,7 +95,9 @@ pub(super) struct Disk {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Database {
-    /// Changes of the primary.
+    /// The primary's node; `None` if the database is external.
+    pub(super) primary: Option<String>,
+    /// Changes of the primary, newest first.
     #[serde(rename = "moved")]
     pub(super) failovers: Vec<Failover>,
 }
@@ -127,6 +131,10 @@ pub(super) struct UpdateStep {
 pub(super) struct Failover {
     /// Unix milliseconds.
     pub(super) at: i64,
+    pub(super) reason: String,
+    /// For the database: the former primary's node, and whether the primary has failed.
+    pub(super) from: String,
+    pub(super) unplanned: bool,
 }
 
 impl ClusterStatus {

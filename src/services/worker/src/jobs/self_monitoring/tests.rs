@@ -1,9 +1,14 @@
 //! Tests of the module statuses that an operator sees in each state of the cluster.
 
+mod expiry;
+mod past_failures;
+
 use super::encryption;
+use super::expiry::Expiring;
 use super::gap::Gap;
 use super::job_metrics::{self, BackupAge, JobErrors, Operations};
 use super::nodes::{self, ErrorCounters};
+use super::past_failures::{database_failovers, restarts};
 use super::report::{Report, Timers};
 use super::servers;
 use super::status::ClusterStatus;
@@ -13,7 +18,9 @@ use elpis_monitor::{
     Agent, AgentId, Context, GlobalSettings, Module, ModuleState, Severity, Status, Threshold,
 };
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
-use elpis_store::{EncryptionSummary, INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, UndeliveredCount};
+use elpis_store::{
+    EncryptionSummary, INTERRUPTED, JobRow, JobState, LimitHit, LimitKind, PastFailure, UndeliveredCount,
+};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -54,6 +61,9 @@ struct Cluster {
     timers: Timers,
     job_errors: JobErrors,
     counters: ErrorCounters,
+    restarts: Vec<PastFailure>,
+    failovers: Vec<PastFailure>,
+    expiring: Vec<Expiring>,
     modules: BTreeMap<String, (Module, ModuleState)>,
 }
 
@@ -83,6 +93,9 @@ impl Cluster {
             timers: Timers::new(),
             job_errors: JobErrors::new(),
             counters: ErrorCounters::default(),
+            restarts: Vec::new(),
+            failovers: Vec::new(),
+            expiring: Vec::new(),
             modules: BTreeMap::new(),
         };
         cluster.run_for(5);
@@ -119,6 +132,9 @@ impl Cluster {
         let status = self.status();
         let mut report = Report::new(self.now, &self.timers);
         nodes::measure(&mut report, &status, &mut self.counters);
+        self.restarts = restarts(&mut report, &status, &self.restarts);
+        self.failovers = database_failovers(&mut report, &status, &self.failovers);
+        super::expiry::measure(&mut report, &status, Ok(&self.expiring));
         self.job_errors =
             job_metrics::measure(&mut report, &status, &self.operations, &SCHEDULES, &self.job_errors);
         if self.is_encryption_checked {
@@ -238,7 +254,10 @@ fn overload_is_one_problem_with_demand_capacity_and_remedy() {
 fn a_healthy_cluster_has_no_problems_even_with_one_node_and_no_backups() {
     assert_eq!(Cluster::new(3).run_for(3600), NONE);
     assert_eq!(Cluster::new(1).run_for(3600), NONE);
-    assert_eq!(Cluster::new(2).run_for(3600), ["warning Fault tolerance"]);
+    let mut pair = Cluster::new(2);
+    assert_eq!(pair.run_for(3600), ["warning Fault tolerance"]);
+    pair.node(2)["drained"] = json!(true);
+    assert_eq!(pair.run_for(5), ["warning Fault tolerance"], "maintenance must not send a resolve");
 }
 
 #[test]
@@ -246,8 +265,8 @@ fn a_dead_node_is_one_critical_problem_and_its_other_modules_are_not_healthy() {
     let mut cluster = Cluster::new(3);
     cluster.stop(2);
     assert_eq!(cluster.run_for(5), NONE, "a restart of the node daemon must not raise a problem");
-    assert_eq!(cluster.run_for(5), ["critical Node n2", "warning Fault tolerance"]);
-    assert_eq!(cluster.run_for(3600), ["critical Node n2", "warning Fault tolerance"]);
+    assert_eq!(cluster.run_for(5), ["critical Node n2"]);
+    assert_eq!(cluster.run_for(3600), ["critical Node n2"]);
     assert_eq!(cluster.state("Node n2: disk space").status, Status::NotInit);
     // The node returns: its services start, and its replica catches up.
     *cluster.node(2) = node(2);

@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use elpis_monitor::alert::{
     Condition, PRIORITIES, Rule, RuleChannel, Window, format_rule_channels, parse_rule_channels,
 };
+use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_monitor::setting::{
     FieldType, Setting, apply_changes, check_length, format_bool, parse_bool, parse_line, parse_u32,
 };
@@ -519,8 +520,22 @@ pub struct SetUpAlerts {
     pub delivery: SettingValues,
 }
 
-/// The default rules for a new cluster: name, condition, consecutive samples.
-const DEFAULT_RULES: [(&str, &str, &str); 2] = [("Critical", "critical", "2"), ("Silent", "unknown", "1")];
+/// The default rules for a new cluster, with their settings.
+const DEFAULT_RULES: [(&str, &[(&str, &str)]); 3] = [
+    ("Critical", &[("when", "critical"), ("values_in_a_row", "2")]),
+    ("Silent", &[("when", "unknown"), ("values_in_a_row", "1")]),
+    (
+        "Cluster warnings",
+        &[
+            ("agents", AGENT_NAME),
+            ("when", "warning"),
+            // Longer than the minute for which a single failed write is a warning.
+            ("values_in_a_row", "15"),
+            ("period", "7d"),
+            ("priority", "warning"),
+        ],
+    ),
+];
 
 #[async_trait]
 impl Command for SetUpAlerts {
@@ -555,7 +570,7 @@ impl Command for SetUpAlerts {
             }
         }
         let (rules, channels) = (alerting(c).await?.rules, channels::lock_channels(c).await?);
-        for (name, when, values) in DEFAULT_RULES {
+        for (name, defaults) in DEFAULT_RULES {
             let existing = rules.iter().find(|rule| rule.template.name == name);
             // Keep the channels that the rule already notifies.
             let recipients = existing
@@ -569,7 +584,7 @@ impl Command for SetUpAlerts {
             let recipient = format_rule_channels(&recipients);
             let settings = match existing {
                 Some(_) => to_values(&[("tell", &recipient)]),
-                None => to_values(&[("when", when), ("values_in_a_row", values), ("tell", &recipient)]),
+                None => to_values(&[defaults, &[("tell", &recipient)]].concat()),
             };
             affected
                 .extend(PutRule { name: name.to_owned(), values: settings }.apply(c, now).await?.affected);
