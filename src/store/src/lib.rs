@@ -110,7 +110,6 @@ pub use db::states::{LastSamples, States};
 pub use db::timezone::{local_offset_s, zone};
 pub use ingest::batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
 pub use ingest::intake::{LimitHit, LimitKind, ReportCrash};
-pub use ingest::late_samples::StoredRows;
 pub use monitoring::agents::commands::{AddAgent, SetAgents};
 pub use monitoring::agents::create::{CreateRequest, Created};
 pub use monitoring::agents::delete::{DeleteAgent, DeleteModule};

@@ -78,7 +78,7 @@ pub struct LateSample<'a> {
     pub reading: &'a Reading,
     /// A counter's value, if it is known.
     pub counter_value: Option<f64>,
-    /// The module's most recent gap in data.
+    /// The gap in data into which the sample fell.
     pub gap: Option<DataGap>,
 }
 

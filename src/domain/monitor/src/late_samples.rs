@@ -2,14 +2,23 @@
 //! samples had arrived on time (docs/reference/monitoring.md, "Late samples").
 //!
 //! Only changes are stored, and a counter's value depends on the previous reading. One additional sample can
-//! therefore make one row redundant, make another necessary, and change the following value.
+//! therefore make one row redundant, make another necessary, and change the following value. The samples
+//! that this can affect are stored as [marks](SampleMark), so the result does not depend on what a process remembers.
+
+mod marks;
+#[cfg(test)]
+mod tests;
+
+pub use marks::{GapTracker, SampleMark};
 
 use crate::normalize::{Normalized, counter_value_between, normalize_reading};
 use crate::process::UNCHANGED_STORE_INTERVAL_S;
-use crate::{Module, ModuleState, Reading, Value, ValueKind, parse_number};
+use crate::{
+    Agent, Context, Module, ModuleState, Outcome, Reading, Value, ValueKind, parse_number, reevaluate_counter,
+};
 use std::collections::BTreeMap;
 
-/// Maximum samples cached per module; the oldest are evicted.
+/// Maximum samples cached per module.
 const MAX_POINTS: usize = 20_000;
 
 /// A sample's time in Unix seconds, and its ordinal within that second.
@@ -32,7 +41,7 @@ impl AcceptedSample {
     }
 }
 
-/// A module's most recent gap in data, given by the samples on either side.
+/// A gap in a module's data, given by the samples on either side.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct DataGap {
     /// The last sample before the gap.
@@ -49,13 +58,39 @@ struct Point {
     stored: bool,
     /// Whether the stored row has an outdated value.
     stale: bool,
+    /// Whether no sample lies between the previous point and this one.
+    ends_gap: bool,
 }
 
-/// The most recent part of a module's time series.
+impl Point {
+    fn to_mark(&self, time: i64) -> SampleMark {
+        let sample = AcceptedSample { time, reading: self.reading };
+        SampleMark { sample, has_value: self.value.is_some(), ends_gap: self.ends_gap }
+    }
+}
+
+fn is_counter(module: &Module) -> bool {
+    matches!(module.module_type.kind(), ValueKind::Rate | ValueKind::Difference)
+}
+
+/// A module's rows and marks after some time, and the last of each up to that time.
+#[derive(Clone, Debug, Default)]
+pub struct StoredSeries {
+    /// The rows, in order.
+    pub rows: Vec<(SampleKey, Value)>,
+    /// The marks, in order.
+    pub marks: Vec<SampleMark>,
+    /// The time after which rows or marks were left out, because there are too many.
+    pub truncated_at: Option<i64>,
+}
+
+/// A cached part of a module's time series.
 #[derive(Clone, Debug, Default)]
 pub struct RecentSeries {
     points: BTreeMap<SampleKey, Point>,
     since: i64,
+    /// The time from which samples cannot be merged; `None` = the series includes the newest sample.
+    until: Option<i64>,
 }
 
 /// The changes that a late sample causes.
@@ -63,63 +98,93 @@ pub struct RecentSeries {
 pub struct LateSampleChanges {
     /// Rows to write (`Some`) or delete (`None`).
     pub rows: Vec<(SampleKey, Option<Value>)>,
+    /// Marks to write.
+    pub marks: Vec<SampleMark>,
     /// The late sample's value, unless it has none or was already known.
     pub value: Option<Value>,
-    /// The new value of the newest sample, if it has changed.
-    pub newest: Option<f64>,
+    /// The gap into which the sample fell.
+    pub gap: Option<DataGap>,
+    /// The time and value of a counter's newest sample with a value, if they have changed.
+    newest: Option<(i64, f64)>,
     /// Time of the last stored sample, in Unix seconds.
-    pub last_stored: Option<i64>,
+    last_stored: Option<i64>,
+}
+
+impl LateSampleChanges {
+    /// Returns the correction of the module's state, if it needs one.
+    pub fn correct_state(
+        &self,
+        agent: &Agent,
+        module: &Module,
+        state: &ModuleState,
+        ctx: &Context<'_>,
+    ) -> Option<Outcome> {
+        let last_try = self.last_stored.unwrap_or(state.last_try);
+        let mut outcome = match self.newest {
+            Some((_, number)) => reevaluate_counter(agent, module, state, number, ctx),
+            None if last_try == state.last_try => return None,
+            None => Outcome { state: state.clone(), ..Outcome::default() },
+        };
+        outcome.state.timestamp = self.newest.map_or(state.timestamp, |(time, _)| time);
+        outcome.state.last_try = last_try;
+        Some(Outcome { state_row_changed: true, ..outcome })
+    }
 }
 
 impl RecentSeries {
-    /// Builds the series from the stored rows from `since` on, plus the last row before it. `is_complete`
-    /// means that there are no later rows.
-    pub fn new(
-        state: &ModuleState,
-        gap: Option<DataGap>,
-        since: i64,
-        rows: impl IntoIterator<Item = (SampleKey, Value)>,
-        is_complete: bool,
-    ) -> RecentSeries {
-        let stored = |(at, value)| (at, Point { value: Some(value), stored: true, ..Point::default() });
-        let mut series = RecentSeries { points: rows.into_iter().map(stored).collect(), since };
-        // The value is constant between rows. Of the samples that have no row, only the newest and those on
-        // either side of the gap matter.
-        let known = gap.into_iter().flat_map(|gap| [gap.before, gap.after]);
-        let newest = [AcceptedSample { time: state.timestamp, reading: None }, AcceptedSample::newest(state)];
-        let end = series.points.last_key_value().map_or(0, |(at, _)| at.0);
-        for sample in
-            known.chain(newest).filter(|sample| sample.time > 0 && (is_complete || sample.time <= end))
-        {
-            let last = series.points.range(..=(sample.time, u16::MAX)).next_back();
+    /// Builds the series from what is stored for the time from `since` on.
+    pub fn new(state: &ModuleState, since: i64, stored: StoredSeries) -> RecentSeries {
+        let StoredSeries { rows, marks, truncated_at } = stored;
+        let row = |(at, value)| (at, Point { value: Some(value), stored: true, ..Point::default() });
+        let mut points: BTreeMap<_, _> = rows.into_iter().map(row).collect();
+        let last_value = AcceptedSample { time: state.timestamp, reading: None };
+        let newest = [
+            SampleMark { sample: last_value, has_value: true, ends_gap: false },
+            SampleMark::newest(state, false),
+        ];
+        let marks: Vec<_> = marks.into_iter().chain(newest).filter(|mark| mark.sample.time > 0).collect();
+        for SampleMark { sample, ends_gap, .. } in &marks {
+            // The value is constant between rows.
+            let last = points.range(..=(sample.time, u16::MAX)).next_back();
             let (at, value) = last.map_or((None, None), |(at, point)| (Some(*at), point.value.clone()));
             let at = at.filter(|at| at.0 == sample.time).unwrap_or((sample.time, 0));
-            let point = series.points.entry(at).or_insert(Point { value, ..Point::default() });
+            let point = points.entry(at).or_insert(Point { value, ..Point::default() });
             point.reading = sample.reading.or(point.reading);
+            point.ends_gap |= ends_gap;
         }
-        series
+        for mark in marks.iter().filter(|mark| !mark.has_value) {
+            if let Some(point) = points.get_mut(&(mark.sample.time, 0)).filter(|point| !point.stored) {
+                point.value = None;
+            }
+        }
+        let until = truncated_at.map(|end| {
+            points.retain(|at, _| at.0 <= end);
+            // A sample affects the two after it.
+            points.keys().nth_back(1).map_or(end, |at| at.0)
+        });
+        let since = points.range(..=(since, u16::MAX)).next_back().map_or(i64::MIN, |(at, _)| at.0);
+        RecentSeries { points, since, until }
     }
 
-    /// Returns whether the series goes back far enough for a sample at `time`.
+    /// Returns whether the series has the neighbours of a sample at `time`.
     pub fn covers(&self, time: i64) -> bool {
-        time >= self.since
+        time >= self.since && self.until.is_none_or(|until| time < until)
     }
 
-    /// Appends a sample that arrived on time.
-    pub fn append(&mut self, state: &ModuleState, value: Option<&Value>, is_text: bool) {
-        let current_value = || match is_text {
-            true => Some(Value::Text(state.data.clone())),
-            false => state.data.parse().ok().map(Value::Number),
-        };
-        let newest = AcceptedSample::newest(state);
-        let time = newest.time.max(state.timestamp);
+    /// Appends a punctual sample that is newer than all others. `marks` are those that it has caused.
+    pub fn append(&mut self, outcome: &Outcome, marks: &[SampleMark]) {
+        if self.until.is_some() {
+            return;
+        }
+        let newest = AcceptedSample::newest(&outcome.state);
         let point = Point {
             reading: newest.reading,
-            value: value.cloned().or_else(current_value),
-            stored: value.is_some(),
+            value: outcome.sample.as_ref().map(|(_, value)| value.clone()),
+            stored: outcome.row.is_some(),
             stale: false,
+            ends_gap: marks.iter().any(|mark| mark.ends_gap),
         };
-        self.insert_point(time, point);
+        self.insert_point(newest.time.max(outcome.state.timestamp), point);
     }
 
     /// Inserts a point after any others of the same second.
@@ -128,7 +193,14 @@ impl RecentSeries {
         let at = (time, last.map_or(0, |n| n.saturating_add(1)));
         self.points.insert(at, point);
         while self.points.len() > MAX_POINTS {
-            self.since = self.points.pop_first().map_or(self.since, |(at, _)| at.0 + 1);
+            // Evict at the other end, because a sample needs its neighbours.
+            if self.points.range(at..).nth(3).is_some() {
+                self.points.pop_last();
+                self.until = self.points.keys().nth_back(1).map(|at| at.0);
+            } else {
+                self.points.pop_first();
+                self.since = self.points.keys().next().map_or(self.since, |at| at.0.max(self.since));
+            }
         }
         at
     }
@@ -143,16 +215,22 @@ impl RecentSeries {
         raw: &str,
         time: i64,
     ) -> Result<LateSampleChanges, String> {
-        let kind = module.module_type.kind();
-        let same_second = self.points.range((time, 0)..=(time, u16::MAX)).next_back().map(|(_, point)| point);
+        let stores_every_sample = module.module_type.is_async();
+        let same_second = || self.points.range((time, 0)..=(time, u16::MAX)).map(|(_, point)| point);
+        let gap = self.gap_around(time, stores_every_sample);
+        let point = Point { ends_gap: gap.is_some(), ..Point::default() };
         let mut newest = None;
-        let at = if matches!(kind, ValueKind::Rate | ValueKind::Difference) {
+        let at = if is_counter(module) {
             let reading = parse_number(raw).ok_or_else(|| format!("{raw:?} is not a number"))?;
-            if same_second.is_some() {
+            // Outside a gap, the stored differences already include the increase, and may stand for several samples.
+            let is_counted = gap.is_none() && module.module_type.kind() == ValueKind::Difference;
+            if is_counted || same_second().next().is_some() {
                 return Ok(LateSampleChanges::default());
             }
-            let at = self.insert_point(time, Point { reading: Some(reading), ..Point::default() });
-            newest = self.recompute_counter(module, at);
+            let before = self.newest_number();
+            let at = self.insert_point(time, Point { reading: Some(reading), ..point });
+            self.recompute_counter(module, at, reading);
+            newest = self.newest_number().filter(|newest| Some(*newest) != before);
             at
         } else {
             let reading = Reading { time, raw: raw.to_owned(), given_status: None };
@@ -160,34 +238,64 @@ impl RecentSeries {
                 Normalized::Value { text, number, .. } => number.map_or(Value::Text(text), Value::Number),
                 Normalized::Discarded { reason, .. } => return Err(reason),
             };
-            let stores_every_sample = module.module_type.is_async();
-            if !stores_every_sample && same_second.is_some_and(|point| point.value.as_ref() == Some(&value)) {
+            if !stores_every_sample && same_second().any(|point| point.value.as_ref() == Some(&value)) {
                 return Ok(LateSampleChanges::default());
             }
-            self.insert_point(time, Point { value: Some(value), ..Point::default() })
+            self.insert_point(time, Point { value: Some(value), ..point })
         };
         let value = self.points.get(&at).and_then(|point| point.value.clone());
-        let rows = self.reconcile_rows(at, module.module_type.is_async());
-        let last_stored = self.points.iter().rev().find(|(_, point)| point.stored).map(|(at, _)| at.0);
-        Ok(LateSampleChanges { rows, value, newest, last_stored })
+        let rows = self.reconcile_rows(at, stores_every_sample);
+        let marks = if stores_every_sample { Vec::new() } else { self.changed_marks(at, &rows) };
+        let last_stored = self.newest_first().find(|(_, point)| point.stored).map(|(at, _)| at.0);
+        Ok(LateSampleChanges { rows, marks, value, gap, newest, last_stored })
     }
 
-    /// Recomputes a counter's values at a new reading and at the following one. Returns the latter if it is
-    /// the newest and has changed.
-    fn recompute_counter(&mut self, module: &Module, at: SampleKey) -> Option<f64> {
-        let reading = self.points.get(&at)?.reading?;
+    /// Returns the samples on either side of `time`, if it is certain that there is none between them.
+    fn gap_around(&self, time: i64, stores_every_sample: bool) -> Option<DataGap> {
+        let sample = |(at, point): (&SampleKey, &Point)| point.to_mark(at.0).sample;
+        let after = self
+            .points
+            .range((time + 1, 0)..)
+            .next()
+            .filter(|(_, next)| next.ends_gap || stores_every_sample)?;
+        let before = self.points.range(..(time + 1, 0)).next_back();
+        Some(DataGap { before: before.map(sample).unwrap_or_default(), after: sample(after) })
+    }
+
+    /// Returns the points backwards from the module's newest sample, or none if the series ends before that.
+    fn newest_first(&self) -> impl Iterator<Item = (&SampleKey, &Point)> {
+        self.points.iter().rev().take_while(|_| self.until.is_none())
+    }
+
+    fn newest_number(&self) -> Option<(i64, f64)> {
+        self.newest_first().find_map(|(at, point)| match point.value {
+            Some(Value::Number(number)) => Some((at.0, number)),
+            _ => None,
+        })
+    }
+
+    /// Returns the marks for a new sample, for the next one, and for those that have lost their rows.
+    fn changed_marks(&self, new: SampleKey, rows: &[(SampleKey, Option<Value>)]) -> Vec<SampleMark> {
+        let deleted = rows.iter().filter(|(_, value)| value.is_none());
+        let deleted = deleted.filter_map(|(at, _)| self.points.get_key_value(at));
+        self.points.range(new..).take(2).chain(deleted).map(|(at, point)| point.to_mark(at.0)).collect()
+    }
+
+    /// Recomputes a counter's values at a new reading and at the following one.
+    fn recompute_counter(&mut self, module: &Module, at: SampleKey, reading: f64) {
         let before = self.points.range(..at).next_back().and_then(|(at, point)| Some((point.reading?, at.0)));
         let value = before.and_then(|before| counter_value_between(module, before, (reading, at.0)));
         if let Some(point) = self.points.get_mut(&at) {
             point.value = value.map(Value::Number);
         }
-        let is_last = self.points.range(at..).nth(2).is_none();
-        let (next, point) = self.points.range_mut(at..).nth(1)?;
-        let value = counter_value_between(module, (reading, at.0), (point.reading?, next.0));
-        let changed = point.value != value.map(Value::Number);
-        point.value = value.map(Value::Number);
-        point.stale = changed;
-        value.filter(|_| changed && is_last)
+        if let Some((next, point)) = self.points.range_mut(at..).nth(1)
+            && let Some(next_reading) = point.reading
+        {
+            let value =
+                counter_value_between(module, (reading, at.0), (next_reading, next.0)).map(Value::Number);
+            point.stale = point.value != value;
+            point.value = value;
+        }
     }
 
     /// Determines which rows are needed starting at `from`, and returns those to write or delete.
@@ -219,113 +327,5 @@ impl RecentSeries {
             current = point.value.as_ref().or(current);
         }
         rows
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Agent, AgentId, Context, GlobalSettings, ModuleType, process};
-    use std::collections::BTreeMap;
-
-    const START: i64 = 1_700_000_000;
-
-    /// Returns the stored rows and the last value after delivering samples, given as (step of 300 s, raw
-    /// value), in this order.
-    fn deliver(kind: &str, order: &[(i64, String)]) -> (BTreeMap<SampleKey, Value>, String) {
-        let agent = Agent { interval_s: 300, ..Agent::default() };
-        let module = Module::with_defaults(AgentId(1), "m", ModuleType::from_name(kind).unwrap());
-        let settings = GlobalSettings::default();
-        let (mut state, mut rows) = (ModuleState::new(&module), BTreeMap::new());
-        let (mut gap, mut series): (Option<DataGap>, Option<RecentSeries>) = (None, None);
-        for (step, raw) in order {
-            let time = START + step * 300;
-            let ctx = Context {
-                now: time.max(state.utimestamp),
-                local_offset_s: 0,
-                mute: false,
-                settings: &settings,
-            };
-            let reading = Reading { time, raw: raw.clone(), given_status: None };
-            let outcome = process(&agent, &module, &state, &reading, &ctx);
-            if outcome.late {
-                let series =
-                    series.get_or_insert_with(|| RecentSeries::new(&state, gap, 0, rows.clone(), true));
-                let changes = series.insert_late(&module, raw, time).unwrap();
-                for (at, value) in changes.rows {
-                    match value {
-                        Some(value) => drop(rows.insert(at, value)),
-                        None => assert!(rows.remove(&at).is_some(), "no row at {at:?}"),
-                    }
-                }
-                state.last_try = changes.last_stored.unwrap_or(state.last_try);
-                if let Some(number) = changes.newest {
-                    state.data = crate::format_five_decimals(number);
-                }
-                continue;
-            }
-            let before = AcceptedSample::newest(&state);
-            if before.time > 0 && time - before.time > 450 {
-                gap = Some(DataGap { before, after: AcceptedSample::newest(&outcome.state) });
-            }
-            if let Some((time, value)) = &outcome.row {
-                rows.insert((*time, 0), value.clone());
-            }
-            if let Some(series) = &mut series {
-                series.append(&outcome.state, outcome.row.as_ref().map(|(_, value)| value), module.is_text());
-            }
-            state = outcome.state;
-        }
-        (rows, state.data)
-    }
-
-    /// Generates values that change occasionally, accumulated for counter types.
-    fn samples(kind: &str, seed: u64) -> Vec<(i64, String)> {
-        let (mut bits, mut count) = (seed, 0_u64);
-        let mut next = || {
-            bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (bits >> 40) % 4
-        };
-        (0..400)
-            .map(|step| {
-                let change = next();
-                count += if change == 3 { 600 } else { 300 };
-                let value = if kind.ends_with("_inc") { count } else { change / 2 + 5 };
-                (step, value.to_string())
-            })
-            .collect()
-    }
-
-    #[test]
-    fn late_samples_after_outage_yield_same_series() {
-        for kind in ["generic_data", "generic_data_string", "generic_data_inc", "async_data"] {
-            for seed in 1..20 {
-                let on_time = samples(kind, seed);
-                // Steps 10 to 81 are missing. The agent sends its newest report first, then its buffer, and
-                // then continues.
-                let (before, rest) = on_time.split_at(10);
-                let (buffer, after) = rest.split_at(72);
-                let mut backwards = buffer.to_vec();
-                backwards.reverse();
-                let mut mixed = buffer.to_vec();
-                mixed.sort_by_key(|(step, _)| step * 37 % 72);
-                for buffer in [buffer.to_vec(), backwards, mixed] {
-                    let mut order = before.to_vec();
-                    order.push(after[0].clone());
-                    order.extend(buffer);
-                    order.extend(after[1..].iter().cloned());
-                    assert_eq!(deliver(kind, &order), deliver(kind, &on_time), "{kind} {seed}");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn late_sample_with_unchanged_value_needs_no_row() {
-        let order =
-            [(0, "5"), (4, "5"), (1, "5"), (2, "9"), (3, "5")].map(|(step, raw)| (step, raw.to_owned()));
-        let (rows, _) = deliver("generic_data", &order);
-        let times: Vec<i64> = rows.keys().map(|at| (at.0 - START) / 300).collect();
-        assert_eq!(times, [0, 2, 3]);
     }
 }

@@ -54,7 +54,9 @@ pub use auto_disable::auto_disable;
 pub use clock_skew::{CLOCK_SKEW_WARNING_S, ClockSkewTracker, ReportTime, ReportTiming};
 pub use event::{agent_no_data_event, agent_resumed_event, format_with_precision};
 pub use global_settings::{Context, GlobalSettings, NewAgentPolicy};
-pub use late_samples::{AcceptedSample, DataGap, LateSampleChanges, RecentSeries, SampleKey};
+pub use late_samples::{
+    AcceptedSample, DataGap, GapTracker, LateSampleChanges, RecentSeries, SampleKey, SampleMark, StoredSeries,
+};
 pub use model::*;
 pub use module_type::{ModuleType, ValueKind};
 pub use normalize::{format_five_decimals, parse_number};

@@ -5,8 +5,8 @@ use crate::data::export::SelectingTargets;
 use crate::interner::Interner;
 use elpis_monitor::alert::AgentAlerts;
 use elpis_monitor::{
-    Agent, AgentId, AgentInfo, AgentMode, AgentOverrides, ClockSkewTracker, Context, DataGap, Event, Module,
-    ModuleId, ModuleState, Outcome, RecentSeries, ReportTime, Status, agent_resumed_event,
+    Agent, AgentId, AgentInfo, AgentMode, AgentOverrides, ClockSkewTracker, Context, Event, GapTracker,
+    Module, ModuleId, ModuleState, Outcome, RecentSeries, ReportTime, Status, agent_resumed_event,
     effective_interval, normalize_name,
 };
 use elpis_store::agent_contacts::ContactMinutes;
@@ -72,7 +72,7 @@ pub(crate) struct ReportState {
     pub(crate) settings_hash: u64,
     /// Time of the last event about a rejected value, in Unix seconds.
     pub(crate) last_rejection_event: i64,
-    pub(crate) gap: Option<Box<DataGap>>,
+    pub(crate) gaps: GapTracker,
     /// Seconds for which the last sample waited to be processed, since its report's arrival or its check's slot.
     pub(crate) lag_s: u32,
     /// The seconds of a check's skipped runs since its last sample.

@@ -3,7 +3,8 @@
 use elpis_monitor::clock::ClockHistory;
 use elpis_monitor::export::Sample;
 use elpis_monitor::{
-    Agent, AgentId, AgentInfo, Event, Module, ModuleId, ModuleState, Outcome, SampleKey, StatusCounts, Value,
+    Agent, AgentId, AgentInfo, Event, Module, ModuleId, ModuleState, Outcome, SampleKey, SampleMark,
+    StatusCounts, Value,
 };
 use elpis_store::admission::{AdmissionChanges, HeldReport, PendingDetails, ReportedText};
 use elpis_store::agent_contacts::ContactMinutes;
@@ -24,6 +25,7 @@ pub struct BatchBuilder {
     rows: Vec<Row>,
     /// Positions in time series that late samples have changed. `None` deletes the row.
     late_rows: BTreeMap<(ModuleId, SampleKey), Option<Value>>,
+    sample_marks: Vec<(ModuleId, SampleMark)>,
     ordinals: foldhash::HashMap<(ModuleId, i64), u16>,
     /// The (module, second) pairs that may already have stored samples.
     occupied_seconds: BTreeSet<(ModuleId, i64)>,
@@ -81,7 +83,7 @@ impl BatchBuilder {
 
     /// Returns the number of samples and states to write, a measure of the batch's cost to the database.
     pub fn write_count(&self) -> usize {
-        self.rows.len() + self.late_rows.len() + self.states.len()
+        self.rows.len() + self.late_rows.len() + self.sample_marks.len() + self.states.len()
     }
 
     /// Returns the number of events, alert states and notifications to write.
@@ -183,6 +185,17 @@ impl BatchBuilder {
         }
     }
 
+    /// Adds samples next to which late samples may arrive.
+    pub fn add_marks(&mut self, module: ModuleId, marks: Vec<SampleMark>) {
+        self.sample_marks.extend(marks.into_iter().map(|mark| (module, mark)));
+    }
+
+    /// Adds a late sample's correction of a state, and returns the new state.
+    pub fn add_correction(&mut self, agent: &Agent, module: &Module, outcome: Outcome) -> ModuleState {
+        self.states.rewrite_values(module);
+        self.add_outcome(agent, module, outcome)
+    }
+
     /// Records that a check ran for this slot. `remote_node` is the node that ran it, if it was another node.
     pub fn record_execution(
         &mut self,
@@ -276,6 +289,7 @@ impl BatchBuilder {
             flush: needs_flush.then_some(Flush { number, executions: self.executions, now }),
             rows,
             redundant_samples: obsolete,
+            sample_marks: self.sample_marks,
             sample_counts: self.sample_counts,
             states,
             counts: self.counts.into_iter().filter(|(_, counts)| !counts.is_zero()).collect(),

@@ -222,6 +222,12 @@ impl States {
         }
     }
 
+    /// Makes the batch write the values row that contains this module. If the time of the last stored sample has
+    /// decreased, the outdated entry would otherwise win over the state row.
+    pub fn rewrite_values(&mut self, module: &Module) {
+        self.changed.insert((module.agent, ServerKind::of(module).number()), usize::from(u16::MAX));
+    }
+
     /// Records a state in which only times changed. If the batch writes the module's row anyway, the row must
     /// contain the newest times.
     pub fn update_times(&mut self, module: ModuleId, state: &ModuleState) {

@@ -32,6 +32,8 @@ pub struct Batch {
     pub rows: Vec<Row>,
     /// The stored samples that late samples made redundant: module, time, ordinal.
     pub redundant_samples: Vec<(ModuleId, i64, u16)>,
+    /// The samples next to which late samples may arrive.
+    pub sample_marks: Vec<(ModuleId, elpis_monitor::SampleMark)>,
     /// The numeric samples received, including those that needed no row.
     pub sample_counts: crate::SampleCounts,
     /// The module states after these samples.
@@ -73,6 +75,7 @@ impl Batch {
             remote_runs: BTreeMap::new(),
             rows: Vec::new(),
             redundant_samples: Vec::new(),
+            sample_marks: Vec::new(),
             sample_counts: crate::SampleCounts::default(),
             states: States::default(),
             counts: Vec::new(),
@@ -96,6 +99,7 @@ impl Batch {
             && self.flush.is_none()
             && self.rows.is_empty()
             && self.redundant_samples.is_empty()
+            && self.sample_marks.is_empty()
             && self.states.is_empty()
             && self.counts.is_empty()
             && self.agents.is_empty()

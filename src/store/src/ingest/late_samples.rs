@@ -1,24 +1,21 @@
 //! Reads the stored samples around late samples, which must be merged into the existing series.
 
+use super::sample_marks::{self, MAX_MARKS};
 use crate::db::bulk::{delete_samples_sql, pad_keys};
 use crate::db::pool::run;
 use crate::db::schema_state::is_schema_outdated;
 use crate::{Store, StoreError, boxed};
-use elpis_monitor::{ModuleId, Value};
+use elpis_monitor::{ModuleId, StoredSeries, Value};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
 /// Number of modules per query.
-const MODULES_PER_QUERY: usize = 16;
+pub(super) const MODULES_PER_QUERY: usize = 16;
 /// Maximum number of rows read per module after the given time. The limit for text samples is lower because
 /// they are large.
 const MAX_NUMERIC_ROWS: u32 = 5_000;
 const MAX_TEXT_ROWS: u32 = 300;
-
-/// A module's rows as ((time, ordinal), value), and whether the list is complete (`false` = there are later
-/// rows).
-pub type StoredRows = (Vec<((i64, u16), Value)>, bool);
 
 /// Builds the query for the last row up to a time and the rows after it.
 fn adjacent_samples_sql(table: &str, max_rows: u32) -> String {
@@ -68,11 +65,11 @@ impl Store {
         &self,
         modules: &[(ModuleId, i64)],
         text: bool,
-    ) -> Result<HashMap<ModuleId, StoredRows>, StoreError> {
+    ) -> Result<HashMap<ModuleId, StoredSeries>, StoreError> {
         let (table, max_rows) =
             if text { ("tagent_data_string", MAX_TEXT_ROWS) } else { ("tagent_data", MAX_NUMERIC_ROWS) };
-        let mut found: HashMap<ModuleId, StoredRows> =
-            modules.iter().map(|(module, _)| (*module, (Vec::new(), true))).collect();
+        let mut found: HashMap<ModuleId, StoredSeries> =
+            modules.iter().map(|(module, _)| (*module, StoredSeries::default())).collect();
         if modules.is_empty() {
             return Ok(found);
         }
@@ -93,16 +90,25 @@ impl Store {
                     Ok(query.fetch_all(&mut *c).await?.iter().map(value).collect::<Result<Vec<_>, _>>()?)
                 })?;
             for (id, at, n, value) in rows {
-                if let Some((rows, _)) = found.get_mut(&ModuleId(id)) {
-                    rows.push(((at, n), value));
-                }
+                found.entry(ModuleId(id)).or_default().rows.push(((at, n), value));
+            }
+            let marks = run!(conn, "reading the gaps around late samples", |c| Ok(sample_marks::read(
+                c, chunk
+            )
+            .await?))?;
+            for (module, mark) in marks {
+                found.entry(module).or_default().marks.push(mark);
             }
         }
-        for (rows, is_complete) in found.values_mut() {
+        for StoredSeries { rows, marks, truncated_at } in found.values_mut() {
             // A short chunk is padded with its last module, which produces duplicate rows.
             rows.sort_by_key(|(at, _)| *at);
             rows.dedup_by_key(|(at, _)| *at);
-            *is_complete = rows.len() < max_rows as usize;
+            marks.sort_by_key(|mark| mark.sample.time);
+            marks.dedup();
+            let last_row = rows.get(max_rows as usize - 1).map(|(at, _)| at.0);
+            let last_mark = marks.get(MAX_MARKS - 1).map(|mark| mark.sample.time);
+            *truncated_at = last_row.into_iter().chain(last_mark).min();
         }
         Ok(found)
     }

@@ -7,10 +7,8 @@ use crate::agent_cache::{CachedModule, CachedSeries, SERIES_TTL_S};
 use crate::batch::BatchBuilder;
 use elpis_availability::recording::{LateSample, extend_late_status};
 use elpis_monitor::{
-    AcceptedSample, Agent, AgentId, Context, DataGap, ModuleId, Outcome, Reading, RecentSeries, Value,
-    effective_interval, reevaluate_counter,
+    AcceptedSample, Agent, AgentId, Context, ModuleId, Outcome, Reading, RecentSeries, StoredSeries, Value,
 };
-use elpis_store::StoredRows;
 use std::collections::{HashMap, HashSet};
 
 impl Lane {
@@ -19,7 +17,7 @@ impl Lane {
     pub(super) fn series_to_load(&self, resolved: &ResolvedReport) -> [Vec<(ModuleId, i64)>; 2] {
         let mut needed: [Vec<(ModuleId, i64)>; 2] = Default::default();
         let Some(cached) = self.cache.get(resolved.agent) else { return needed };
-        let mut listed = HashSet::new();
+        let (mut oldest, mut listed) = (HashMap::new(), HashSet::new());
         for (module, reading) in &resolved.values {
             let Some(cached) = cached.module_index(*module).and_then(|index| cached.modules.get(index))
             else {
@@ -32,15 +30,13 @@ impl Lane {
                 .late_series
                 .as_ref()
                 .is_some_and(|cached| cached.series.covers(reading.time));
-            if !is_late || is_covered || !cached.settings.history_data || self.settings.lifo {
+            if !is_late || !cached.settings.history_data || self.settings.lifo {
                 continue;
             }
-            // Load from the start of the data gap: the agent's other buffered samples cannot be older than
-            // that.
-            let start = cached.report_state.gap.as_ref().map_or(reading.time, |gap| gap.before.time);
             // Values are sorted by time, so a module's first value is its oldest.
-            if listed.insert(*module) {
-                needed[usize::from(cached.settings.is_text())].push((*module, start.min(reading.time)));
+            let since = *oldest.entry(*module).or_insert(reading.time);
+            if !is_covered && listed.insert(*module) {
+                needed[usize::from(cached.settings.is_text())].push((*module, since));
             }
         }
         needed
@@ -51,19 +47,20 @@ impl Lane {
         &mut self,
         agent: AgentId,
         needed: Vec<(ModuleId, i64)>,
-        stored: &HashMap<ModuleId, StoredRows>,
+        mut stored: HashMap<ModuleId, StoredSeries>,
     ) {
         let now = self.server.link.cluster_now_ms().div_euclid(1000);
         let Some(agent) = self.cache.get_mut(agent) else { return };
         for (module, since) in needed {
             let Some(index) = agent.module_index(module) else { continue };
-            let (Some(cached), Some((rows, is_complete))) =
-                (agent.modules.get_mut(index), stored.get(&module))
+            let (Some(cached), Some(mut stored)) = (agent.modules.get_mut(index), stored.remove(&module))
             else {
                 continue;
             };
-            let gap = cached.report_state.gap.as_deref().copied();
-            let series = RecentSeries::new(&cached.state, gap, since, rows.iter().cloned(), *is_complete);
+            if stored.marks.is_empty() {
+                stored.marks = cached.report_state.gaps.last_gap().to_vec();
+            }
+            let series = RecentSeries::new(&cached.state, since, stored);
             cached.report_state.late_series =
                 Some(Box::new(CachedSeries { series, last_merged: now, last_status: None }));
         }
@@ -79,53 +76,93 @@ pub(super) fn merge_late_sample(
     batch: &mut BatchBuilder,
 ) -> Option<String> {
     let module = cached.to_module();
-    let Some(late) = cached.report_state.late_series.as_mut() else {
-        return Some(
-            "it is older than the latest value, and the stored history for its time could not be read"
-                .to_owned(),
-        );
+    let Some(late) = cached.report_state.late_series.as_mut().filter(|late| late.series.covers(reading.time))
+    else {
+        return store_unmerged(agent, cached, reading, batch).err();
     };
     late.last_merged = ctx.now;
     let joined = match late.series.insert_late(&module, &reading.raw, reading.time) {
         Ok(joined) => joined,
         Err(why) => return Some(why),
     };
-    let counter_value = joined.rows.iter().find_map(|((time, _), value)| match value {
-        Some(Value::Number(number)) if *time == reading.time => Some(*number),
+    let counter_value = match joined.value {
+        Some(Value::Number(number)) => Some(number),
         _ => None,
-    });
-    let sample = LateSample { reading, counter_value, gap: cached.report_state.gap.as_deref().copied() };
+    };
+    let sample = LateSample { reading, counter_value, gap: joined.gap };
     if let Some(evaluated) = sample.evaluate(agent, &module, &cached.state, ctx) {
         let row = extend_late_status(late.last_status.as_ref(), evaluated);
         let (valid, status) = late.last_status.insert(row);
         batch.status_history.add_late_status(cached.id, valid, *status);
     }
-    if module.history_data && matches!(joined.value, Some(Value::Number(_))) {
-        batch.sample_counts.count(counter_value.is_some());
+    if module.history_data && counter_value.is_some() {
+        batch
+            .sample_counts
+            .count(joined.rows.iter().any(|(at, value)| at.0 == reading.time && value.is_some()));
+    }
+    if let Some(outcome) = joined.correct_state(agent, &module, &cached.state, ctx) {
+        cached.state = batch.add_correction(agent, &module, outcome);
     }
     batch.add_late_rows(cached.id, joined.rows);
+    batch.add_marks(cached.id, joined.marks);
     batch.add_sample(cached.id, joined.value.map(|value| (reading.time, value)));
-    cached.state.last_try = joined.last_stored.unwrap_or(cached.state.last_try);
-    if let Some(number) = joined.newest {
-        let outcome = reevaluate_counter(agent, &module, &cached.state, number, ctx);
-        cached.state = batch.add_outcome(agent, &module, outcome);
-    }
     None
 }
 
-/// Records the end of a data gap, which late samples may fill later, and keeps a cached series up to date.
-pub(super) fn track_sample(agent: &Agent, cached: &mut CachedModule, outcome: &Outcome, now: i64) {
-    let (before, after) = (AcceptedSample::newest(&cached.state), AcceptedSample::newest(&outcome.state));
-    let interval_s = i64::from(effective_interval(agent, &cached.settings));
-    if before.time > 0 && after.time - before.time > interval_s * 3 / 2 {
-        cached.report_state.gap = Some(Box::new(DataGap { before, after }));
+/// Stores a late sample whose neighbours have not been read, even if its row may be redundant.
+fn store_unmerged(
+    agent: &Agent,
+    cached: &mut CachedModule,
+    reading: &Reading,
+    batch: &mut BatchBuilder,
+) -> Result<(), String> {
+    let module = cached.to_module();
+    let value = RecentSeries::default().insert_late(&module, &reading.raw, reading.time)?.value;
+    let value = value.ok_or("it is older than the latest reading, and the reading before it is not known")?;
+    let sample = Some((reading.time, value));
+    let row = sample.clone().filter(|_| module.history_data);
+    if row.is_some() {
+        batch.mark_maybe_occupied(module.id, reading.time);
     }
+    let is_last_row = row.is_some() && reading.time >= cached.state.last_try;
+    let mut state = batch.add_outcome(
+        agent,
+        &module,
+        Outcome { state: cached.state.clone(), sample, row, ..Outcome::default() },
+    );
+    if is_last_row {
+        // The newest sample was unchanged, and now needs a row to end the late value.
+        let number = state.data.parse().ok().filter(|_| !module.is_text());
+        let row =
+            Some((state.timestamp, number.map_or_else(|| Value::Text(state.data.clone()), Value::Number)));
+        state.last_try = state.timestamp;
+        cached.state = batch.add_outcome(
+            agent,
+            &module,
+            Outcome { state, row, state_row_changed: true, ..Outcome::default() },
+        );
+    }
+    Ok(())
+}
+
+/// Marks the samples around a gap, which late samples may fill later, and keeps a cached series up to date.
+pub(super) fn track_sample(
+    agent: &Agent,
+    cached: &mut CachedModule,
+    outcome: &Outcome,
+    now: i64,
+    batch: &mut BatchBuilder,
+) {
+    let marks = cached.report_state.gaps.track(agent, &cached.settings, &cached.state, outcome);
     if let Some(late) = &mut cached.report_state.late_series {
-        if late.last_merged + SERIES_TTL_S < now {
+        let is_newer =
+            AcceptedSample::newest(&outcome.state).time > AcceptedSample::newest(&cached.state).time;
+        // Only the database knows the ordinal of a further row in the same second.
+        if late.last_merged + SERIES_TTL_S < now || (!is_newer && outcome.row.is_some()) {
             cached.report_state.late_series = None;
-        } else if after.time > before.time {
-            let value = outcome.row.as_ref().map(|(_, value)| value);
-            late.series.append(&outcome.state, value, cached.settings.is_text());
+        } else if is_newer {
+            late.series.append(outcome, &marks);
         }
     }
+    batch.add_marks(cached.id, marks);
 }

@@ -8,9 +8,9 @@ use super::lane::Lane;
 use super::limits::admit_agents;
 use crate::context::ServerContext;
 use crate::session::run_in_session;
-use elpis_monitor::{Agent, AgentId, ModuleId};
+use elpis_monitor::{Agent, AgentId, ModuleId, StoredSeries};
 use elpis_store::admission::AdmissionFacts;
-use elpis_store::{CommitError, CreateRequest, StoreError, StoredRows, Writer};
+use elpis_store::{CommitError, CreateRequest, StoreError, Writer};
 use elpis_tentacle::spool::Entry;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) enum LookupResult {
     /// An agent, and the agent that has the parent name from its report, if any.
     Parent(AgentId, Option<AgentId>),
     /// An agent, the requested modules with their start times, and their stored samples.
-    StoredSeries(AgentId, Vec<(ModuleId, i64)>, HashMap<ModuleId, StoredRows>),
+    StoredSeries(AgentId, Vec<(ModuleId, i64)>, HashMap<ModuleId, StoredSeries>),
     /// A report was forwarded to the shard that it belongs to. `false` if forwarding failed.
     Forwarded(Entry, bool),
 }
@@ -162,7 +162,7 @@ async fn load_series(
     server: &ServerContext,
     modules: &[(ModuleId, i64)],
     text: bool,
-) -> HashMap<ModuleId, StoredRows> {
+) -> HashMap<ModuleId, StoredSeries> {
     let mut timeouts = 0;
     loop {
         match server.store.stored_since(modules, text).await {
@@ -170,7 +170,7 @@ async fn load_series(
                 server.health.succeeded("late samples");
                 return stored;
             }
-            // There is too much to read. Give up, so that the late samples are rejected and other reports can
+            // There is too much to read. Give up, so that the late samples are stored unmerged and other reports can
             // proceed.
             Err(StoreError::Timeout { .. }) if timeouts == 2 => {
                 server.health.succeeded("late samples");

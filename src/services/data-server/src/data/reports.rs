@@ -535,7 +535,7 @@ impl Lane {
             LookupResult::Released(reports) => self.handle_released(reports),
             LookupResult::Parent(agent, parent) => self.reports.parent_lookup = Some((agent, parent)),
             LookupResult::StoredSeries(agent, needed, stored) => {
-                self.cache_series(agent, needed, &stored);
+                self.cache_series(agent, needed, stored);
                 if let Some(late) = self.reports.late.front_mut() {
                     late.series_state = SeriesState::Loaded;
                 }
@@ -688,6 +688,7 @@ impl Lane {
                 }
             }
             if outcome.late {
+                agent.last_samples.record(module, &cached.state);
                 // A late reading of a counter can correct the current value.
                 if cached.state.data != outcome.state.data {
                     self.alerts.on_state_change(agent, index, Cause::Recheck, (&ctx, now_ms), batch);
@@ -703,7 +704,7 @@ impl Lane {
             if outcome.state.utimestamp == now {
                 cached.report_state.lag_s = crate::lag::clamp_lag(now - received);
             }
-            late_samples::track_sample(&agent.agent, cached, &outcome, now);
+            late_samples::track_sample(&agent.agent, cached, &outcome, now, batch);
             self.alerts.apply_outcome(agent, (index, module), outcome, (&ctx, now_ms), batch);
         }
         if rejected > 0 {

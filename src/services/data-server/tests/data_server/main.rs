@@ -13,6 +13,7 @@ mod expensive_reports;
 mod fake_node;
 mod fake_snmp_agent;
 mod ingest;
+mod late_samples;
 mod minimal_source;
 mod network;
 mod outage;

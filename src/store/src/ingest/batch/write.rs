@@ -166,6 +166,7 @@ impl<'a> Prepared<'a> {
             )
             .await?;
         crate::ingest::late_samples::delete_redundant(c, &self.b.redundant_samples).await?;
+        Box::pin(crate::ingest::sample_marks::write(c, &self.b.sample_marks, now)).await?;
         BASES
             .run(c, &self.bases, fixed_size, |q, (module, value, time)| {
                 q.add(module.0);
