@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -44,6 +44,42 @@ fn enrolled_agent_reports_fails_over_and_is_configured_remotely() {
 
     let deletion = dev.run(&["agent", "collection", "delete", "tools", "answer.sh", "--yes"]);
     assert!(deletion.contains("deleting file tools/answer.sh, used by "), "{deletion}");
+}
+
+#[test]
+fn agent_survives_key_rotations_while_offline_and_while_running() {
+    let dev = DevCluster::up(&["--nodes", "1"]);
+    let token = dev.json(&["agent", "token", "create", "--server", &dev.env("ELPIS_CONSOLE_1")]);
+    let mut agent = Agent::enroll(&dev, &token);
+    wait_for_value(&dev, "Local", 1.0);
+    for (round, is_offline) in [(2.0, true), (3.0, false)] {
+        agent.stop();
+        dev.run(&["agent", "key", "rotate"]);
+        let (success, output) = dev.try_run(&["agent", "key", "activate"]);
+        assert!(!success && output.contains("locked out"), "{output}");
+        let status = ["agent", "key", "status"];
+        assert!(dev.run(&status).contains(NAME));
+        agent.child = spawn_agent(&agent.dir);
+        dev.wait_for_json("the agent confirms the keys", TIMEOUT, &status, |keys| keys["unconfirmed"] == 0);
+        if is_offline {
+            agent.stop();
+        }
+        let keys = dev.json(&status);
+        let (old, new) = (keys["pin"].as_str().unwrap(), keys["next_pin"].as_str().unwrap());
+        dev.run(&["agent", "key", "activate"]);
+        dev.wait_until("the node presents the new key", TIMEOUT, || {
+            run(&mut agent_command(&agent.dir, "check")).1.contains(&format!("verified: server_pin {new}"))
+        });
+        if is_offline {
+            agent.child = spawn_agent(&agent.dir);
+            dev.wait_until("the agent forgets the old key", TIMEOUT, || {
+                let saved = dev.read("agent/state/check-in.json");
+                saved.contains(new) && !saved.contains(old)
+            });
+        }
+        set_configuration(&dev, &exec_module("Remote", &format!("echo {round}")));
+        wait_for_value(&dev, "Remote", round);
+    }
 }
 
 /// Runs the command without its final `sudo sh`, which would install the agent on this machine.
@@ -132,12 +168,7 @@ impl Agent {
         write("local.conf", &format!("interval 2\n{module}"));
         write("value", "1\n");
         write("token", field("token"));
-        let command = |subcommand: &str| {
-            let mut command = Command::new(program().with_file_name("elpis-agent"));
-            command.arg(subcommand).arg("--config").arg(dir.join("local.conf"));
-            command.arg("--state-dir").arg(dir.join("state")).stdin(Stdio::null());
-            command
-        };
+        let command = |subcommand| agent_command(&dir, subcommand);
         let options = ["--server", field("server"), "--pin", field("pin"), "--name", NAME, "--token-file"];
         // A node that has just started may not accept writes yet. Enrolling again is harmless.
         dev.wait_until("the agent is enrolled", TIMEOUT, || {
@@ -146,15 +177,30 @@ impl Agent {
             success
         });
         dev.wait_until("every node accepts the agent's key", TIMEOUT, || run(&mut command("check")).0);
-        let child = command("run").stderr(File::create(dir.join("log")).unwrap()).spawn().unwrap();
-        Agent { dir, child }
+        Agent { child: spawn_agent(&dir), dir }
     }
+
+    fn stop(&mut self) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+    }
+}
+
+fn agent_command(dir: &Path, subcommand: &str) -> Command {
+    let mut command = Command::new(program().with_file_name("elpis-agent"));
+    command.arg(subcommand).arg("--config").arg(dir.join("local.conf"));
+    command.arg("--state-dir").arg(dir.join("state")).stdin(Stdio::null());
+    command
+}
+
+fn spawn_agent(dir: &Path) -> Child {
+    let log = File::options().create(true).append(true).open(dir.join("log")).unwrap();
+    agent_command(dir, "run").stderr(log).spawn().unwrap()
 }
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.stop();
         // The test runner shows this only if the test fails.
         eprintln!("{}", fs::read_to_string(self.dir.join("log")).unwrap_or_default());
     }

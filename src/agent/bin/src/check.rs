@@ -291,7 +291,7 @@ fn check_connection(list: &mut Checklist, server: &TcpServer) -> Result<Connecti
 }
 
 fn check_https(list: &mut Checklist, server: &TcpServer, key: &SigningKey) -> Result<(), ServerError> {
-    let registration = Client::new(check_connection(list, server)?, server, key).check_in()?;
+    let registration = Client::new(check_connection(list, server)?, server, key).check_in(None)?;
     list.item("ok", "the cluster accepts this agent's key");
     report_clock(list, Timestamp::now().as_millisecond().saturating_sub(registration.time_ms) / 1000);
     Ok(())

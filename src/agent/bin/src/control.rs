@@ -151,7 +151,12 @@ impl Control {
     /// Checks in if that is due, and polls. Returns whether the registration or the configuration has changed.
     pub(crate) fn synchronize(&self) -> bool {
         let is_due = self.lock().next_check_in.is_none_or(|due| due <= Instant::now());
-        let is_renewed = is_due && self.check_in();
+        let saved_pin = self.enrolled.saved_pin();
+        let mut is_renewed = is_due && self.check_in();
+        if self.enrolled.saved_pin() != saved_pin {
+            // A key rotation waits for this confirmation.
+            is_renewed |= self.check_in();
+        }
         self.poll() || is_renewed
     }
 
@@ -185,7 +190,7 @@ impl Control {
     }
 
     fn check_in(&self) -> bool {
-        let result = self.call_console(|client| client.check_in());
+        let result = self.call_console(|client| client.check_in(self.enrolled.saved_pin()));
         let mut state = self.lock();
         let had_failed = std::mem::replace(&mut state.has_check_in_failed, result.is_err());
         state.next_check_in =

@@ -4,7 +4,7 @@ use crate::config_file::{self, ConfigFile};
 use crate::delivery::connection::TcpServer;
 use crate::delivery::https::{self, Client, StatusError};
 use crate::delivery::tls::TlsSettings;
-use crate::enrollment::{EnrollmentFile, Keys, parse_server};
+use crate::enrollment::{Enrolled, EnrollmentFile, Keys, parse_server};
 use crate::{Paths, files, identity, log, process, state_file};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
@@ -68,10 +68,14 @@ fn confirm_existing(
     name: &str,
     dir: &Path,
 ) -> Result<Option<(Keys, Enrollment)>> {
-    let existing = EnrollmentFile::read(dir)?
-        .filter(|file| file.pin == pin && file.registration.name.eq_ignore_ascii_case(name));
+    // A damaged enrollment is replaced.
+    let pins = Enrolled::load(dir).ok().flatten().map(|enrolled| enrolled.pins()).unwrap_or_default();
+    let is_same_cluster = pins.iter().any(|trusted| trusted.to_string() == pin);
+    let existing = EnrollmentFile::read(dir)?.filter(|file| {
+        (is_same_cluster || file.pin == pin) && file.registration.name.eq_ignore_ascii_case(name)
+    });
     let Some(EnrollmentFile { keys, .. }) = existing else { return Ok(None) };
-    match Client::connect(server, &keys.decode()?.0)?.check_in() {
+    match Client::connect(server, &keys.decode()?.0)?.check_in(None) {
         Ok(registration) => Ok(Some((keys, registration))),
         Err(error) if https::status_of(&error) == Some(401) => Ok(None),
         Err(error) => Err(error),
@@ -114,7 +118,7 @@ pub(crate) fn enroll(options: &Options, paths: &Paths) -> Result<ExitCode> {
     process::create_state_dir_for(dir, config.runtime.user.as_deref().or(service_user))?;
     let name = options.name.clone().map_or_else(|| identity::name(&config.identity, dir, true), Ok)?;
     let ((host, port), pin) = (options.server.clone(), options.pin.to_string());
-    let tls = Some(Arc::new(TlsSettings::cluster(options.pin)?));
+    let tls = Some(Arc::new(TlsSettings::cluster(&[options.pin])?));
     let server = TcpServer { host, port, tls, password: None, timeout: config.delivery.primary.timeout };
     let failed = || format!("cannot enroll {name} at {server}");
     let (result, (keys, registration)) =

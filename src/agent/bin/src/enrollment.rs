@@ -12,6 +12,7 @@ use elpis_agent_system::host;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Only `enroll` writes this file. The systemd unit tests whether it exists.
@@ -79,7 +80,10 @@ struct CheckIn {
 pub(crate) struct Enrolled {
     pub(crate) key: Arc<SigningKey>,
     pub(crate) decryption_key: DecryptionKey,
-    pub(crate) pin: Pin,
+    /// The pin that the agent enrolled with.
+    pin: Pin,
+    /// Whether the registration is on disk.
+    is_saved: AtomicBool,
     server: (String, u16),
     host_name: Option<String>,
     registration: Mutex<Enrollment>,
@@ -147,6 +151,7 @@ impl Enrolled {
             decryption_key,
             pin: file.pin.parse().with_context(damaged)?,
             server: parse_server(&file.server).ok().with_context(damaged)?,
+            is_saved: AtomicBool::new(true),
             host_name: file.host_name,
             registration: Mutex::new(renewed.map_or(file.registration, |saved| saved.registration)),
             check_in_file,
@@ -174,17 +179,35 @@ impl Enrolled {
         })
     }
 
+    /// Returns the pins of which a node must present one.
+    pub(crate) fn pins(&self) -> Vec<Pin> {
+        let keys = self.registration().trusted_keys;
+        if keys.is_empty() { vec![self.pin] } else { keys.iter().map(|keys| keys.pin).collect() }
+    }
+
+    /// Returns the cluster's newest pin, if the agent will still trust it after a restart.
+    pub(crate) fn saved_pin(&self) -> Option<Pin> {
+        self.pins().pop().filter(|_| self.is_saved.load(Ordering::Relaxed))
+    }
+
     /// Adopts the result of a check-in, and returns whether it changes anything.
-    pub(crate) fn update(&self, registration: Enrollment) -> bool {
-        if !differs(&self.registration(), &registration) {
+    pub(crate) fn update(&self, mut registration: Enrollment) -> bool {
+        let previous = self.registration();
+        if registration.trusted_keys.is_empty() {
+            registration.trusted_keys.clone_from(&previous.trusted_keys);
+        }
+        // `load` takes the later registration, even if the cluster's clock has been set back.
+        registration.time_ms = registration.time_ms.max(previous.time_ms);
+        let is_changed = differs(&previous, &registration);
+        if !is_changed && self.is_saved.load(Ordering::Relaxed) {
             return false;
         }
         let check_in = CheckIn { key: self.key.public_key(), registration };
-        if let Err(error) = state_file::write(&self.check_in_file, &check_in) {
-            log::warn(format!("{error:#}"));
-        }
+        let saved = state_file::write(&self.check_in_file, &check_in)
+            .inspect_err(|error| log::warn(format!("{error:#}")));
+        self.is_saved.store(saved.is_ok(), Ordering::Relaxed);
         *self.registration.lock().unwrap_or_else(PoisonError::into_inner) = check_in.registration;
-        true
+        is_changed
     }
 
     /// Returns the address that the agent enrolled at, followed by the consoles of all nodes.

@@ -118,7 +118,16 @@ impl RemoteStore {
             return;
         }
         let (registration, text) = (enrolled.registration(), String::from_utf8_lossy(encrypted));
-        let verified = remote_config::decrypt(&text, &enrolled.decryption_key, &registration.authority_key)
+        let decrypt = |key| remote_config::decrypt(&text, &enrolled.decryption_key, key);
+        // The cluster may have switched to its next key since the last check-in.
+        let verified = decrypt(&registration.authority_key)
+            .or_else(|error| {
+                registration
+                    .trusted_keys
+                    .iter()
+                    .find_map(|keys| decrypt(&keys.authority_key).ok())
+                    .ok_or(error)
+            })
             .context("refused a configuration that failed verification")
             .and_then(|config| {
                 validate(&config, &registration.name, state.newest_issued_ms)

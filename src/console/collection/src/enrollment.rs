@@ -5,6 +5,7 @@ mod api;
 mod identity_pages;
 mod install_page;
 mod installer;
+mod key_rotation;
 pub(crate) mod recent_commands;
 mod service;
 mod token_pages;
@@ -12,10 +13,11 @@ mod token_pages;
 pub use identity_pages::identity_line;
 pub(crate) use service::is_overdue;
 
-use elpis_access::Permission::{EnrollAgents, View};
+use elpis_access::Permission::{EnrollAgents, ManageSecurity, View, ViewSystem};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::enrollment::{
-    AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, IdentityQuery, NewEnrollmentToken,
+    ActivateAgentKeysRequest, AgentIdentity, AgentKeyStatus, CreatedEnrollmentToken, EnrollmentToken,
+    IdentityQuery, NewEnrollmentToken,
 };
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
@@ -33,8 +35,11 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/agents/identities", &LIST_IDENTITIES, get(identity_pages::list)),
         page!("/agents/identities/{name}/revoke", &REVOKE_IDENTITY, get(identity_pages::confirm_revocation)),
         page!("/agents/identities/{name}/delete", &DELETE_IDENTITY, get(identity_pages::confirm_deletion)),
+        page!("/settings/agent-keys", &KEY_STATUS, get(key_rotation::show)),
     ],
     forms: &[
+        page!("/settings/agent-keys/rotate", &ROTATE_KEYS, post(key_rotation::rotate_by_form)),
+        page!("/settings/agent-keys/activate", &ACTIVATE_KEYS, post(key_rotation::activate_by_form)),
         page!("/agents/install", &CREATE_TOKEN, post(install_page::submit)),
         page!("/agents/tokens/{id}/revoke", &REVOKE_TOKEN, post(token_pages::revoke)),
         page!("/agents/identities/{name}/revoke", &REVOKE_IDENTITY, post(identity_pages::revoke)),
@@ -44,8 +49,12 @@ pub(super) static FEATURE: Feature = Feature {
             post(delete_by_form(DeleteIdentity, "/agents/identities"))
         ),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 40, "/agents/identities", "Agent identities")
-        .with_summary("enrolled agents and enrollment tokens")],
+    menu: &[
+        MenuEntry::new(Menu::Settings(Topic::Access), 40, "/agents/identities", "Agent identities")
+            .with_summary("enrolled agents and enrollment tokens"),
+        MenuEntry::new(Menu::Settings(Topic::Access), 41, "/settings/agent-keys", "Agent keys")
+            .with_summary("rotate the keys that enrolled agents trust"),
+    ],
     manual: "how-to/install-agent",
     public_routes: agent_api::routes,
     ..Feature::EMPTY
@@ -79,4 +88,14 @@ operations! {
         delete_by_api(DeleteIdentity), name_in_path, "Delete an agent's identity; unsigned reports in its name are accepted again")
         .response::<Deleted>()
         .cli(Cli::message("identity of {name} deleted; the agent and its data remain"));
+    KEY_STATUS = op!("agent key status", GET "/api/v1/enrollment/keys", ViewSystem, key_rotation::status, NO_PARAMS,
+        "Show the keys that enrolled agents trust, and the agents for which a rotation is waiting")
+        .response::<AgentKeyStatus>();
+    ROTATE_KEYS = op!("agent key rotate", POST "/api/v1/enrollment/keys/rotate", ManageSecurity, key_rotation::rotate, NO_PARAMS,
+        "Create the next keys, and announce them to enrolled agents; the current keys stay in use")
+        .response::<Changes>()
+        .cli(Cli::message("rotation started; agents confirm the next keys within an hour. Follow it with `elpis agent key status`"));
+    ACTIVATE_KEYS = op!("agent key activate", POST "/api/v1/enrollment/keys/activate", ManageSecurity, key_rotation::activate,
+        NO_PARAMS, "Switch to the next keys, and delete the current ones")
+        .body::<ActivateAgentKeysRequest>().response::<Changes>();
 }

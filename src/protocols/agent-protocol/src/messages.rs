@@ -5,12 +5,12 @@
 //! invalid. After 429, a 5xx status or a connection error, an agent tries another node or retries later. Status 400 or
 //! 413 for a report means that no node will ever accept it.
 
-use crate::{EncryptionKey, PublicKey};
+use crate::{EncryptionKey, Pin, PublicKey};
 use serde::{Deserialize, Serialize};
 
 /// `POST` [`EnrollRequest`], signed with the key to enroll. Returns [`Enrollment`]. Repeating it is harmless.
 pub const ENROLL_PATH: &str = "/agent/v1/enroll";
-/// `POST` [`AgentInfo`] at startup and every hour. Returns [`Enrollment`], with a renewed certificate when it is due.
+/// `POST` [`CheckInRequest`] at startup and every hour. Returns [`Enrollment`], with a renewed certificate when it is due.
 pub const CHECK_IN_PATH: &str = "/agent/v1/check-in";
 /// `PUT` a signed report to this prefix followed by its file name. Returns 204 once it is in the spool.
 pub const REPORTS_PREFIX: &str = "/agent/v1/reports/";
@@ -34,6 +34,26 @@ pub struct AgentInfo {
     pub version: String,
     /// Operating system and architecture, such as `linux-x86_64`.
     pub platform: String,
+}
+
+/// The body of a check-in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckInRequest {
+    /// The agent's program.
+    #[serde(flatten)]
+    pub info: AgentInfo,
+    /// The pin of the last of the [`Enrollment::trusted_keys`] that the agent has saved; `None` = not stated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trusted_pin: Option<Pin>,
+}
+
+/// One generation of the keys by which an agent recognizes its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterKeys {
+    /// The pin of the certificate that the nodes present.
+    pub pin: Pin,
+    /// The key that signs remote configurations.
+    pub authority_key: PublicKey,
 }
 
 /// A request to register the signing key for an agent name.
@@ -66,6 +86,9 @@ pub struct Enrollment {
     pub certificate_expires: i64,
     /// The key that signs remote configurations.
     pub authority_key: PublicKey,
+    /// The keys to trust from now on: the current ones and, during a rotation, the next. Empty = no change.
+    #[serde(default)]
+    pub trusted_keys: Vec<ClusterKeys>,
     /// The consoles of all nodes, as `HOST:PORT`.
     pub https_servers: Vec<String>,
     /// The Tentacle servers of all nodes, as `HOST:PORT`.

@@ -5,13 +5,15 @@ use crate::keys::decode_array;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
 const PREFIX: &str = "sha256//";
 
 /// The SHA-256 digest of a certificate's public key. Its text form is that of curl's `--pinnedpubkey`: `sha256//BASE64`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct Pin([u8; 32]);
 
 impl Pin {
@@ -35,6 +37,20 @@ impl FromStr for Pin {
     fn from_str(text: &str) -> Result<Pin, ProtocolError> {
         let text = text.trim();
         decode_array(text.strip_prefix(PREFIX).unwrap_or(text), "certificate pin").map(Pin)
+    }
+}
+
+impl TryFrom<String> for Pin {
+    type Error = ProtocolError;
+
+    fn try_from(text: String) -> Result<Pin, ProtocolError> {
+        text.parse()
+    }
+}
+
+impl From<Pin> for String {
+    fn from(pin: Pin) -> String {
+        pin.to_string()
     }
 }
 

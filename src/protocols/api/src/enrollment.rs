@@ -124,3 +124,37 @@ pub struct AgentIdentity {
     /// Whether its last report is at most two of its intervals old.
     pub reporting: bool,
 }
+
+/// The keys by which enrolled agents recognize the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AgentKeyStatus {
+    /// The pin of the certificate that all nodes present to agents.
+    pub pin: String,
+    /// The pin of the next keys; null unless a rotation is in progress.
+    pub next_pin: Option<String>,
+    /// Number of active identities that have not confirmed the next keys.
+    pub unconfirmed: u64,
+    /// The first 100 of them, by name.
+    pub unconfirmed_agents: Vec<UnconfirmedAgent>,
+}
+
+/// An enrolled agent that has not confirmed the cluster's next keys.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UnconfirmedAgent {
+    /// Agent name.
+    pub name: String,
+    /// Version of its program. Version 0.3.0 must be updated.
+    pub version: String,
+    /// When it last checked in over HTTPS.
+    pub last_check_in: i64,
+}
+
+/// A request to switch to the next keys for enrolled agents.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ActivateAgentKeysRequest {
+    /// Switch even if agents have not confirmed the keys. They must then be enrolled again.
+    pub force: bool,
+}

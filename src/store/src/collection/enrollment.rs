@@ -4,13 +4,18 @@ mod authority;
 mod commands;
 mod identities;
 mod identity_list;
+mod rotation;
 mod tokens;
 
 pub use authority::Authority;
-pub(crate) use authority::{lock as lock_authority, read_authority, replace as replace_authority};
+pub(crate) use authority::{
+    CURRENT as CURRENT_AUTHORITY, delete_next as delete_next_authority, lock as lock_authority,
+    read_authority, replace as replace_authority,
+};
 pub use commands::{DeleteIdentity, EnrollAgent, RevokeIdentity};
 pub use identities::Identity;
 pub use identity_list::{IdentityFilter, IdentityRow};
+pub use rotation::{ActivateAgentKeys, KeyRotation, RotateAgentKeys};
 pub use tokens::{CreateToken, RevokeToken, Token, TokenState};
 
 use crate::DbRole::{Console, Data, Worker};
@@ -23,13 +28,13 @@ use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
 
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[
-        ("tagent_authority", &[(Console, "SIU")]),
+        ("tagent_authority", &[(Console, "SIUD")]),
         ("tagent_identity", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
         ("tenrollment_token", &[(Console, "SIUD")]),
     ],
     statements: by_role! {
         Console: authority::STATEMENTS, commands::STATEMENTS, identities::STATEMENTS,
-            identity_list::STATEMENTS, tokens::STATEMENTS;
+            identity_list::STATEMENTS, rotation::STATEMENTS, tokens::STATEMENTS;
     },
     ..Entity::EMPTY
 };
@@ -37,6 +42,7 @@ pub(crate) const ENTITY: Entity = Entity {
 impl ScopedStore {
     scoped_reads! {
         Store, |store| store;
+        agent_key_rotation() -> Result<KeyRotation, StoreError>;
         enrollment_tokens() -> Result<Vec<Token>, StoreError>;
         identity(name: &str) -> Result<Option<Identity>, StoreError>;
         identity_list(filter: &IdentityFilter) -> Result<(Vec<IdentityRow>, u64), StoreError>;

@@ -110,12 +110,19 @@ impl Command for DiscardUnreadable {
             .map(|(kind, count)| (kind.to_owned(), format!("{count} unreadable"), "discarded".to_owned()))
             .collect();
 
-        if !find_unreadable(c, &ENDPOINT_BUNDLE, &keys).await?.is_empty()
-            || !find_unreadable(c, &SIGNING_KEY, &keys).await?.is_empty()
-        {
+        let mut authorities = find_unreadable(c, &ENDPOINT_BUNDLE, &keys).await?;
+        authorities.extend(find_unreadable(c, &SIGNING_KEY, &keys).await?);
+        if authorities.iter().any(|place| place.row == enrollment::CURRENT_AUTHORITY.to_string()) {
             enrollment::replace_authority(c, &self.new_authority).await?;
             agent_config::publish_for_enrolled_agents(c, now).await?;
             changes.push(("enrollment keys".to_owned(), "unreadable".to_owned(), "replaced".to_owned()));
+        } else if !authorities.is_empty() {
+            enrollment::delete_next_authority(c).await?;
+            changes.push((
+                "next enrollment keys".to_owned(),
+                "unreadable".to_owned(),
+                "discarded".to_owned(),
+            ));
         }
         Ok(crate::admin::secrets::commands::applied((), changes))
     }

@@ -76,8 +76,8 @@ impl Endpoint {
     fn all_https(server: &Server, home: &Path, enrolled: &Enrolled) -> Result<Vec<Endpoint>> {
         // The enrolled addresses are always verified by the cluster's pin.
         let (hosts, tls) = match server.has_default_hosts {
-            true => (enrolled.https_servers(), TlsSettings::cluster(enrolled.pin)?),
-            false => (server.hosts.clone(), TlsSettings::load(server, home, Some(enrolled.pin), None)?),
+            true => (enrolled.https_servers(), TlsSettings::cluster(&enrolled.pins())?),
+            false => (server.hosts.clone(), TlsSettings::load(server, home, &enrolled.pins(), None)?),
         };
         let tls = Some(Arc::new(tls));
         let endpoint = |(host, port)| {
@@ -99,9 +99,13 @@ impl Endpoint {
             server.ca_file.is_some() || server.client_cert.is_some() || !server.pins.is_empty();
         // A certificate setting never goes unused, even beside the `server_ssl 0` of a stock configuration.
         let uses_tls = |host: &str| has_certificates || server.tls.unwrap_or(!is_loopback(host));
-        let other_tls = Arc::new(TlsSettings::load(server, home, None, enrolled)?);
-        let node_tls =
-            Arc::new(TlsSettings::load(server, home, enrolled.map(|enrolled| enrolled.pin), enrolled)?);
+        let other_tls = Arc::new(TlsSettings::load(server, home, &[], enrolled)?);
+        let node_tls = Arc::new(TlsSettings::load(
+            server,
+            home,
+            &enrolled.map(Enrolled::pins).unwrap_or_default(),
+            enrolled,
+        )?);
         let endpoint = |(host, port): (String, u16)| {
             let is_node = enrolled.is_some_and(|enrolled| enrolled.is_tentacle_server(&host, port));
             let tls = uses_tls(&host).then(|| Arc::clone(if is_node { &node_tls } else { &other_tls }));

@@ -4,10 +4,10 @@ use super::connection::{Connection, TcpServer};
 use super::endpoint::SendOutcome;
 use anyhow::{Context, Result, bail, ensure};
 use elpis_agent_protocol::messages::{
-    AgentInfo, CHECK_IN_PATH, Enrollment, ErrorResponse, FILES_PREFIX, REPORTS_PREFIX,
+    AgentInfo, CHECK_IN_PATH, CheckInRequest, Enrollment, ErrorResponse, FILES_PREFIX, REPORTS_PREFIX,
 };
 use elpis_agent_protocol::remote_config::MAX_ENCRYPTED_BYTES;
-use elpis_agent_protocol::{SigningKey, request};
+use elpis_agent_protocol::{Pin, SigningKey, request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::env::consts::{ARCH, OS};
@@ -159,8 +159,8 @@ impl<'a> Client<'a> {
         serde_json::from_slice(&body).context("cannot understand the response; update the agent")
     }
 
-    pub(crate) fn check_in(&mut self) -> Result<Enrollment> {
-        self.post(CHECK_IN_PATH, &agent_info())
+    pub(crate) fn check_in(&mut self, trusted_pin: Option<Pin>) -> Result<Enrollment> {
+        self.post(CHECK_IN_PATH, &CheckInRequest { info: agent_info(), trusted_pin })
     }
 
     /// Downloads a collection's file.

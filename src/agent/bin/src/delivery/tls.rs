@@ -120,21 +120,20 @@ fn builder(
 }
 
 impl TlsSettings {
-    /// Reads the certificates and the key that a server's settings name. Where they name none, `cluster_pin` verifies
+    /// Reads the certificates and the key that a server's settings name. Where they name none, `cluster_pins` verify
     /// the server, and `client` provides the client certificate.
     pub(super) fn load(
         server: &Server,
         home: &Path,
-        cluster_pin: Option<Pin>,
+        cluster_pins: &[Pin],
         client: Option<&Enrolled>,
     ) -> Result<TlsSettings> {
-        let cluster_pin = cluster_pin.filter(|_| server.ca_file.is_none() && server.pins.is_empty());
-        let is_cluster = cluster_pin.is_some();
+        let is_cluster = !cluster_pins.is_empty() && server.ca_file.is_none() && server.pins.is_empty();
         let pins = server
             .pins
             .iter()
             .map(|pin| parse_pin(pin))
-            .chain(cluster_pin.map(Ok))
+            .chain(cluster_pins.iter().filter(|_| is_cluster).copied().map(Ok))
             .collect::<Result<Vec<_>>>()?;
         let load_authorities = |file: &String| -> Result<_> {
             let mut roots = RootCertStore::empty();
@@ -175,9 +174,9 @@ impl TlsSettings {
         Ok(TlsSettings { config: Arc::new(config), verifies_server, is_cluster })
     }
 
-    /// Returns settings that accept only the cluster with this pin.
-    pub(crate) fn cluster(pin: Pin) -> Result<TlsSettings> {
-        TlsSettings::load(&Server::default(), Path::new(""), Some(pin), None)
+    /// Returns settings that accept only the cluster with these pins.
+    pub(crate) fn cluster(pins: &[Pin]) -> Result<TlsSettings> {
+        TlsSettings::load(&Server::default(), Path::new(""), pins, None)
     }
 
     /// Returns settings that accept any server, for requests that carry and return nothing confidential.

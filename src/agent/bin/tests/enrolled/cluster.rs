@@ -140,6 +140,7 @@ impl Cluster {
             name,
             certificate: openssl(&self.dir, arguments),
             certificate_expires: 0,
+            trusted_keys: Vec::new(),
             authority_key: self.authority.public_key(),
             https_servers: Vec::new(),
             tentacle_servers: Vec::new(),

@@ -5,18 +5,18 @@ use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use elpis_agent_protocol::messages::{
-    AgentInfo, CHECK_IN_PATH, ENROLL_PATH, EnrollRequest, Enrollment, REPORTS_PREFIX,
+    CHECK_IN_PATH, CheckInRequest, ClusterKeys, ENROLL_PATH, EnrollRequest, Enrollment, REPORTS_PREFIX,
 };
 use elpis_agent_protocol::report;
 use elpis_console_core::app::App;
-use elpis_console_core::auth::enrollment::{self, agent_authority};
+use elpis_console_core::auth::enrollment::{self, agent_authorities};
 use elpis_console_core::auth::{EnrolledAgent, MAX_MESSAGE_BYTES, SignedRequest, agent_authority};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::http::routing::{get, post, put};
 use elpis_node_api::Role;
 use elpis_store::Secret;
-use elpis_store::enrollment::{EnrollAgent, Identity};
+use elpis_store::enrollment::{Authority, EnrollAgent, Identity};
 use elpis_tentacle::server::{Replication, intake_socket_path, store_in_spool};
 use elpis_tentacle::sync::{FetchedFile, StoreOutcome};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -57,15 +57,26 @@ fn servers(app: &App) -> (Vec<String>, Vec<String>) {
     (consoles.map(|(_, address)| address.clone()).collect(), tentacle.collect())
 }
 
+fn public_keys(authority: &Authority) -> Result<ClusterKeys, ApiError> {
+    let damaged =
+        |error| ApiError::internal(format!("the cluster's keys for enrolled agents are damaged: {error}"));
+    Ok(ClusterKeys {
+        pin: authority.pin.parse().map_err(damaged)?,
+        authority_key: authority.signing_key.public_key(),
+    })
+}
+
 async fn enrollment_of(app: &App, identity: &Identity) -> Result<Enrollment, ApiError> {
-    let authority = agent_authority(app).await?;
+    let (authority, next) = agent_authorities(app).await?;
     let validity = agent_authority::validity(identity.enrolled_at, app.now());
     let (https_servers, tentacle_servers) = servers(app);
     Ok(Enrollment {
         name: identity.name.clone(),
-        certificate: agent_authority::issue(&authority, identity, &validity)?,
+        // The certificate must stay valid when the current keys are deleted.
+        certificate: agent_authority::issue(next.as_ref().unwrap_or(&authority), identity, &validity)?,
         certificate_expires: validity.end,
         authority_key: authority.signing_key.public_key(),
+        trusted_keys: std::iter::once(&authority).chain(&next).map(public_keys).collect::<Result<_, _>>()?,
         https_servers,
         tentacle_servers,
         time_ms: app.now_ms(),
@@ -83,14 +94,13 @@ async fn enroll(State(app): State<Arc<App>>, request: Request) -> ApiResult {
 }
 
 async fn check_in(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
-    let info: &AgentInfo = &agent.request.json()?;
+    let request: &CheckInRequest = &agent.request.json()?;
     let enrollment = enrollment_of(&app, &agent.identity).await?;
     let (key, expires, now) = (&agent.identity.public_key, enrollment.certificate_expires, app.now());
     agent
-        .write(
-            &app,
-            |store, writer| async move { store.record_check_in(&writer, key, info, expires, now).await },
-        )
+        .write(&app, |store, writer| async move {
+            store.record_check_in(&writer, key, request, expires, now).await
+        })
         .await?;
     Ok(json_response(&enrollment))
 }

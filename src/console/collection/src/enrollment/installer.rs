@@ -9,7 +9,7 @@ use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_agent_protocol::SERVER_NAME;
 use elpis_console_core::app::App;
-use elpis_console_core::auth::enrollment::{agent_authority, find_token, unusable_token};
+use elpis_console_core::auth::enrollment::{agent_authorities, find_token, unusable_token};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::serve::Peer;
 use elpis_console_core::ui::url_encode;
@@ -80,7 +80,7 @@ async fn render_script(app: &App, secret: &str, server: &str, peer: Peer) -> Res
     if state != TokenState::Active {
         return Err(unusable_token(Some(state)));
     }
-    let (pin, available) = (agent_authority(app).await?.pin, packages(app).await.0);
+    let (pin, available) = (agent_authorities(app).await?.0.pin, packages(app).await.0);
     // The values are safe in shell quotes: the secret is one that this cluster generated, and the address is validated.
     Ok(include_str!("install.sh")
         .replace("@SERVER@", &parse_server(server)?)

@@ -66,11 +66,11 @@ pub async fn enroll(app: &App, request: &SignedRequest, command: &EnrollAgent) -
     })
 }
 
-/// Returns the cluster's keys for enrolled agents.
-pub async fn agent_authority(app: &App) -> Result<Authority, ApiError> {
-    let authority = app.db.store()?.agent_authority().await?;
-    authority
-        .ok_or_else(|| ApiError::unavailable("this cluster has no enrollment keys; create a token first"))
+/// Returns the cluster's current keys for enrolled agents and, during a rotation, the next ones.
+pub async fn agent_authorities(app: &App) -> Result<(Authority, Option<Authority>), ApiError> {
+    let mut all = app.db.store()?.agent_authorities().await?.into_iter();
+    let missing = || ApiError::unavailable("this cluster has no enrollment keys; create a token first");
+    Ok((all.next().ok_or_else(missing)?, all.next()))
 }
 
 /// Makes this node's console and Tentacle server present the cluster's certificate to enrolled agents.

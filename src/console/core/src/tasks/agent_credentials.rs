@@ -41,8 +41,8 @@ async fn read(store: &Store) -> Result<Credentials, StoreError> {
     // Enrolled agents present a certificate from the cluster's own authority. Adding it to an empty setting
     // would require a certificate from every agent.
     if !authorities.is_empty() {
-        match store.agent_authority().await {
-            Ok(own) => authorities.extend(own.map(|own| format!("\n{}", own.ca_certificate))),
+        match store.agent_authorities().await {
+            Ok(own) => authorities.extend(own.iter().map(|own| format!("\n{}", own.ca_certificate))),
             Err(StoreError::Conflict(reason)) => error = Some(reason),
             Err(error) => return Err(error),
         }

@@ -28,6 +28,7 @@ const PAGES: &[&str] = &[
     "/agents/install",
     "/agents/tokens",
     "/agents/tokens/1",
+    "/settings/agent-keys",
     "/agents/identities",
     "/agents/identities/web-1/revoke",
     "/agents/pending",

@@ -2,6 +2,7 @@
 
 use crate::alerts::sign_in_viewer;
 use crate::downtimes::{call, input_value, ok};
+use crate::support::console_process::wait_until;
 use crate::support::node::World;
 use crate::support::web::{Response, WebClient};
 use elpis_agent_protocol::messages::{CHECK_IN_PATH, ENROLL_PATH, Enrollment, REPORTS_PREFIX};
@@ -53,6 +54,19 @@ fn assert_response(response: &Response, status: u16, text: &str) {
     );
 }
 
+/// Returns whether a server with these authorities accepts the agent's certificate.
+fn is_trusted(world: &World, authorities: &str, enrollment: &Enrollment) -> bool {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(
+        CertificateDer::pem_slice_iter(authorities.as_bytes()).map(Result::unwrap),
+    );
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
+    let certificate = CertificateDer::from_pem_slice(enrollment.certificate.as_bytes()).unwrap();
+    let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(world.now().unsigned_abs()));
+    verifier.verify_client_cert(&certificate, &[], now).is_ok()
+}
+
 /// Adds token 1, with the active identity "web-1" and the revoked identity "web-2".
 pub(crate) async fn add_identities(world: &World) {
     let token =
@@ -76,13 +90,8 @@ async fn an_identity_lasts_until_it_is_revoked() {
     let enrollment: Enrollment = serde_json::from_str(&response.text).unwrap();
 
     let ca = world.db.rows("SELECT ca_certificate FROM tagent_authority").await.unwrap().remove(0);
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
+    assert!(is_trusted(&world, &ca, &enrollment));
     let certificate = CertificateDer::from_pem_slice(enrollment.certificate.as_bytes()).unwrap();
-    let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(world.now().unsigned_abs()));
-    verifier.verify_client_cert(&certificate, &[], now).unwrap();
     assert!(certificate.windows(32).any(|bytes| bytes == agent.0.public_key().0));
 
     assert_response(&agent.enroll(&world, &token, "web-1").await, 200, "web-1");
@@ -327,4 +336,51 @@ async fn the_install_command_downloads_the_script_only_from_the_pinned_server() 
     std::fs::create_dir_all(world.dir.path().join("packages")).unwrap();
     std::fs::write(world.dir.path().join("packages/elpis-agent-arm64.rpm"), "a package").unwrap();
     assert_response(&web.get(package).await, 200, "a package");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_rotation_waits_for_every_active_agent() {
+    const PAGE: &str = "/settings/agent-keys";
+    let world = World::start().await;
+    let (token, agent) = (create_token(&world, json!({ "uses": 2 })).await, Agent::new());
+    let parse = |response: Response| serde_json::from_str::<Enrollment>(&response.text).unwrap();
+    let before = parse(agent.enroll(&world, &token, "web-1").await);
+    assert_response(&Agent::new().enroll(&world, &token, "web-2").await, 200, "web-2");
+    ok(&world, "POST", "enrollment/identities/web-2/revoke", Value::Null).await;
+    let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem();
+    ok(&world, "PATCH", "settings", json!({ "agents_ca": other })).await;
+    let file = world.dir.path().join("certificate/agents-ca.pem");
+    let accepts =
+        |enrollment| std::fs::read_to_string(&file).is_ok_and(|pem| is_trusted(&world, &pem, enrollment));
+    let status = async || ok(&world, "GET", "enrollment/keys", Value::Null).await;
+    assert_eq!(call(&world, "POST", "enrollment/keys/activate", json!({})).await.0, 409);
+
+    let mut web = WebClient::signed_in(&world).await;
+    let form = format!("csrf={}", input_value(&web.get(PAGE).await.text, "csrf"));
+    assert_eq!(web.post(&format!("{PAGE}/rotate"), &form).await.status, 303);
+    assert_eq!(call(&world, "POST", "enrollment/keys/rotate", Value::Null).await.0, 409);
+    // An agent that knows nothing of rotations keeps its pin and signing key, and may use either certificate.
+    let during = parse(agent.check_in(&world).await);
+    assert_eq!((during.authority_key, &status().await["pin"]), (before.authority_key, &token["pin"]));
+    wait_until("both authorities", async || accepts(&before) && accepts(&during)).await;
+    assert_response(&web.get(PAGE).await, 200, "web-1");
+    assert_response(&web.post(&format!("{PAGE}/activate"), &form).await, 409, "locked out");
+
+    let [current, next] = during.trusted_keys[..] else { panic!("{during:?}") };
+    for (request, unconfirmed) in [
+        (json!({ "version": "2", "trusted_pin": current.pin }), 1),
+        (json!({ "version": "2", "trusted_pin": next.pin }), 0),
+        (json!({ "version": "2" }), 0),
+        (json!({ "version": "1" }), 1),
+    ] {
+        assert_response(&agent.send(&world, "POST", CHECK_IN_PATH, &request.to_string()).await, 200, "web-1");
+        assert_eq!(status().await["unconfirmed"], unconfirmed, "{request}");
+    }
+
+    assert_eq!(web.post(&format!("{PAGE}/activate"), &format!("{form}&force=yes")).await.status, 303);
+    let after = parse(agent.check_in(&world).await);
+    assert_eq!((after.authority_key, after.trusted_keys), (next.authority_key, vec![next]));
+    wait_until("only the new authority", async || !accepts(&before) && accepts(&during)).await;
+    let audit = world.db.rows("SELECT detail FROM taudit").await.unwrap();
+    assert_eq!(audit.iter().filter(|detail| detail.contains(&next.pin.to_string())).count(), 2, "{audit:?}");
 }

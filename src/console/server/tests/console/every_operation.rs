@@ -96,6 +96,9 @@ DELETE /identity-providers/portal
 PATCH /credentials/lab {"targets": "10.0.0.0/8"}
 POST /enrollment/tokens {"server": "$SERVER", "uses": 2}
 POST /enrollment/tokens/1/revoke
+POST /enrollment/keys/rotate
+GET /enrollment/keys
+POST /enrollment/keys/activate {"force": true}
 POST /enrollment/identities/web-1/revoke
 DELETE /enrollment/identities/web-1
 POST /pending-agents/approve {"names": ["held-1"], "group": "Web"}

@@ -1,4 +1,4 @@
-//! The subcommands of `elpis agent` for enrollment tokens and identities.
+//! The subcommands of `elpis agent` for enrollment tokens, identities and keys.
 
 use super::PageOptions;
 use clap::Subcommand;
@@ -11,6 +11,21 @@ pub(crate) enum EnrollmentCommand {
     /// Manage the identities of enrolled agents
     #[command(subcommand)]
     Identity(IdentityCommand),
+    /// Rotate the keys by which enrolled agents recognize the cluster
+    #[command(subcommand)]
+    Key(KeyCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyCommand {
+    /// Show the keys that enrolled agents trust, and the agents for which a rotation is waiting
+    Status,
+    /// Switch to the next keys, and delete the current ones
+    Activate {
+        /// Switch even if agents have not confirmed the keys. They must then be enrolled again
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,18 +1,21 @@
-//! `elpis agent …`: enrollment tokens and identities.
+//! `elpis agent …`: enrollment tokens, identities and keys.
 
 use super::api::{parse, with_query};
 use super::table::{print_list, print_outcome};
 use super::time::format_utc;
 use crate::cli::GlobalOptions;
-use crate::cli::enrollment::{EnrollmentCommand, IdentityCommand, TokenCommand};
+use crate::cli::enrollment::{EnrollmentCommand, IdentityCommand, KeyCommand, TokenCommand};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
-use elpis_api::enrollment::{CreatedEnrollmentToken, IdentityQuery, NewEnrollmentToken};
+use elpis_api::enrollment::{
+    ActivateAgentKeysRequest, AgentKeyStatus, CreatedEnrollmentToken, IdentityQuery, NewEnrollmentToken,
+};
 use elpis_node_api::Method;
 use serde_json::json;
 
 const TOKENS: &str = "/api/v1/enrollment/tokens";
+const KEYS: &str = "/api/v1/enrollment/keys";
 const IDENTITIES: &str = "/api/v1/enrollment/identities";
 
 pub(super) async fn run(
@@ -22,6 +25,7 @@ pub(super) async fn run(
 ) -> Result<()> {
     match command {
         EnrollmentCommand::Token(command) => token(cluster, scope, command).await,
+        EnrollmentCommand::Key(command) => key(cluster, scope, command).await,
         EnrollmentCommand::Identity(command) => identity(cluster, scope, command).await,
     }
 }
@@ -71,6 +75,43 @@ async fn identity(cluster: &ClusterClient, scope: &GlobalOptions, command: Ident
                 &page.fetch(cluster, &path).await?,
                 &fields,
                 page.empty_message("no enrolled agents"),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn describe_keys(status: &AgentKeyStatus) -> String {
+    let rotation = match (&status.next_pin, status.unconfirmed) {
+        (None, _) => "No rotation is in progress; `elpis agent key rotate` starts one.".to_owned(),
+        (Some(next), 0) => {
+            format!("Next pin:    {next}\nAll agents have confirmed it; run `elpis agent key activate`.")
+        }
+        (Some(next), count) => format!(
+            "Next pin:    {next}\nUnconfirmed: {count} (agents check in every hour; version 0.3.0 must be updated)"
+        ),
+    };
+    format!("Current pin: {}\n{rotation}", status.pin)
+}
+
+async fn key(cluster: &ClusterClient, scope: &GlobalOptions, command: KeyCommand) -> Result<()> {
+    match command {
+        KeyCommand::Status => {
+            let response = cluster.call_api(Method::GET, KEYS, None).await?;
+            let status: AgentKeyStatus = parse(&response)?;
+            print_outcome(scope, &response, &describe_keys(&status));
+            if !scope.json && !status.unconfirmed_agents.is_empty() {
+                print_list(scope, &response["unconfirmed_agents"], &["name", "version", "last_check_in"], "");
+            }
+        }
+        KeyCommand::Activate { force } => {
+            let request = json!(ActivateAgentKeysRequest { force });
+            let response =
+                cluster.call_api(Method::POST, &format!("{KEYS}/activate"), Some(&request)).await?;
+            print_outcome(
+                scope,
+                &response,
+                "the new keys are active; create a backup, and replace saved install commands",
             );
         }
     }

@@ -13,7 +13,7 @@ use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer, boxed,
 };
 use async_trait::async_trait;
-use elpis_agent_protocol::messages::AgentInfo;
+use elpis_agent_protocol::messages::{AgentInfo, CheckInRequest};
 use elpis_agent_protocol::{EncryptionKey, PublicKey};
 use elpis_monitor::GroupId;
 use elpis_monitor::alert::matches_wildcard;
@@ -30,6 +30,8 @@ statements! {
     INSERT = "INSERT INTO tagent_identity (agent_name, public_key, encryption_key, id_group, id_token, enrolled_at, \
         certificate_expires, version, platform, last_check_in) VALUES (?,?,?,?,?,?,?,?,?,?)";
     CHECK_IN = "UPDATE tagent_identity SET certificate_expires=?, version=?, platform=?, last_check_in=? WHERE public_key=?";
+    /// Another version of the program may not know the keys that the previous one confirmed.
+    CONFIRM_PIN = "UPDATE tagent_identity SET trusted_pin=COALESCE(?, IF(version=?, trusted_pin, '')) WHERE public_key=?";
     REVOKE = "UPDATE tagent_identity SET revoked=1 WHERE agent_name=?";
 }
 
@@ -231,11 +233,15 @@ impl Store {
         &self,
         w: &Writer,
         key: &PublicKey,
-        info: &AgentInfo,
+        request: &CheckInRequest,
         certificate_expires: i64,
         now: i64,
     ) -> Result<(), CommitError> {
+        let CheckInRequest { info, trusted_pin } = request;
         Ok(fenced!(self, w, "recording an agent's check-in", |c| {
+            let query =
+                sqlx::query(CONFIRM_PIN).bind(trusted_pin.map(String::from)).bind(info_text(&info.version));
+            or_default_before_migration(query.bind(&key.0[..]).execute(&mut *c).await.map(drop))?;
             let query = sqlx::query(CHECK_IN).bind(certificate_expires).bind(info_text(&info.version));
             query.bind(info_text(&info.platform)).bind(now).bind(&key.0[..]).execute(&mut *c).await?;
             Ok(())
