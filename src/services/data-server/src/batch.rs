@@ -151,7 +151,7 @@ impl BatchBuilder {
         self.derived_only.remove(&(agent, kind));
     }
 
-    /// Records the last samples of an agent's derived modules, without changing the time of its last report.
+    /// Records the last samples of an agent's derived modules or performance data, without changing the time of its last report.
     pub fn record_derived_samples(&mut self, agent: AgentId) {
         if self.contacts.insert((agent, ServerKind::Data), None).is_none() {
             self.derived_only.insert((agent, ServerKind::Data));

@@ -5,6 +5,7 @@ use crate::data::export::Targets;
 use crate::fence::{RaisedFences, writer_name};
 use crate::health::DatabaseHealth;
 use crate::lag::SpoolMetrics;
+use crate::spool_errors::SpoolErrors;
 use crate::{ExitReason, ServerError};
 use elpis_monitor::AgentId;
 use elpis_monitor::alert::CascadeNode;
@@ -39,6 +40,7 @@ pub(crate) struct ServerContext {
     /// The background work whose failure does not prevent storing results.
     pub(crate) tasks: Tasks,
     pub(crate) spool_metrics: SpoolMetrics,
+    pub(crate) spool_errors: SpoolErrors,
     /// Notified when the change feed announces an export target.
     pub(crate) export_target_added: tokio::sync::Notify,
     /// Name of this process's fence row.
@@ -136,6 +138,7 @@ impl ServerContext {
                         health,
                         tasks: Tasks::new(move |errors| progress.set_task_error(errors)),
                         spool_metrics: SpoolMetrics::default(),
+                        spool_errors: SpoolErrors::default(),
                         export_target_added: tokio::sync::Notify::new(),
                         writer_name: name,
                         database_epoch,

@@ -187,6 +187,9 @@ impl Server {
         tokio::task::spawn_local(run_in_session(session.clone(), syncing));
         let recording = clock::record_running_time(context.clone(), writer.clone());
         tokio::task::spawn_local(run_in_session(session.clone(), recording));
+        let server = context.clone();
+        let reporting = async move { server.spool_errors.report(&server.tasks).await };
+        tokio::task::spawn_local(run_in_session(session.clone(), reporting));
         let stopping = CancellationToken::new();
         tokio::task::spawn_local(run_in_session(
             session.clone(),

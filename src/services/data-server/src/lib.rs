@@ -19,6 +19,7 @@ mod loader;
 mod module_copies;
 mod session;
 pub mod shards;
+mod spool_errors;
 mod thread;
 mod unknown_detection;
 

@@ -45,6 +45,7 @@ impl ScopedStore {
         agent_key_rotation() -> Result<KeyRotation, StoreError>;
         enrollment_tokens() -> Result<Vec<Token>, StoreError>;
         identity(name: &str) -> Result<Option<Identity>, StoreError>;
+        last_report_of_identity(name: &str) -> Result<Option<i64>, StoreError>;
         identity_list(filter: &IdentityFilter) -> Result<(Vec<IdentityRow>, u64), StoreError>;
     }
 }

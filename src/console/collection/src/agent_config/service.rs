@@ -77,8 +77,8 @@ fn describe(row: &AgentConfigRow) -> (&'static str, String) {
 
 /// Returns why an agent's confirmation may be out of date. An agent sends its status only when it changes, so a
 /// confirmation is current for as long as the agent reports and reaches a console.
-fn stale_reason(agent: &Agent, last_console_contact: i64, now: i64) -> Option<String> {
-    let last_contact = agent.last_contact.max(last_console_contact);
+fn stale_reason(agent: &Agent, last_report: i64, last_console_contact: i64, now: i64) -> Option<String> {
+    let last_contact = last_report.max(last_console_contact);
     if is_overdue(last_contact, agent.interval_s, now) {
         Some(format!("its last contact was {} ago", format_elapsed(now, last_contact)))
     } else if is_overdue(last_console_contact, CHECK_IN_INTERVAL_S, now) {
@@ -143,7 +143,8 @@ pub(super) async fn show(caller: &Caller, app: &App, owner: &Agent) -> Result<Ag
     let mut stale = None;
     if row.state() == ConfigState::Running {
         let last_check_in = store.identity(agent).await?.map_or(0, |identity| identity.last_check_in);
-        stale = stale_reason(owner, last_check_in.max(row.status_at), app.now());
+        let last_report = store.last_report_of_identity(agent).await?.unwrap_or(0);
+        stale = stale_reason(owner, last_report, last_check_in.max(row.status_at), app.now());
     }
     let (state, summary) = match stale {
         Some(reason) => (

@@ -374,7 +374,13 @@ async fn a_confirmation_is_stale_while_the_agent_has_no_contact() {
         let now = world.now();
         for sql in [
             format!("UPDATE tagent_config SET status_utimestamp={}", now - 900_000),
-            format!("UPDATE tagent SET `interval`=300, last_contact={}", now - report_age),
+            // The agent's network checks still get responses.
+            format!("UPDATE tagent SET `interval`=300, last_contact={now}"),
+            format!(
+                "REPLACE INTO tagent_contact (id_agent, server_type, utimestamp, running_by, seen) \
+                 SELECT id_agent, 1, {}, 'n1', '' FROM tagent",
+                now - report_age
+            ),
             format!("UPDATE tagent_identity SET last_check_in={}", now - check_in_age),
         ] {
             world.db.execute(&sql).await.unwrap();

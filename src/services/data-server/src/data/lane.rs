@@ -544,6 +544,7 @@ impl Lane {
             // Pause unknown detection, because recent data may still be waiting at its source.
             self.unknown_detector.pause(now_s);
         }
+        self.server.spool_errors.set(self.runtime.number, self.spool_reader.error.as_ref());
         let lag_ms = self.spool_reader.position.lag_ms(self.server.link.cluster_now_ms());
         self.server.spool_metrics.publish(self.runtime.number, lag_ms, &self.server.link.progress());
     }

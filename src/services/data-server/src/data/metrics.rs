@@ -13,7 +13,7 @@ use crate::lag::bridge_skipped_runs;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::plugin::output::{MAX_METRICS, Metric};
 use elpis_monitor::{Context, Module, ModuleId, ModuleType, Reading, normalize_name, process};
-use elpis_store::{LimitKind, ServerKind};
+use elpis_store::LimitKind;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Maximum number of checks whose values wait for their modules. Further checks try again with their next result.
@@ -165,7 +165,7 @@ impl Lane {
                 );
                 let batch = &mut self.open_batch.builder;
                 self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
-                batch.record_contact(id, ServerKind::Data, None);
+                batch.record_derived_samples(id);
             }
         }
         Some(missing)

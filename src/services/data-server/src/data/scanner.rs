@@ -54,6 +54,9 @@ struct ShardQueue {
     skipped: BTreeMap<EntryId, Entry>,
     /// Number of consecutive read errors of the first waiting entry.
     read_errors: u32,
+    last_read_error: Option<String>,
+    /// Why the last listing of the directory failed.
+    list_error: Option<String>,
     /// The newest entry that has been read.
     last_read: Option<EntryId>,
 }
@@ -64,6 +67,8 @@ pub(super) struct Scanner {
     spool: Spool,
     crashes: Arc<CrashTracker>,
     journal: Tail,
+    /// Why the last poll of the journal failed.
+    journal_error: Option<String>,
     queues: BTreeMap<u16, ShardQueue>,
     listed_at: Instant,
     next_list: Instant,
@@ -86,6 +91,7 @@ impl Scanner {
     pub(super) fn new(spool: Spool, crashes: Arc<CrashTracker>) -> Scanner {
         Scanner {
             journal: spool.tail(),
+            journal_error: None,
             spool,
             crashes,
             queues: BTreeMap::new(),
@@ -188,6 +194,7 @@ impl Scanner {
                         }
                         Err(error) if is_read_error(&error) => {
                             queue.read_errors = queue.read_errors.saturating_add(1);
+                            queue.last_read_error = Some(error.to_string());
                             if queue.read_errors >= MAX_READ_ERRORS
                                 && queue.skipped.len() < MAX_SKIPPED_PER_SHARD
                             {
@@ -220,6 +227,16 @@ impl Scanner {
     /// Returns whether any listed entries have not been read yet.
     pub(super) fn has_waiting(&self) -> bool {
         self.listed > 0
+    }
+
+    /// Returns why the journal, a directory or a report is unreadable, if one is.
+    pub(super) fn error(&self) -> Option<&String> {
+        let of_shard = self.queues.values().find_map(|queue| {
+            let is_unreadable =
+                !queue.skipped.is_empty() || (queue.read_errors > 0 && !queue.waiting.is_empty());
+            queue.list_error.as_ref().or(queue.last_read_error.as_ref().filter(|_| is_unreadable))
+        });
+        self.journal_error.as_ref().or(of_shard)
     }
 
     /// Returns how far the spool has been processed.
@@ -314,7 +331,9 @@ impl Scanner {
             }
             queue.needs_relist = has_changed;
             queue.modified = time;
-            match self.spool.files(shard) {
+            let files = self.spool.files(shard);
+            queue.list_error = files.as_ref().err().map(ToString::to_string);
+            match files {
                 Ok(files) => {
                     let new = files.into_iter().filter(|file| !queue.is_taken(file.id));
                     let mut new =
@@ -349,7 +368,9 @@ impl Scanner {
             .map(|(shard, _)| *shard)
             .collect();
         let is_followed = |shard| self.queues.get(&shard).is_some_and(|queue: &ShardQueue| queue.ready);
-        let polled = match self.journal.poll(is_followed, &new) {
+        let polled = self.journal.poll(is_followed, &new);
+        self.journal_error = polled.as_ref().err().map(ToString::to_string);
+        let polled = match polled {
             Ok(polled) => polled,
             Err(error) => {
                 // The journal may have been partly consumed, so read it again for all shards.

@@ -31,6 +31,8 @@ pub(super) struct SpoolReader {
     /// Whether the last read left reports in the spool.
     pub(super) has_more: bool,
     pub(super) position: SpoolPosition,
+    /// Why a part of the spool is unreadable.
+    pub(super) error: Option<String>,
 }
 
 /// The error returned when the reading thread has panicked.
@@ -48,6 +50,7 @@ impl SpoolReader {
             requeue: Vec::new(),
             next_read: Instant::now(),
             has_more: false,
+            error: None,
         }
     }
 
@@ -85,7 +88,7 @@ impl SpoolReader {
         // Entries that are waiting but currently unreadable must not hold up the open batch.
         self.has_more = !parsed.is_empty() && scanner.has_waiting();
         if self.position.listed_at.elapsed() >= POSITION_INTERVAL {
-            self.position = scanner.position();
+            (self.position, self.error) = (scanner.position(), scanner.error().cloned());
         }
         self.scanner = Some(scanner);
         self.next_read = Instant::now() + if parsed.is_empty() { IDLE_POLL_INTERVAL } else { Duration::ZERO };

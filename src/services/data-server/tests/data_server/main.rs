@@ -24,4 +24,5 @@ mod snmp_batching;
 mod sources;
 mod status_history;
 mod storage_format;
+mod task_errors;
 mod vectors;

@@ -25,6 +25,8 @@ statements! {
         FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name \
         LEFT JOIN tgroup g ON g.id_group=COALESCE(a.id_group, i.id_group)", matching!(),
         " ORDER BY i.agent_name LIMIT ? OFFSET ?");
+    LAST_REPORT = concat!("SELECT k.utimestamp FROM tagent a JOIN tagent_contact k ON k.id_agent=a.id_agent \
+        AND k.server_type=1 WHERE a.name=? AND ", in_scope!("a.id_group"));
     COUNT = concat!("SELECT COUNT(*) FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name", matching!());
 }
 
@@ -63,6 +65,18 @@ fn identity_row(row: &MySqlRow) -> Result<IdentityRow, sqlx::Error> {
 }
 
 impl Store {
+    /// Returns when the last report in this name was processed. Unlike an agent's last contact, it ignores checks.
+    #[boxed]
+    pub async fn last_report_of_identity(&self, name: &str) -> Result<Option<i64>, StoreError> {
+        read!(self, "reading the time of an agent's last report", |c| {
+            Ok(sqlx::query_scalar(LAST_REPORT)
+                .bind(name)
+                .bind_scope(self.scope())
+                .fetch_optional(&mut *c)
+                .await?)
+        })
+    }
+
     /// Returns a page of identities, sorted by name, and the number of all that match.
     #[boxed]
     pub async fn identity_list(
