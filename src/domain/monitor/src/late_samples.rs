@@ -134,7 +134,12 @@ impl LateSampleChanges {
 impl RecentSeries {
     /// Builds the series from what is stored for the time from `since` on.
     pub fn new(state: &ModuleState, since: i64, stored: StoredSeries) -> RecentSeries {
-        let StoredSeries { rows, marks, truncated_at } = stored;
+        let StoredSeries { mut rows, mut marks, truncated_at } = stored;
+        // Anything after the newest sample is from before the clock was set back.
+        let end = AcceptedSample::newest(state).time.max(state.timestamp);
+        rows.retain(|(at, _)| at.0 <= end);
+        marks.retain(|mark| mark.sample.time <= end);
+        let truncated_at = truncated_at.filter(|at| *at <= end);
         let row = |(at, value)| (at, Point { value: Some(value), stored: true, ..Point::default() });
         let mut points: BTreeMap<_, _> = rows.into_iter().map(row).collect();
         let last_value = AcceptedSample { time: state.timestamp, reading: None };

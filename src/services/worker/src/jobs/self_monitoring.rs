@@ -76,6 +76,7 @@ pub(super) struct SelfMonitoring {
 
 /// The metrics that are read only once a minute, and after a change of the configuration.
 struct SlowMetrics {
+    retention: RetentionMonitor,
     expiring: Cached<Vec<expiry::Expiring>>,
     incomplete_channels: Cached<Vec<String>>,
 }
@@ -106,16 +107,12 @@ impl SelfMonitoring {
             run.store.record_self_monitoring(&run.writer, &state, None, &[]).await?;
         }
         let (mut ingest, mut errors) = (Ingest::new(run.link.clone()), ErrorCounters::default());
-        let (mut recording, mut retention) = (RecordingMonitor::default(), RetentionMonitor::default());
-        let (mut last_stored, mut reports) = (Instant::now(), 0);
-        while started.elapsed() < RUN_DURATION {
-            let next = Instant::now() + REPORT_INTERVAL;
-            match self
-                .report(&run, &mut state, &mut ingest, &mut errors, &mut recording, &mut retention)
-                .await
-            {
         let mut recording = RecordingMonitor::default();
-        let mut slow = SlowMetrics { expiring: run.tasks.cached(), incomplete_channels: run.tasks.cached() };
+        let mut slow = SlowMetrics {
+            expiring: run.tasks.cached(),
+            incomplete_channels: run.tasks.cached(),
+            retention: RetentionMonitor::default(),
+        };
         let (mut last_stored, mut reports) = (Instant::now(), 0);
         while started.elapsed() < RUN_DURATION {
             let next = Instant::now() + REPORT_INTERVAL;
@@ -142,7 +139,6 @@ impl SelfMonitoring {
         ingest: &mut Ingest,
         errors: &mut ErrorCounters,
         recording: &mut RecordingMonitor,
-        retention: &mut RetentionMonitor,
         slow: &mut SlowMetrics,
     ) -> Result<(), crate::job::JobError> {
         let status = ClusterStatus::fetch(&run.link).await?;
@@ -183,7 +179,7 @@ impl SelfMonitoring {
             remote_gateways::measure(&mut report, &status, run.link.welcome().node, &gateways);
         }
         recording.measure(run, &mut report, &status).await;
-        retention.measure(&run.store, &mut report).await;
+        slow.retention.measure(&run.store, &mut report).await;
         let clock = run.store.clock(now).await?;
         clocks::measure(&mut report, &status, &clock);
         let Report { timers, measurements, .. } = report;
@@ -201,8 +197,6 @@ impl SelfMonitoring {
             }
             None => None,
         };
-        let next = SelfMonitoringState { started_at: state.started_at, stored_at, timers, job_errors };
-        let servers = servers::rows(&status, &trap_nodes, now);
         let next = SelfMonitoringState {
             started_at: state.started_at,
             stored_at,
@@ -211,7 +205,7 @@ impl SelfMonitoring {
             restarts,
             database_failovers,
         };
-        let servers = servers::rows(&status, now);
+        let servers = servers::rows(&status, &trap_nodes, now);
         run.store.record_self_monitoring(&run.writer, &next, outage.as_ref(), &servers).await?;
         *state = next;
         recording.mark_minute(run, &status, stored_at).await?;

@@ -27,37 +27,6 @@ pub(super) const INTERNAL_RETENTION_DAYS: u32 = 7;
 pub(crate) const NOTIFICATION_RETENTION_DAYS: u32 = 90;
 /// Retention of the audit log, in days.
 pub(crate) const AUDIT_RETENTION_DAYS: u32 = 400;
-/// Tables added by later schema versions. During a rolling update, the master may not have created them yet.
-const OPTIONAL_TABLES: &[&str] = &[
-    "tagent_access_hour",
-    "tagent_address_change",
-    "tagent_info",
-    "tagent_inventory",
-    "tagent_log",
-    "tagent_own",
-    "tagent_pending",
-    "talert_state",
-    "talert_template_modules",
-    "taudit",
-    "tdisabled_period",
-    "tdowntime_version",
-    "tevent_note",
-    "tmessage",
-    "tmonitoring_outage",
-    "tproblem",
-    "tremote_gateway",
-    "tremote_recording",
-    "tremote_session",
-    "tremote_target",
-    "treport_held",
-    "tsample_count",
-    "tsample_mark",
-    "tstatus_change",
-    "tstatus_late",
-    "ttrap",
-    "ttrap_alert",
-    "ttrap_node",
-];
 const DAY: i64 = 86_400;
 /// Seconds after a deletion before the agent's counters are recomputed. By then, shard owners have applied
 /// the change.

@@ -35,8 +35,6 @@ impl Store {
         self.delete(w, "ttrap", BY_AGE, &[cutoff], purged).await?;
         self.delete(w, "ttrap_node", NODES, &[clock.cutoff_days(7)], purged).await?;
         self.delete(w, "ttrap_alert", ALERTS, &[clock.cutoff(ALERT_GRACE_S)], purged).await?;
-        self.delete(w, "ttrap_node", NODES, &[now - 7 * DAY], purged).await?;
-        self.delete(w, "ttrap_alert", ALERTS, &[now - ALERT_GRACE_S], purged).await?;
         Box::pin(self.maintain_trap_sources(w)).await?;
         self.delete_excess_traps(w, purged).await
     }
