@@ -58,7 +58,8 @@ fn agent_survives_key_rotations_while_offline_and_while_running() {
         let (success, output) = dev.try_run(&["agent", "key", "activate"]);
         assert!(!success && output.contains("locked out"), "{output}");
         let status = ["agent", "key", "status"];
-        assert!(dev.run(&status).contains(NAME));
+        let shown = dev.run(&status);
+        assert!(shown.contains("\nUnconfirmed: 1 ") && shown.contains(NAME), "{shown}");
         agent.child = spawn_agent(&agent.dir);
         dev.wait_for_json("the agent confirms the keys", TIMEOUT, &status, |keys| keys["unconfirmed"] == 0);
         if is_offline {

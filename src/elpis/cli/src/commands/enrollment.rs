@@ -99,8 +99,12 @@ async fn key(cluster: &ClusterClient, scope: &GlobalOptions, command: KeyCommand
         KeyCommand::Status => {
             let response = cluster.call_api(Method::GET, KEYS, None).await?;
             let status: AgentKeyStatus = parse(&response)?;
-            print_outcome(scope, &response, &describe_keys(&status));
-            if !scope.json && !status.unconfirmed_agents.is_empty() {
+            if scope.json {
+                output::print_json(&response);
+                return Ok(());
+            }
+            describe_keys(&status).lines().for_each(|line| print_outcome(scope, &response, line));
+            if !status.unconfirmed_agents.is_empty() {
                 print_list(scope, &response["unconfirmed_agents"], &["name", "version", "last_check_in"], "");
             }
         }
