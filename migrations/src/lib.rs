@@ -70,7 +70,11 @@ mod tests {
         (46, "38ef342214e44ea737a88e8d"),
         (47, "b68b9164f1ce13b18b6c2828"),
         (48, "a3326a0343b2c0c3e9dd7cf4"),
-        (49, "977c86194b52d33be24184d7"),
+        (49, "7cd3678e660d5c7c264d478b"),
+        (50, "e099c3dd2794d4073b32e54a"),
+        (51, "977c86194b52d33be24184d7"),
+        (52, "6b2eb0c3e640d245fff0fbdf"),
+        (53, "4fb252b2c8b1eb19688ce9eb"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 /// Kills its process group, which includes the browsers, when chromedriver exits or standard input is closed. The
 /// kernel closes it even if the test is killed.
-const SCRIPT: &str = "{ chromedriver --port=0 2>&1; kill -KILL -$$; } & read -r _; kill -KILL -$$";
+const SCRIPT: &str = "{ chromedriver --port=$0 2>&1; kill -KILL -$$; } & read -r _; kill -KILL -$$";
 
 /// A chromedriver whose browsers never outlive it or the test's process.
 #[derive(Debug)]
@@ -25,7 +25,11 @@ impl Chromedriver {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("log");
         let mut command = Command::new("sh");
-        command.args(["-c", SCRIPT]).env("TMPDIR", directory.path()).process_group(0);
+        // Left to itself, chromedriver picks a free IPv6 port, and exits if that is taken for IPv4.
+        command
+            .args(["-c", SCRIPT, &crate::free_port().to_string()])
+            .env("TMPDIR", directory.path())
+            .process_group(0);
         command.stdin(Stdio::piped()).stdout(File::create(&log).unwrap()).stderr(Stdio::null());
         let mut server = Chromedriver { shell: Process::spawn(&mut command), port: 0, directory };
         let output = || fs::read_to_string(&log).unwrap();

@@ -233,7 +233,7 @@ fn a_dead_node_is_one_problem_with_one_trigger_and_one_resolve() {
         events.to_string().contains("is reserved")
     });
     let lag = module(&dev.json(&MODULES), "Node n1: check lag").unwrap()["id"].to_string();
-    assert!(!dev.run(&["config", "export"]).contains(AGENT));
+    assert!(!dev.run(&["config", "export"]).contains("Node n1"));
     dev.run(&["module", "set", "Node n1: check lag", "--agent", AGENT, "--critical", "777.."]);
     let export = dev.run(&["config", "export"]);
     assert!(export.contains("777..") && !export.contains("Node n2"), "{export}");

@@ -44,8 +44,13 @@ impl ClockHistory {
     #[must_use]
     pub fn observe(mut self, now: i64) -> ClockHistory {
         let is_backward = now < self.now - TOLERANCE_S;
-        if is_backward && !self.undoes_forward_step(now) {
+        if is_backward && self.undoes_forward_step(now) {
+            self.periods.retain(|period| period.0 <= now);
+        } else if is_backward {
             self.reached = self.reached.max(self.now + OBSERVATION_INTERVAL_S);
+        } else if self.ends_brief_backward_step(now) {
+            // Otherwise all data since that period would seem to be from a pause, and expire late.
+            self.periods.remove(0);
         }
         if is_backward || (!self.periods.is_empty() && now - self.now > REPORTED_S) {
             self.step = Some(ClockStep { from: self.now, to: now });
@@ -72,6 +77,12 @@ impl ClockHistory {
         let (earlier, later) = self.periods.split_at(self.periods.partition_point(|period| period.0 <= time));
         let running_s: i64 = later.iter().map(|(start, end)| end - start).sum();
         earlier.last().is_some_and(|(_, end)| (end + running_s).max(self.reached) <= time + TOLERANCE_S)
+    }
+
+    /// Returns whether the clock leaves a first period that it was set back to, and that is shorter than the next one.
+    fn ends_brief_backward_step(&self, time: i64) -> bool {
+        let [(start, end), next, ..] = self.periods[..] else { return false };
+        self.is_behind() && self.now <= end && time >= next.0 && end - start < next.1 - next.0
     }
 
     /// Returns the history after an operator has confirmed that the latest observation is the right time.
@@ -151,7 +162,7 @@ fn format_utc(time: i64) -> String {
 
 /// Sets a time that is in the future to `now`. Returns whether it was.
 pub fn rewind(time: &mut i64, now: i64) -> bool {
-    let is_future = *time > now + TOLERANCE_S;
+    let is_future = *time > now.saturating_add(TOLERANCE_S);
     if is_future {
         *time = now;
     }

@@ -6,6 +6,8 @@ use crate::setting::may_contain_secret;
 
 /// A parameter whose name contains one of these is treated as a secret.
 const SECRET_KEYS: [&str; 7] = ["token", "key", "secret", "pass", "pwd", "sig", "auth"];
+/// Common names that contain one of those by chance.
+const HARMLESS_KEYS: [&str; 7] = ["assignee", "author", "design", "keyword", "keywords", "passing", "signal"];
 /// The name under which the password is handled like a parameter. No parameter has it.
 const PASSWORD: &str = "=";
 /// The error for a masked URL whose secret cannot be restored.
@@ -43,6 +45,11 @@ pub(crate) fn split(text: &str) -> Parts<'_> {
     }
 }
 
+fn is_secret_key(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    SECRET_KEYS.iter().any(|word| key.contains(word)) && !HARMLESS_KEYS.contains(&key.as_str())
+}
+
 /// Replaces the password and each parameter that is named like a secret by what `replace` returns for its name and value.
 pub(crate) fn replace_secrets<'a>(
     url: &'a str,
@@ -61,7 +68,7 @@ pub(crate) fn replace_secrets<'a>(
     for part in parameters.split_inclusive(['&', '#']) {
         let (pair, separator) = part.split_at(part.trim_end_matches(['&', '#']).len());
         match pair.split_once('=') {
-            Some((key, value)) if SECRET_KEYS.iter().any(|word| key.to_ascii_lowercase().contains(word)) => {
+            Some((key, value)) if is_secret_key(key) => {
                 result.extend([key, "=", replace(key, value), separator]);
             }
             _ => result.push_str(part),
@@ -165,6 +172,7 @@ mod tests {
             (Parameters, "https://a/?key=${credential:k}&sig=&", "https://a/?key=${credential:k}&sig=&"),
             (Path, "https://kim:x@a:1/hook?k=1", "https://a:1/…"),
             (Path, "sms: +491 via https://a/?k=1", "sms: +491 via https://a/…"),
+            (Parameters, "https://a/?Author=k&authorization=x", "https://a/?Author=k&authorization=…"),
             (Path, "snmp://kim@a", "snmp://kim@a"),
             (Path, "", ""),
         ] {

@@ -116,9 +116,8 @@ impl JobRunner {
 
     /// Performs one run and records its start and result.
     async fn run_once(&self, store: &Store, requested: bool, runs: &TaskTracker) {
-        let now = self.now();
-        self.with_retries(|| store.begin_job(&self.writer, now)).await;
-        let started = Instant::now();
+        self.with_retries(|| store.begin_job(&self.writer, self.now())).await;
+        let (now, started) = (self.now(), Instant::now());
         let (writer, link, tasks) = (self.writer.clone(), self.link.clone(), self.tasks.clone());
         let result = self
             .execute(RunContext { store: store.clone(), writer, now, requested, link, tasks }, runs)

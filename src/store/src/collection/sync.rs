@@ -275,9 +275,10 @@ impl Store {
     #[boxed]
     pub async fn purge_sync_records(&self, w: &Writer, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "deleting old records of sync remotes", |c| {
-            sqlx::query(PURGE_AGENTS).bind(now - AGENT_RETENTION_S).execute(&mut *c).await?;
+            let clock = crate::db::clock::at(c, now).await?;
+            sqlx::query(PURGE_AGENTS).bind(clock.cutoff(AGENT_RETENTION_S)).execute(&mut *c).await?;
             sqlx::query(PURGE_STATES).execute(&mut *c).await?;
-            crate::collection::agent_files::purge_routes(c, now).await?;
+            crate::collection::agent_files::purge_routes(c, &clock).await?;
             Ok(())
         })?)
     }

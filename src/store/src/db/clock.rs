@@ -36,18 +36,18 @@ pub(crate) enum Rewind {
     Records(DbRole, &'static str),
 }
 
-/// Returns a role's statements, each with the value of its parameters.
-fn rewinds(role: DbRole, clock: &ClockHistory) -> Vec<(&'static str, i64)> {
+/// Returns a role's statements, each with whether it changes records.
+fn rewinds(role: DbRole) -> Vec<(&'static str, bool)> {
     let select = |rewind: &Rewind| match *rewind {
-        Rewind::State(by, sql) => (by == role).then_some((sql, clock.now())),
-        Rewind::Records(by, sql) => (by == role).then_some((sql, clock.horizon())),
+        Rewind::State(by, sql) => (by == role).then_some((sql, false)),
+        Rewind::Records(by, sql) => (by == role).then_some((sql, true)),
     };
     entities().flat_map(|entity| entity.rewinds).filter_map(select).collect()
 }
 
 #[cfg(feature = "testdb")]
 fn rewind_statements(role: DbRole) -> Vec<String> {
-    rewinds(role, &ClockHistory::default()).into_iter().map(|(sql, _)| sql.to_owned()).collect()
+    rewinds(role).into_iter().map(|(sql, _)| sql.to_owned()).collect()
 }
 
 async fn load(c: &mut MySqlConnection, sql: &'static str) -> Result<Option<ClockHistory>, StoreError> {
@@ -87,11 +87,24 @@ impl Store {
     }
 
     /// Resets the times in the future that are this role's responsibility. Returns the number of changed rows.
+    ///
+    /// Each transaction calls `now`, because after a wait for the database, the present would look like the future.
     #[boxed]
-    pub async fn rewind_future_times(&self, w: &Writer, role: DbRole, now: i64) -> Result<u64, CommitError> {
+    pub async fn rewind_future_times(
+        &self,
+        w: &Writer,
+        role: DbRole,
+        now: &(dyn Fn() -> i64 + Sync),
+    ) -> Result<u64, CommitError> {
         let mut rows = 0;
-        for (sql, time) in rewinds(role, &self.clock(now).await.map_err(CommitError::NotCommitted)?) {
+        for (sql, changes_records) in rewinds(role) {
             rows += fenced!(self, w, "resetting times in the future", |c| {
+                let time = match changes_records {
+                    true => load(c, READ).await?.map(|clock| clock.observe(now()).horizon()),
+                    false => Some(now()),
+                };
+                // Before the migration, nothing shows whether the clock is behind.
+                let Some(time) = time else { return Ok(0) };
                 let query = sql.matches('?').fold(sqlx::query(sql), |query, _| query.bind(time));
                 Ok(or_default_before_migration(query.execute(c).await)?.rows_affected())
             })?;

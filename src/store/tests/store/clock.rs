@@ -77,7 +77,7 @@ async fn times_in_the_future_are_reset_but_records_survive_a_clock_that_is_behin
     db.execute(&rows).await.unwrap();
     for time in [now, now - YEAR] {
         for role in [DbRole::Worker, DbRole::Console] {
-            store.rewind_future_times(&job, role, time).await.unwrap();
+            store.rewind_future_times(&job, role, &|| time).await.unwrap();
         }
         store.purge(&job, time).await.unwrap();
         assert_eq!(db.rows("SELECT last_contact FROM tagent").await.unwrap(), [time.to_string()]);
@@ -87,4 +87,9 @@ async fn times_in_the_future_are_reset_but_records_survive_a_clock_that_is_behin
         );
         assert_eq!(db.rows(COUNTS).await.unwrap(), ["20|1|1|1|1|2"]);
     }
+    db.undo_migration("DROP TABLE tclock").await.unwrap();
+    store.rewind_future_times(&job, DbRole::Worker, &|| now - YEAR).await.unwrap();
+    store.purge(&job, now - YEAR).await.unwrap();
+    assert_eq!(db.rows("SELECT COUNT(*) FROM tmonitoring_outage").await.unwrap(), ["2"]);
+    assert_eq!(db.rows(COUNTS).await.unwrap(), ["20|1|1|1|1|2"]);
 }

@@ -17,7 +17,7 @@ pub(super) async fn run(app: &App, db: &SystemDb) {
         let mut result = Ok(());
         if steps != handled && app.db.can_write() {
             let rewound = db.write(|store, writer| async move {
-                store.rewind_future_times(&writer, DbRole::Console, app.now()).await
+                store.rewind_future_times(&writer, DbRole::Console, &|| app.now()).await
             });
             result = rewound.await.map(|_| handled = steps);
         }

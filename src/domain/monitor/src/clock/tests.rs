@@ -58,6 +58,21 @@ fn a_corrected_forward_step_is_told_from_a_clock_that_is_behind() {
 }
 
 #[test]
+fn a_corrected_error_has_no_lasting_effect() {
+    for error in [10 * YEAR, -20 * YEAR] {
+        let once = run(aged(), START + error, HOUR).observe(START + HOUR);
+        let twice = once.observe(START + error).observe(START + HOUR + 30);
+        assert!(!twice.is_behind() && twice.cutoff_days(45) >= START - 45 * DAY, "{twice:?}");
+    }
+}
+
+#[test]
+fn a_cluster_that_was_created_with_a_wrong_clock_is_protected_too() {
+    let corrected = run(run(ClockHistory::default(), START + YEAR, HOUR), START, 3 * DAY);
+    assert!(corrected.observe(START + YEAR + 3 * DAY).cutoff_days(7) < START);
+}
+
+#[test]
 fn the_history_is_bounded() {
     let history = (0..1000).map(|day| START + day * DAY).fold(ClockHistory::default(), ClockHistory::observe);
     assert_eq!((history.periods.len(), history.notice()), (MAX_PERIODS, None));

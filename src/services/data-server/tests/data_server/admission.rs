@@ -249,7 +249,9 @@ async fn stores_and_purges_logs_inventory_and_address_changes() {
     let writer = elpis_store::Writer { name: "job/purge".into(), session: 1, incarnation: 1 };
     store.register(&writer).await.unwrap();
     let remaining_after = async |days: i64| {
-        store.purge(&writer, fixture.now_ms / 1000 + days * 86_400).await.unwrap();
+        let now = fixture.now_ms / 1000 + days * 86_400;
+        store.run_command(&writer, &elpis_store::ConfirmTime, now).await.unwrap();
+        store.purge(&writer, now).await.unwrap();
         let mut rows = Vec::new();
         for table in
             ["tagent_log", "tagent_inventory", "tagent_address_change", "tagent_pending", "treport_held"]

@@ -479,7 +479,7 @@ mod tests {
                 fs::write(entry.join(format!("log_0-1-{after}_0-1-{last}_{at}_5.age")), "piece").unwrap();
             }
         };
-        let noon = 1_798_070_400 / day * day + day / 2;
+        let noon = 1_735_171_200 / day * day + day / 2;
         put(noon, 10, &[(10, 20)]);
         put(noon + 60, 20, &[(20, 30), (30, 40)]);
         put(noon + 120, 40, &[]);

@@ -180,7 +180,7 @@ impl SelfMonitoring {
         }
         recording.measure(run, &mut report, &status).await;
         slow.retention.measure(&run.store, &mut report).await;
-        let clock = run.store.clock(now).await?;
+        let clock = run.store.clock(run.now_ms().div_euclid(1000)).await?;
         clocks::measure(&mut report, &status, &clock);
         let Report { timers, measurements, .. } = report;
         ingest.store(now, measurements).await?;

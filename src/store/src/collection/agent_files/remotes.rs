@@ -7,6 +7,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_monitor::clock::ClockHistory;
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
@@ -48,9 +49,9 @@ pub(crate) async fn save_routes(c: &mut MySqlConnection, routes: &str) -> Result
 }
 
 /// Forgets the remotes through which agents no longer report.
-pub(crate) async fn purge_routes(c: &mut MySqlConnection, now: i64) -> Result<(), sqlx::Error> {
+pub(crate) async fn purge_routes(c: &mut MySqlConnection, clock: &ClockHistory) -> Result<(), sqlx::Error> {
     or_default_before_migration(
-        sqlx::query(PURGE_ROUTES).bind(now - ROUTE_RETENTION_S).execute(c).await.map(drop),
+        sqlx::query(PURGE_ROUTES).bind(clock.cutoff(ROUTE_RETENTION_S)).execute(c).await.map(drop),
     )
 }
 

@@ -21,9 +21,10 @@ statements! {
     OLD_LATE = "DELETE FROM tstatus_late WHERE valid_until<? ORDER BY valid_until LIMIT ?";
     OLD_DOWNTIMES = "DELETE FROM tdowntime_version WHERE replaced_at<? ORDER BY replaced_at LIMIT ?";
     ENDED_DOWNTIMES = "DELETE FROM tplanned_downtime WHERE date_to>0 AND date_to+length<? LIMIT ?";
-    /// A clock that was ahead has left these. Each would take effect on its date.
+    /// A clock that was ahead has left these. Each would take effect on its date. Before the migration has
+    /// created `tclock`, nothing shows whether the clock is behind instead.
     FUTURE_CHANGES = "DELETE s FROM (SELECT id_agent_module AS id, utimestamp AS t FROM tstatus_change FORCE INDEX (PRIMARY) \
-        WHERE id_agent_module BETWEEN ? AND ? AND utimestamp>?+86400 LIMIT ?) future \
+        WHERE id_agent_module BETWEEN ? AND ? AND utimestamp>?+86400 AND EXISTS (SELECT 1 FROM tclock) LIMIT ?) future \
         STRAIGHT_JOIN tstatus_change s ON s.id_agent_module=future.id AND s.utimestamp=future.t";
     OLD_OUTAGES = "DELETE FROM tmonitoring_outage WHERE date_to<? ORDER BY date_to LIMIT ?";
     OLD_DISABLED = "DELETE FROM tdisabled_period WHERE date_to>0 AND date_to<? LIMIT ?";

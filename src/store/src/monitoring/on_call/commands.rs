@@ -179,7 +179,10 @@ impl Command for AddOverride {
         require_editable(c, &channels, find_rotation(&visible_channels, &self.rotation)?.id, now).await?;
         let (rotation, channel) = self.validate(&visible_channels, now)?;
         require_usable(channel, &channels, now)?;
-        match sqlx::query(DELETE_ENDED_OVERRIDES).bind(now).execute(&mut *c).await {
+        // If the clock is ahead, the overrides that it has skipped are still to come.
+        let step = crate::db::clock::at(c, now).await?.unconfirmed_step();
+        let ended_by = step.map_or(now, |step| step.from.min(now));
+        match sqlx::query(DELETE_ENDED_OVERRIDES).bind(ended_by).execute(&mut *c).await {
             Err(error) if is_schema_outdated(&error) => {
                 let text =
                     "overrides are unavailable until the update has finished and the database is migrated";

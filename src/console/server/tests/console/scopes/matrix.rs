@@ -125,6 +125,10 @@ async fn check_outside(user: &mut User, route: &Route, failures: &mut Vec<String
     failures.extend((a != b).then(|| format!("{route} outside: {}", difference(&a, &b))));
 }
 
+/// A derived module with inputs in other groups cannot be deleted.
+const USE_VISIBLE_INPUTS: &str = "UPDATE tderived_module SET definition=JSON_SET(definition, '$.inputs', \
+    JSON_ARRAY(JSON_OBJECT('module', JSON_OBJECT('id', 20, 'name', 'own', 'group', 8)))) WHERE id_agent_module<700000";
+
 async fn check_preset(preset: Preset) {
     let world = fixture::start().await;
     let mut user = User::new(&world, "kim", &[(preset.name(), Some(GROUP))]).await;
@@ -156,6 +160,9 @@ async fn check_preset(preset: Preset) {
         (route.method != "GET", route.method == "DELETE", route.operation.name == "agent delete")
     });
     for route in &permitted {
+        if ["service delete", "synthetic delete", "prediction delete"].contains(&route.operation.name) {
+            world.db.execute(USE_VISIBLE_INPUTS).await.unwrap();
+        }
         let response = send(&mut user, route, Place::Inside).await;
         let is_valid = route.is_api() && BODIES.iter().any(|(name, _)| *name == route.operation.name);
         let is_object_read = route.method == "GET" && route.url(Place::Inside).1.is_some();
