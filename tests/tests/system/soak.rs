@@ -1,6 +1,7 @@
 //! `make soak`: three nodes use every background feature while a seeded fault strikes every two minutes.
 //!
 //! Retention is set in days, so the test backdates the rows that are older than [`RETAINED_S`], and runs the purge.
+//! Row counts level off only in a run of at least 20 minutes.
 
 mod faults;
 mod features;

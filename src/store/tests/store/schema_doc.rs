@@ -191,10 +191,10 @@ async fn every_table_declares_its_retention_or_its_bound() {
                 panic!("schema_descriptions.txt: add `* KIND: details` to {table}; the kinds are {LIMITS:#?}")
             }
             Some(("Purged", _)) => {
-                assert!(purged.contains_key(table.as_str()), "the purge does not delete from {table}")
+                assert!(purged.contains_key(table.as_str()), "the purge does not delete from {table}");
             }
             Some(("Follows", owner)) => {
-                assert!(declared.contains_key(owner.trim_matches(['`', '.'])), "{table}: {owner}")
+                assert!(declared.contains_key(owner.trim_matches(['`', '.'])), "{table}: {owner}");
             }
             Some(_) => {}
         }

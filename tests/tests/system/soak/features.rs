@@ -44,6 +44,7 @@ pub(super) fn enable(dev: &DevCluster) -> Counterparts {
         Counterparts { mail, prometheus: TimeSeriesServer::prometheus(metrics), collection_point, dir };
     let commands = format!(
         "alert setup --email ops@example.org --smtp-server smtp://127.0.0.1:{smtp} --heartbeat http://127.0.0.1:{web}/
+         backup key --out {path}/backup.key
          settings set --backup-destination {path}/backups
          history set --here --days 30
          plugin add queue --file {path}/plugin --nagios

@@ -14,7 +14,7 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus, clock: &C
     let definition = boolean("Cluster time".to_owned(), "Whether cluster time has run without a large jump");
     match clock.notice() {
         Some(notice) => {
-            report.add(definition, capped(0.0, (!clock.is_behind()).then_some(Status::Warning)), &notice)
+            report.add(definition, capped(0.0, (!clock.is_behind()).then_some(Status::Warning)), &notice);
         }
         None => report.add(definition, capped(1.0, None), ""),
     }
