@@ -45,13 +45,24 @@ pub(crate) fn split(text: &str) -> Parts<'_> {
     }
 }
 
-fn is_secret_key(key: &str) -> bool {
+fn has_secret_word(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
-    SECRET_KEYS.iter().any(|word| key.contains(word)) && !HARMLESS_KEYS.contains(&key.as_str())
+    SECRET_KEYS.iter().any(|word| key.contains(word))
 }
 
-/// Replaces the password and each parameter that is named like a secret by what `replace` returns for its name and value.
-pub(crate) fn replace_secrets<'a>(
+/// Replaces each secret by what `replace` returns for its name and value.
+fn replace_secrets<'a>(url: &'a str, mut replace: impl FnMut(&'a str, &'a str) -> &'a str) -> String {
+    replace_possible_secrets(url, |key, value| {
+        if HARMLESS_KEYS.iter().any(|name| key.eq_ignore_ascii_case(name)) {
+            value
+        } else {
+            replace(key, value)
+        }
+    })
+}
+
+/// Replaces the password and each parameter that is named like a secret, even by chance.
+pub(crate) fn replace_possible_secrets<'a>(
     url: &'a str,
     mut replace: impl FnMut(&'a str, &'a str) -> &'a str,
 ) -> String {
@@ -68,7 +79,7 @@ pub(crate) fn replace_secrets<'a>(
     for part in parameters.split_inclusive(['&', '#']) {
         let (pair, separator) = part.split_at(part.trim_end_matches(['&', '#']).len());
         match pair.split_once('=') {
-            Some((key, value)) if is_secret_key(key) => {
+            Some((key, value)) if has_secret_word(key) => {
                 result.extend([key, "=", replace(key, value), separator]);
             }
             _ => result.push_str(part),
@@ -117,13 +128,28 @@ impl UrlSecrets {
         }
     }
 
-    /// Returns whether the text has `…` in place of a secret.
+    /// Returns whether the text has `…` or `...` in place of a secret.
     pub fn is_masked(self, text: &str) -> bool {
+        let text = &self.read_dots_as_mask(text);
         match self {
             UrlSecrets::Parameters => secrets(text).iter().any(|(_, value)| value.contains(OMITTED_TEXT)),
             UrlSecrets::Path => {
                 split(split_target(text).1).rest.trim_start_matches('/').starts_with(OMITTED_TEXT)
             }
+        }
+    }
+
+    /// Replaces three dots that were typed for a mask, which would otherwise overwrite the secret unnoticed.
+    fn read_dots_as_mask(self, input: &str) -> String {
+        match self {
+            UrlSecrets::Parameters => {
+                replace_secrets(
+                    input,
+                    |_, value| if value.trim_end() == "..." { OMITTED_TEXT } else { value },
+                )
+            }
+            UrlSecrets::Path if split(split_target(input).1).rest.trim_end() == "/..." => self.mask(input),
+            UrlSecrets::Path => input.to_owned(),
         }
     }
 
@@ -135,6 +161,7 @@ impl UrlSecrets {
         if input == stored || !self.is_masked(input) {
             return Ok(input.to_owned());
         }
+        let input = self.read_dots_as_mask(input);
         let restored = match self {
             UrlSecrets::Parameters => restore_parameters(input.trim(), stored),
             UrlSecrets::Path => {
@@ -178,7 +205,14 @@ mod tests {
         ] {
             assert_eq!(secrets.mask(url), masked);
             assert_eq!(secrets.restore(masked, url).as_deref(), Ok(url));
+            assert_eq!(secrets.restore(&masked.replace('…', "..."), url).as_deref(), Ok(url));
         }
+    }
+
+    #[test]
+    fn default_check_names_stay_as_released() {
+        let check = crate::check::definition::parse("http https://a/?passing=true&q=1", None, 0).unwrap();
+        assert!(check.name.ends_with("?passing=…&q=1"), "{}", check.name);
     }
 
     #[test]

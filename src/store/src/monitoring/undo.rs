@@ -61,8 +61,8 @@ impl Undo {
         now: i64,
     ) -> Result<Applied<bool>, TxAbort> {
         if !can_undo(affected) {
-            let text =
-                "this action cannot be undone: only changes to module and agent settings can be undone";
+            let text = "this action cannot be undone: only changes to module and agent settings can be undone, \
+                and not those to secrets or to URLs that contain one";
             return Err(StoreError::invalid(text).into());
         }
         let mut reverted = crate::monitoring::modules::commands::update_modules(

@@ -29,6 +29,7 @@ async fn a_masked_url_is_written_back_without_revealing_or_redirecting_its_secre
     );
     for change in [
         json!({ "url": format!("{other}/?token=…") }),
+        json!({ "proxy": other, "url": url("new?token=...") }),
         json!({ "target": "other.invalid" }),
         json!({ "proxy": other, "url": url("new?token=…") }),
     ] {
@@ -48,6 +49,18 @@ async fn a_masked_url_is_written_back_without_revealing_or_redirecting_its_secre
     assert_eq!(check.parameter("url"), url("new?token=hush1"));
     assert_eq!(store.channels().await.unwrap().pop().unwrap().target, url("hush2"));
     assert_eq!(store.delivery_settings().await.unwrap().heartbeat, url("hush2"));
+
+    for value in [json!(url("page?token=hush4")), json!({ "env": "UNSET" })] {
+        let agent = json!({ "name": "pair", "checks": [{ "check": url("page"), "url": value }] });
+        ok(&world, "POST", "config", json!({ "version": 1, "agents": [agent] })).await;
+    }
+    let pair = "SELECT id_agent_module FROM tagent_module JOIN tagent a USING (id_agent) WHERE a.name='pair'";
+    let pair = world.db.rows(pair).await.unwrap();
+    assert_eq!(pair.len(), 2);
+    for id in pair {
+        let module = store.module(ModuleId(id.parse().unwrap())).await.unwrap().unwrap().module;
+        assert_eq!(module.check.unwrap().parameter("url"), url("page?token=hush4"), "{}", module.name);
+    }
 
     let mut admin = WebClient::signed_in(&world).await;
     for path in [

@@ -42,10 +42,10 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
                     plan.errors.push(format!("{subject}: {why}"));
                     continue;
                 }
-                let text = definition_text(&item).to_owned();
-                let module = parse_module(plan, &name, (key, position), item, &stored, &mut default_names);
+                let module =
+                    parse_module(plan, &name, (key, position), item.clone(), &stored, &mut default_names);
                 let Some(module) = plan.check(&subject, module) else { continue };
-                companions.extend(companions_of(&text, &module));
+                companions.extend(companions_of(&item, &module));
                 modules.push(module);
             }
         }
@@ -97,9 +97,11 @@ fn definition_text(module: &Value) -> &str {
     module.as_str().or(module["check"].as_str()).unwrap_or_default()
 }
 
-/// Returns the further modules that a URL stands for. They keep thresholds that an operator has changed.
-fn companions_of(text: &str, module: &ConfigModule) -> Vec<ConfigModule> {
-    let mut configured = module.base.clone();
+/// Returns the further modules that a URL stands for. They keep thresholds that an operator has changed, and the secrets
+/// that the module itself keeps.
+fn companions_of(item: &Value, module: &ConfigModule) -> Vec<ConfigModule> {
+    let (text, mut configured) = (definition_text(item), module.base.clone());
+    let is_kept = |name: &str| item[name].is_object() && !module.values.contains_key(name);
     // The store reports invalid settings when it applies the module itself.
     if text.is_empty() || apply_changes(module_settings(), &mut configured, &module.values).is_err() {
         return Vec::new();
@@ -107,7 +109,7 @@ fn companions_of(text: &str, module: &ConfigModule) -> Vec<ConfigModule> {
     let mut companions: Vec<_> =
         definition::companions(text, &configured).into_iter().map(with_implied_values).collect();
     for companion in &mut companions {
-        companion.values.retain(|name, _| !matches!(name.as_str(), "warning" | "critical"));
+        companion.values.retain(|name, _| !matches!(name.as_str(), "warning" | "critical") && !is_kept(name));
     }
     companions
 }

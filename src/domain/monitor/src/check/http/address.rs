@@ -3,7 +3,7 @@
 
 use super::Proxy;
 use crate::check::definition::{OMITTED_TEXT, invalid, parse_host};
-use crate::secret_url::{Parts, replace_secrets, split};
+use crate::secret_url::{Parts, replace_possible_secrets, split};
 use crate::setting::may_contain_secret;
 use url::{Host, Url, form_urlencoded};
 
@@ -91,9 +91,10 @@ pub(super) fn parse_proxy(text: &str) -> Result<Proxy, String> {
 }
 
 /// Returns the URL without its fragment, and without the values of query parameters that look like secrets.
+/// Configuration files identify checks by names that contain this, so the result must never change.
 pub(super) fn without_secrets(url: &str) -> String {
     let url = url.split_once('#').map_or(url, |(url, _)| url);
-    replace_secrets(url, |_, _| OMITTED_TEXT)
+    replace_possible_secrets(url, |_, _| OMITTED_TEXT)
 }
 
 /// Returns whether a text is not a URL, or has a login or a query value that is not a reference to a credential.
