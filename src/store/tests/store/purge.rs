@@ -55,6 +55,19 @@ fn purge_command(scope: PurgeSelection, counted: PurgeCount) -> RequestPurge {
 }
 
 #[tokio::test]
+async fn a_table_that_cannot_be_purged_holds_up_no_other() {
+    let (db, store, console, job) = setup().await;
+    let retention = Retention { samples: 0, texts: 7, events: 7, statuses: 0 };
+    store.run_command(&console, &SetRetention(retention), NOW).await.unwrap();
+    let trigger = "CREATE TRIGGER damaged BEFORE DELETE ON tagent_data_string FOR EACH ROW \
+        SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT='damaged page'";
+    db.execute(trigger).await.unwrap();
+    let error = store.purge(&job, NOW).await.unwrap_err().to_string();
+    assert!(error.contains("damaged page"), "{error}");
+    assert_eq!(remaining_rows(&db).await, ["3000|20|2", "3000|20|2"]);
+}
+
+#[tokio::test]
 async fn manual_purge_deletes_exactly_the_counted_rows() {
     let (db, store, console, job) = setup().await;
     assert_eq!(remaining_rows(&db).await, ["3000|20|4", "3000|20|4"]);

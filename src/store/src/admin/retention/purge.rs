@@ -8,6 +8,7 @@ use crate::db::transaction::fenced;
 use crate::registry::entities;
 use crate::{CommitError, Store, Writer, boxed};
 use std::collections::HashMap;
+use std::ops::Range;
 
 mod archived;
 pub(crate) mod deleted_modules;
@@ -126,6 +127,26 @@ pub struct PurgeOutcome {
     pub hold_notice: Option<String>,
 }
 
+/// The errors of a purge's steps, so that one locked or damaged table does not make all the others grow.
+#[derive(Default)]
+struct Failures(Vec<CommitError>);
+
+impl Failures {
+    /// More than this many suggest that the whole database is unavailable.
+    const MAX: usize = 3;
+
+    /// Keeps a step's error for later, unless the purge must stop.
+    fn defer<T: Default>(&mut self, result: Result<T, CommitError>) -> Result<T, CommitError> {
+        match result {
+            Err(error @ CommitError::NotCommitted(_)) if self.0.len() < Self::MAX => {
+                self.0.push(error);
+                Ok(T::default())
+            }
+            other => other,
+        }
+    }
+}
+
 impl Store {
     /// Executes pending manual purges, deletes data past its retention ([`crate::Retention`]) and orphaned
     /// rows, and creates the upcoming monthly partitions. `now` is the server time.
@@ -149,16 +170,17 @@ impl Store {
             progress.highest_module = highest_module;
             self.save_purge_progress(w, &progress).await?;
         }
-        Box::pin(self.run_manual_purges(w, &mut progress, &mut purged)).await?;
+        let mut failures = Failures::default();
+        failures.defer(Box::pin(self.run_manual_purges(w, &mut progress, &mut purged)).await)?;
         for (table, sql, range) in by_range {
             if let Some(range) = range {
-                self.delete(w, table, sql, &[range.start, range.end], &mut purged).await?;
+                failures.defer(self.delete(w, table, sql, &[range.start, range.end], &mut purged).await)?;
             }
         }
         let by_age: Vec<_> =
             by_age.iter().chain(entities().flat_map(|entity| entity.expiry)).copied().collect();
         for (table, sql, days) in by_age {
-            self.delete(w, table, sql, &[clock.cutoff_days(days)], &mut purged).await?;
+            failures.defer(self.delete(w, table, sql, &[clock.cutoff_days(days)], &mut purged).await)?;
         }
         let orphans = [
             ("tagent_module", MODULES),
@@ -174,34 +196,40 @@ impl Store {
         let orphans: Vec<_> =
             orphans.iter().chain(entities().flat_map(|entity| entity.orphans)).copied().collect();
         for (table, sql) in orphans {
-            self.delete(w, table, sql, &[], &mut purged).await?;
+            failures.defer(self.delete(w, table, sql, &[], &mut purged).await)?;
         }
         let ranges = self.module_ranges().await?;
         for range in &ranges {
             for (table, sql) in [("tmodule_state", STATES), ("tagent_data_inc", BASES)] {
-                self.delete(w, table, sql, range, &mut purged).await?;
+                failures.defer(self.delete(w, table, sql, range, &mut purged).await)?;
             }
         }
-        Box::pin(self.maintain_status_history(w, &ranges, statuses, &clock, &mut purged)).await?;
-        Box::pin(self.purge_traps(w, &clock, &mut purged)).await?;
-        Box::pin(self.purge_remote_sessions(w, &clock, &mut purged)).await?;
-        purged.recounted = self.recount(w, now).await?;
+        failures
+            .defer(Box::pin(self.maintain_status_history(w, &ranges, statuses, &clock, &mut purged)).await)?;
+        failures.defer(Box::pin(self.purge_traps(w, &clock, &mut purged)).await)?;
+        failures.defer(Box::pin(self.purge_remote_sessions(w, &clock, &mut purged)).await)?;
+        purged.recounted = failures.defer(self.recount(w, now).await)?;
         purged.has_more |= purged.recounted == ROWS_PER_DELETE;
+        purged.months = failures.defer(self.maintain_partitions(w, clock.horizon(), numbers).await)?;
+        failures
+            .defer(Box::pin(self.purge_deleted_modules(w, progress.highest_module, &mut purged)).await)?;
+        failures.defer(Box::pin(self.purge_archived(w, &history, &mut progress, &mut purged)).await)?;
+        failures.0.into_iter().next().map_or(Ok(purged), Err)
+    }
+
+    /// Creates the upcoming partitions, and returns how many expired ones it has dropped.
+    async fn maintain_partitions(
+        &self,
+        w: &Writer,
+        now: i64,
+        expired: Option<Range<i64>>,
+    ) -> Result<u32, CommitError> {
         // List the partitions under the fence, like any write, because dropping one cannot be undone.
         let months = fenced!(self, w, "listing partitions", |c| Ok(partitions::list(c).await?))?;
         let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
-        purged.months = run!(conn, "maintaining partitions", |c| partitions::maintain(
-            c,
-            &months,
-            clock.horizon(),
-            numbers.as_ref()
-        )
-        .await)
-        .map_err(CommitError::NotCommitted)?;
-        drop(conn);
-        Box::pin(self.purge_deleted_modules(w, progress.highest_module, &mut purged)).await?;
-        Box::pin(self.purge_archived(w, &history, &mut progress, &mut purged)).await?;
-        Ok(purged)
+        run!(conn, "maintaining partitions", |c| partitions::maintain(c, &months, now, expired.as_ref())
+            .await)
+        .map_err(CommitError::NotCommitted)
     }
 
     /// Deletes rows in small batches. Returns `false` if rows remain for the next call.
