@@ -10,9 +10,11 @@ use crate::{Store, StoreError, boxed};
 const WEEK_S: i64 = 7 * 86_400;
 
 statements! {
+    /// A share link also ends with the API token that created it.
     TOKENS_IN_USE = "SELECT name, created, expires FROM (\
         SELECT CONCAT('API token ', id) AS name, created, expires, last_used FROM tapi_token UNION ALL \
-        SELECT CONCAT('Share link ', id), created, expires, last_used FROM tshare_link) t \
+        SELECT CONCAT('Share link ', l.id), l.created, COALESCE(LEAST(l.expires, a.expires), l.expires, a.expires), \
+        l.last_used FROM tshare_link l LEFT JOIN tapi_token a ON a.id=l.id_api_token) t \
         WHERE last_used>=? AND expires>? AND expires-created>? ORDER BY expires LIMIT 1000";
 }
 

@@ -286,6 +286,10 @@ async fn only_long_lived_tokens_that_are_in_use_count_as_expiring() {
     db.execute(&link).await.unwrap();
     let names: Vec<_> = store.expiring_tokens(NOW).await.unwrap().into_iter().map(|one| one.name).collect();
     assert_eq!(names, ["API token 4", "Share link 7", "API token 1"]);
+    db.execute("UPDATE tshare_link SET expires=NULL, id_api_token=2").await.unwrap();
+    let inherited =
+        store.expiring_tokens(NOW).await.unwrap().into_iter().find(|one| one.name == "Share link 7");
+    assert_eq!(inherited.unwrap().expires, NOW + 5 * 86_400);
 }
 
 #[tokio::test]
