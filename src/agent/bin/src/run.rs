@@ -322,12 +322,19 @@ pub(crate) fn run(paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
     if let Some(control) = &setup.control {
         control.spawn(event_sender)?;
     }
+    // Renewed certificates and keys take effect only through a refresh, so a failed one is repeated in each cycle.
+    let mut needs_refresh = false;
     loop {
+        let is_new;
         if let Ok(event) = events.recv_timeout(due.saturating_duration_since(Instant::now())) {
-            let is_new;
             (agent, is_new) = setup.restart(agent, event)?;
+            needs_refresh = !is_new && (needs_refresh || matches!(event, Event::Refresh));
             due = if is_new { Instant::now() } else { due };
         } else {
+            if needs_refresh {
+                (agent, is_new) = setup.restart(agent, Event::Refresh)?;
+                needs_refresh = !is_new;
+            }
             agent = setup.run_cycle(agent, Mode::Scheduled)?.0;
             due = next_cycle(due, agent.file.config.runtime.intensive_interval, Instant::now());
         }

@@ -383,4 +383,5 @@ async fn a_key_rotation_waits_for_every_active_agent() {
     wait_until("only the new authority", async || !accepts(&before) && accepts(&during)).await;
     let audit = world.db.rows("SELECT detail FROM taudit").await.unwrap();
     assert_eq!(audit.iter().filter(|detail| detail.contains(&next.pin.to_string())).count(), 2, "{audit:?}");
+    assert!(audit.iter().any(|detail| detail.contains(r#""locked out","","web-1""#)), "{audit:?}");
 }

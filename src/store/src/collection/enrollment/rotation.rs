@@ -3,6 +3,7 @@
 
 use super::authority::{self, Authority, NEXT};
 use crate::collection::agent_config;
+use crate::db::command::CommandScope;
 use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
@@ -110,9 +111,16 @@ impl Command for ActivateAgentKeys {
                  `elpis agent key status` lists them. Wait for their check-in, update or revoke them, or use --force"
             )));
         }
+        let query = sqlx::query_as(UNCONFIRMED).bind(&next.pin).bind_scope(&CommandScope::current().view);
+        let locked_out: Vec<(String, String, i64)> = query.fetch_all(&mut *c).await?;
         authority::replace(c, &next).await?;
         agent_config::publish_for_enrolled_agents(c, now).await?;
-        Ok(applied("pin", &current.pin, &next.pin, unconfirmed))
+        let mut applied = applied("pin", &current.pin, &next.pin, unconfirmed);
+        if !locked_out.is_empty() {
+            let names = Vec::from_iter(locked_out.into_iter().map(|(name, ..)| name)).join(", ");
+            applied.affected[0].changes.insert(0, ("locked out".to_owned(), String::new(), names));
+        }
+        Ok(applied)
     }
 }
 
