@@ -7,11 +7,10 @@ const MAX_QUOTED_CHARS: usize = 200;
 /// A target cannot postpone the next attempt for longer than this.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 /// The errors with which Mimir discards single samples or series, and stores the rest of the request.
-const MIMIR_PARTIAL_ERRORS: [&str; 6] = [
+const MIMIR_PARTIAL_ERRORS: [&str; 5] = [
     "err-mimir-sample-timestamp-too-old",
     "err-mimir-sample-out-of-order",
     "err-mimir-sample-duplicate-timestamp",
-    "err-mimir-too-far-in-",
     "err-mimir-max-series-per-user",
     "err-mimir-max-series-per-metric",
 ];
@@ -54,6 +53,8 @@ impl Response {
             200..=299 if self.is_web_page() => Verdict::Temporary,
             200..=299 => Verdict::Accepted,
             400 if MIMIR_PARTIAL_ERRORS.into_iter().any(mentions) => Verdict::PartialWithoutCount,
+            // Mimir skips the whole series, including its valid samples.
+            400 if mentions("err-mimir-too-far-in-") => Verdict::Refused(Refusal::OutOfBounds),
             // Older versions of Prometheus use 500 for a sample that precedes their out-of-order window.
             400 | 500 if mentions("too old sample") => Verdict::Refused(Refusal::OutOfBounds),
             400 | 409 | 413 | 422 => match self.dropped_points() {
@@ -153,6 +154,7 @@ mod tests {
                 "too large (err-mimir-distributor-max-write-message-size)",
                 Verdict::Refused(Refusal::Other),
             ),
+            (400, "skipped (err-mimir-too-far-in-future)", Verdict::Refused(Refusal::OutOfBounds)),
             (200, "{}", Verdict::Accepted),
             (200, "\n<!DOCTYPE html><title>Sign in</title>", Verdict::Temporary),
             (413, "", Verdict::Refused(Refusal::Other)),

@@ -150,6 +150,11 @@ impl Transport for EmailTransport {
                 Ok((Outcome::Sent(reason), refused)) if !refused.is_empty() => {
                     Outcome::Sent(describe_missed(&refused, &reason))
                 }
+                // Only the last attempt's result is kept, so it has to include the refused recipients.
+                Ok((Outcome::Retry(mut retry), refused)) if !retry.pending.is_empty() => {
+                    retry.pending.extend(refused);
+                    Outcome::Retry(retry)
+                }
                 Ok((outcome, _)) | Err(outcome) => outcome,
             }
         })

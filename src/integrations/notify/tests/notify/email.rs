@@ -128,7 +128,8 @@ async fn a_rejected_recipient_affects_no_other() {
     let transport =
         transport(&settings, &channel("gone@example.org, grey@example.org, kim@example.org", "", ""));
     let first = retry(transport.send(&disk_full(), &[]).await);
-    assert_eq!((&first.pending[..], first.maybe_delivered), (&["grey@example.org".to_owned()][..], false));
+    assert_eq!(first.pending, ["grey@example.org", "gone@example.org"]);
+    assert!(!first.maybe_delivered);
     retry(transport.send(&disk_full(), &first.pending).await);
     assert_eq!(
         server.emails().iter().map(|email| &email["recipients"]).collect::<Vec<_>>(),
