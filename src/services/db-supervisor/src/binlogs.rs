@@ -50,9 +50,11 @@ pub(crate) async fn purge(
     logs.truncate(MAX_INSPECTED_LOGS);
     let disk = tokio::task::spawn_blocking(move || disk_bytes(&data)).await.unwrap_or(0);
     let Some(first) = notes.oldest_to_keep(&logs, disk, low_space, &PurgeLimits::default()) else {
+        sql.close().await;
         return Ok(PurgeResult { before, summary: None });
     };
     sql.execute_dynamic("purging binary logs", purge_to(first)?).await?;
+    sql.close().await;
     let purged: Vec<&BinaryLog> = logs.iter().take_while(|log| log.name != first).collect();
     let mib = purged.iter().map(|log| log.bytes).fold(0, u64::saturating_add) >> 20;
     let summary = format!("purged {} binary logs ({mib} MiB) before {first}", purged.len());

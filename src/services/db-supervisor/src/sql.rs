@@ -5,7 +5,7 @@ use crate::datadir::user_name;
 use elpis_cluster::daemon::database::Login;
 use elpis_node_api::{DatabaseKind, NodeId};
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlDatabaseError, MySqlRow};
-use sqlx::{AssertSqlSafe, ConnectOptions, Executor, Row, SqlSafeStr};
+use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, Row, SqlSafeStr};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -31,6 +31,15 @@ impl AdminConnection {
     /// Drops the connection, for example because the server has restarted.
     pub(crate) fn disconnect(&mut self) {
         self.conn = None;
+    }
+
+    /// Ends the connection cleanly. The server logs a warning for each one that is only dropped.
+    pub(crate) async fn close(self) {
+        if let Some(conn) = self.conn
+            && let result @ (Err(_) | Ok(Err(_))) = timeout(QUERY_TIMEOUT, conn.close()).await
+        {
+            tracing::debug!(?result, "cannot close an administrative connection");
+        }
     }
 
     async fn conn(&mut self) -> Result<&mut MySqlConnection, Error> {

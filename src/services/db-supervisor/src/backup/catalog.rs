@@ -210,8 +210,11 @@ pub async fn prune(from: &Destination, uuid: &str, node: &Path) -> Result<usize,
     });
     let (mut verified, unverified): (Vec<BackupEntry>, Vec<BackupEntry>) =
         own.partition(|entry| entry.verified_at.is_some());
-    let kept =
+    let mut kept =
         super::retention::retained(&verified.iter().map(|entry| entry.manifest.at).collect::<Vec<_>>());
+    // After a clock was behind, the backup with the latest data has an old date.
+    let positions = verified.iter().map(|entry| (entry.last_gtid().map(|gtid| gtid.seq), entry.manifest.at));
+    kept.extend(positions.max().map(|(_, at)| at));
     let newest = kept.last().copied().unwrap_or(0);
     let mut removed = 0;
     // The list is sorted newest first.
