@@ -9,6 +9,7 @@ use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::http::time_input::ClusterClock;
+use elpis_console_core::ui::format::format_utc;
 use elpis_monitor::time::zone_name;
 use elpis_store::ConfirmTime;
 use std::sync::Arc;
@@ -37,7 +38,12 @@ pub(crate) async fn steps(
 ) -> ApiResult {
     let clock = caller.store(&app)?.clock(app.now()).await?;
     let step = clock.unconfirmed_step().zip(clock.notice());
-    let step = step.map(|(step, description)| ClockStep { from: step.from, to: step.to, description });
+    let now = format_utc(app.now(), "%Y-%m-%d %H:%M UTC");
+    let step = step.map(|(step, notice)| ClockStep {
+        from: step.from,
+        to: step.to,
+        description: format!("It is now {now}. {notice}"),
+    });
     Ok(page_response(step.as_slice(), page))
 }
 

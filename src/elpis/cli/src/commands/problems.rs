@@ -42,6 +42,7 @@ pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, comm
                 "suppressed_by",
                 "told",
                 "next",
+                "remark",
             ];
             print_list(scope, &problems, &columns, page.empty_message(if_empty));
             // A console of an earlier version does not have this route.

@@ -3,7 +3,7 @@
 use super::time;
 use crate::cli::GlobalOptions;
 use crate::output::{self, cell};
-use elpis_monitor::format::trim_stored_number;
+use elpis_monitor::format::{ellipsize, trim_stored_number};
 use elpis_monitor::setting::compat::current_name;
 use serde_json::Value;
 
@@ -16,7 +16,11 @@ pub(super) fn print_list(scope: &GlobalOptions, response: &Value, fields: &[&str
         .as_array()
         .into_iter()
         .flatten()
-        .map(|row| fields.iter().map(|field| format_field(row, field)).collect())
+        .map(|row| match fields {
+            // There is no other column to make room for.
+            [field] if row[field].is_string() => vec![cell(row, field)],
+            _ => fields.iter().map(|field| format_field(row, field)).collect(),
+        })
         .collect();
     print_table(fields, &rows, if_empty);
 }
@@ -37,6 +41,7 @@ fn column_heading(field: &str) -> String {
         "limit" => "threshold",
         "means" => "source",
         "refused" => "rejected",
+        "remark" => "reason",
         "running_by" => "node",
         "shown" => "value",
         "template_names" => "templates",
@@ -81,6 +86,7 @@ fn format_field(row: &Value, field: &str) -> String {
         (Value::Array(names), "policies" | "template_names") => truncate_cell(output::sanitize(
             &names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", "),
         )),
+        (Value::String(_), "remark") => ellipsize(&cell(row, field), 2 * MAX_CELL_CHARS),
         _ => truncate_cell(cell(row, field)),
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus, clock: &C
         let offset_s = (node.skew_ms / 1000).abs();
         let is_wrong = offset_s >= WARNING_S && report.duration_s(&definition.name) >= GRACE_S;
         let note = match (is_wrong, node.skew_ms > 0) {
+            (false, _) if status.nodes.len() == 1 => "There is no other node to compare this clock with",
             (false, _) => "",
             (_, true) => "The clock is ahead. Check that the node reaches its NTP servers",
             (_, false) => "The clock is behind. Check that the node reaches its NTP servers",
