@@ -5,8 +5,10 @@ use crate::{Template, Values};
 use elpis_monitor::check::definition::parse_host_port;
 use elpis_monitor::parse_number;
 use elpis_monitor::setting::parse_line;
+use regex::Regex;
 use serde::Deserialize;
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 pub(crate) const CREDENTIAL_PREFIX: &str = "${credential:";
 const MAX_VALUE_CHARS: usize = 1000;
@@ -115,14 +117,11 @@ pub struct Host<'a> {
 
 /// Splits a text at its first placeholder into the text before it, its name, and the text after it.
 fn split_at_placeholder(text: &str) -> Option<(&str, &str, &str)> {
-    text.match_indices('{').find_map(|(start, _)| {
-        // Nothing here reads past the next brace, so the search is linear.
-        let inside = text[start..].strip_prefix("{{")?.trim_start();
-        let (name, rest) =
-            inside.split_at(inside.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?);
-        let after = rest.trim_start().strip_prefix("}}")?;
-        name.starts_with(|c: char| c.is_ascii_alphabetic()).then_some((&text[..start], name, after))
-    })
+    #[allow(clippy::expect_used)] // the pattern is constant
+    static PLACEHOLDER: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\{\{\s*[A-Za-z][A-Za-z0-9_.-]*\s*\}\}").expect("the pattern is valid"));
+    let found = PLACEHOLDER.find(text)?;
+    Some((&text[..found.start()], found.as_str().trim_matches(['{', '}']).trim(), &text[found.end()..]))
 }
 
 /// Returns the names of the placeholders in a text.
