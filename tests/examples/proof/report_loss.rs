@@ -5,7 +5,7 @@ use crate::dev::{DevCluster, POLL_INTERVAL};
 use crate::dump::{Dump, differences, dump};
 use crate::report::Report;
 use crate::run_history_tail::unix_ms;
-use crate::sender::{SendStats, Workload, send_all};
+use crate::sender::{REPORT_INTERVAL_S, SendStats, Workload, send_all};
 use anyhow::{Context, Result, bail, ensure};
 use sqlx::mysql::MySqlPool;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ pub(crate) async fn run(
     let agents = files.div_ceil(reports_per_agent);
     // Timestamps are in the past, with the last one a minute ago, so that no module becomes unknown during
     // the run.
-    let from = unix_ms() / 1000 / 60 * 60 - 60 * i64::from(reports_per_agent);
+    let from = unix_ms() / 1000 / 60 * 60 - 60 - REPORT_INTERVAL_S * i64::from(reports_per_agent - 1);
     let load = Workload { agents, reports_per_agent, from };
     let start = Instant::now();
     let (baseline, sent, _) = run_round(program, load, None).await.context("the baseline round failed")?;

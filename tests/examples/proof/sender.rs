@@ -12,7 +12,7 @@ const IO_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const SENDERS: u32 = 16;
 /// Seconds between two reports of an agent.
-const REPORT_INTERVAL_S: i64 = 60;
+pub(crate) const REPORT_INTERVAL_S: i64 = 300;
 
 /// A deterministic workload: the same parameters always produce the same reports.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ impl Workload {
         let value = (u64::from(agent) * 7_919 + u64::from(number) * 104_729) % 1_000;
         let name = format!("proof-{agent:04}");
         let content = format!(
-            "<?xml version='1.0' encoding='UTF-8'?>\n<agent_data agent_name='{name}' timestamp='{stamp}' interval='300' os_name='Linux'>\n\
+            "<?xml version='1.0' encoding='UTF-8'?>\n<agent_data agent_name='{name}' timestamp='{stamp}' interval='{REPORT_INTERVAL_S}' os_name='Linux'>\n\
              <module><name>load</name><type>generic_data</type><data>{value}</data><min_critical>900</min_critical><max_critical>1000</max_critical></module>\n\
              <module><name>alive</name><type>generic_proc</type><data>{}</data></module>\n\
              <module><name>octets</name><type>generic_data_inc</type><data>{}</data></module>\n\

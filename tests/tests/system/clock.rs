@@ -1,7 +1,7 @@
-//! A real node whose clock is wrong at its start or jumps while it runs, and its purge.
+//! Real nodes whose clocks are wrong at their start or jump while they run, and their purge.
 
 use crate::support::dev::{DevCluster, program};
-use crate::support::recorder::Recorder;
+use crate::support::recorder::{Behavior, Recorder};
 use serde_json::Value;
 use std::cell::Cell;
 use std::process::Command;
@@ -14,15 +14,49 @@ const HISTORY: &str = "USE elpis; SELECT 'sample', id_agent_module, utimestamp, 
     UNION ALL SELECT 'status', id_agent_module, utimestamp, status FROM tstatus_change \
     UNION ALL SELECT 'event', id_event, utimestamp, 0 FROM tevent";
 
-/// A one-node cluster whose processes read their clock error from a file.
-struct Node {
+/// A cluster whose processes read their clock error from a file.
+struct Cluster {
     dev: DevCluster,
     files: tempfile::TempDir,
+    webhook: Recorder,
     error_s: Cell<i64>,
     last_value: Cell<u32>,
 }
 
-impl Node {
+impl Cluster {
+    /// Starts a cluster with the right time, a check and an alert rule.
+    fn new(options: &[&str]) -> Cluster {
+        let (dev, files, webhook) = (DevCluster::empty(), tempfile::tempdir().unwrap(), Recorder::webhook());
+        let cluster = Cluster { dev, files, webhook, error_s: Cell::new(0), last_value: Cell::new(0) };
+        cluster.start(0, options);
+        cluster.run(&format!("alert channel set Hook --to http://127.0.0.1:{}/", cluster.webhook.port));
+        cluster.run("alert rule set Web --agents web --when critical --notify Hook --group-wait 0");
+        let check = format!("tcp 127.0.0.1:{}", Recorder::lines().port);
+        cluster.dev.run(&["check", "add", &check, "--agent", "db", "--name", "port", "--interval", "2"]);
+        cluster.assert_monitoring();
+        cluster
+    }
+
+    fn run(&self, command: &str) {
+        self.dev.run(&Vec::from_iter(command.split(' ')));
+    }
+
+    /// Waits until a run of a job, started at the current time, has succeeded.
+    fn run_job(&self, name: &str) {
+        let since = self.now() - 1;
+        self.dev.run(&["job", "run", name]);
+        self.dev.wait_for_json(name, 2 * TIMEOUT, &["job", "list"], |jobs| {
+            let job = jobs.as_array().unwrap().iter().find(|job| job["name"] == name).unwrap();
+            job["state"] == "done" && (since..since + HOUR).contains(&job["started"].as_i64().unwrap())
+        });
+    }
+
+    fn assert_kept(&self, history: &[String]) {
+        let remaining = self.dev.sql(HISTORY);
+        let deleted = Vec::from_iter(history.iter().filter(|row| !remaining.contains(row)));
+        assert!(deleted.is_empty(), "{deleted:?}");
+    }
+
     fn set_clock_error(&self, seconds: i64) {
         println!("the clock error is now {seconds} s");
         let new = self.files.path().join("new");
@@ -59,7 +93,7 @@ impl Node {
     }
 
     /// Asserts that the check and self-monitoring run, and that a report raises or resolves its alert.
-    fn assert_monitoring(&self, webhook: &Recorder) {
+    fn assert_monitoring(&self) {
         let since = self.now();
         let current = format!(
             "SELECT COUNT(*) FROM tagent_status s JOIN tagent_module m USING (id_agent_module) \
@@ -79,7 +113,8 @@ impl Node {
         .unwrap();
         self.dev.run(&["tentacle-client", "send", file.to_str().unwrap()]);
         self.dev.wait_until("the report is notified", TIMEOUT, || {
-            webhook.received().iter().filter(|body| body.contains("backlog-size")).count() > value as usize
+            self.webhook.received().iter().filter(|body| body.contains("backlog-size")).count()
+                > value as usize
         });
     }
 
@@ -91,62 +126,32 @@ impl Node {
 
 #[test]
 fn a_wrong_clock_deletes_nothing_and_monitoring_continues() {
-    let files = tempfile::tempdir().unwrap();
-    let node = Node { dev: DevCluster::empty(), files, error_s: Cell::new(0), last_value: Cell::new(0) };
-    let (dev, webhook, service) = (&node.dev, Recorder::webhook(), Recorder::lines());
-    node.start(0, &["--nodes", "1", "--one-database"]);
-    dev.run(&["alert", "channel", "set", "Hook", "--to", &format!("http://127.0.0.1:{}/", webhook.port)]);
-    dev.run(&[
-        "alert",
-        "rule",
-        "set",
-        "Web",
-        "--agents",
-        "web",
-        "--when",
-        "critical",
-        "--notify",
-        "Hook",
-        "--group-wait",
-        "0",
-    ]);
-    dev.run(&[
-        "check",
-        "add",
-        &format!("tcp 127.0.0.1:{}", service.port),
-        "--agent",
-        "db",
-        "--name",
-        "port",
-        "--interval",
-        "2",
-    ]);
-    node.assert_monitoring(&webhook);
+    let node = Cluster::new(&["--nodes", "1", "--one-database"]);
+    let dev = &node.dev;
     let history = dev.sql(HISTORY);
 
     node.restart(2 * YEAR);
-    node.assert_monitoring(&webhook);
+    node.assert_monitoring();
     node.wait_for_problem("stored data has not aged", true);
     dev.run(&["housekeeping", "run", "--force"]);
     // Version 0.3.0 leaves the same times in the future, but no record of the jump.
     node.dev.sql("UPDATE elpis.tclock SET history='{}'");
     node.restart(0);
-    node.assert_monitoring(&webhook);
+    node.assert_monitoring();
     dev.run(&["clock", "confirm"]);
 
     for error_s in [HOUR, 0, -YEAR] {
         node.set_clock_error(error_s);
-        node.assert_monitoring(&webhook);
+        node.assert_monitoring();
     }
     node.wait_for_problem("No availability is recorded", true);
     dev.run(&["housekeeping", "run", "--force"]);
     node.set_clock_error(0);
-    node.assert_monitoring(&webhook);
+    node.assert_monitoring();
 
-    let remaining = dev.sql(HISTORY);
-    assert_eq!(Vec::from_iter(history.iter().filter(|row| !remaining.contains(row))), Vec::<&String>::new());
+    node.assert_kept(&history);
     assert_eq!(dev.count("SELECT COUNT(*) FROM tmonitoring_outage WHERE date_to-date_from>600"), 0);
-    assert!(dev.run(&["clock", "steps"]).contains("Cluster time jumped"));
+    assert!(dev.run(&["clock", "steps"]).contains("run `elpis clock confirm`"));
     dev.run(&["clock", "confirm"]);
     node.wait_for_problem("Cluster time", false);
     assert!(!dev.read("n1/log/data-server.log").contains("a default threshold is invalid"));
@@ -155,4 +160,51 @@ fn a_wrong_clock_deletes_nothing_and_monitoring_continues() {
     dev.sql("USE elpis; INSERT INTO treport_done SELECT LPAD(seq, 32, '0'), 1 FROM seq_1_to_501000");
     dev.run(&["housekeeping", "run", "--force", "--no-compaction"]);
     assert_eq!(dev.count("SELECT COUNT(*) FROM treport_done WHERE utimestamp=1"), 0);
+}
+
+#[test]
+#[ignore = "5 minutes: make test-faults"]
+fn three_wrong_clocks_spare_backups_archives_and_schedules() {
+    let (cluster, mail) = (Cluster::new(&[]), Recorder::smtp(Behavior::AcceptAll));
+    let (dev, backups) = (&cluster.dev, tempfile::tempdir().unwrap());
+    let backups = backups.path().to_str().unwrap();
+    cluster.run(&format!("alert setup --email ops@example.org --smtp-server smtp://127.0.0.1:{}", mail.port));
+    cluster.run("report schedule add Daily --report weekly-summary --frequency daily --recipients boss@example.org --owner admin");
+    let module = dev.count("SELECT id_agent_module FROM tagent_module WHERE name='backlog-size'");
+    let history = dev.sql(HISTORY);
+    dev.sql(&format!(
+        "INSERT INTO tagent_data SELECT {module}, UNIX_TIMESTAMP()-40*86400+seq, 0, seq FROM seq_1_to_50"
+    ));
+    cluster.run("history set --here --days 30 --keep 100");
+    cluster.run_job("history");
+    cluster.run(&format!("backup key --out {}/key", cluster.files.path().display()));
+    cluster.run(&format!("settings set --backup-destination {backups}"));
+    cluster.run_job("backup");
+
+    let mut times = vec![cluster.now()];
+    for error_s in [2 * YEAR, 0, -YEAR, 0] {
+        cluster.set_clock_error(error_s);
+        times.push(cluster.now());
+        cluster.assert_monitoring();
+        for job in ["history", "purge", "backup"] {
+            cluster.run_job(job);
+        }
+        cluster.assert_kept(&history);
+        assert_eq!(dev.json(&["history", "status"])["rows"], 50);
+        let list = dev.json(&["backup", "list", "--from", backups]);
+        for time in &times {
+            let is_near = |backup: &Value| (backup["at"].as_i64().unwrap() - time).abs() < HOUR;
+            assert!(list.as_array().unwrap().iter().any(is_near), "no backup from {time}: {list}");
+        }
+        // A clock that is behind must not send the reports of past periods again.
+        let horizon = cluster.now() - error_s.min(0);
+        dev.wait_for_json(
+            "the report is due within a day",
+            TIMEOUT,
+            &["report", "schedule", "list"],
+            |list| (0..=24 * HOUR).contains(&(list[0]["next_run_at"].as_i64().unwrap() - horizon)),
+        );
+    }
+    let reports = mail.received().iter().filter(|email| email.contains("boss@example.org")).count();
+    assert!(reports <= 4, "{reports} reports were sent for the skipped days");
 }

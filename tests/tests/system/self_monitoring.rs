@@ -373,12 +373,16 @@ fn maintenance_notifies_only_if_it_lasts_too_long() {
 fn each_node_notifies_when_the_database_rejects_writes() {
     let dev = DevCluster::up(&[]);
     let webhook = set_up(&dev);
+    dev.wait_until("each node knows the channel", TIMEOUT, || {
+        ["n1", "n2", "n3"].iter().all(|node| has_stored_channels(&dev, node))
+    });
     dev.sql("SET GLOBAL read_only=1");
     dev.wait_until("/healthz fails", TIMEOUT, || {
         ["n1", "n2", "n3"].iter().all(|node| healthz(&dev, node).starts_with("HTTP/1.1 503"))
     });
     assert_problems_are_unknown(&dev);
-    dev.wait_until("each node notifies", Duration::from_secs(60), || {
+    // A node that has not seen a stored result since its start waits for two minutes.
+    dev.wait_until("each node notifies", Duration::from_secs(130), || {
         count(&webhook, false, "cannot write to the database") == 3
     });
     dev.wait_until("the gap is longer than any failover", TIMEOUT, || {

@@ -11,7 +11,6 @@ mod usage;
 use crate::support::dev::DevCluster;
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use serde_json::Value;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -26,29 +25,13 @@ fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
 
-/// Runs SQL on the primary, and returns the rows, with tabs between columns.
-fn sql(dev: &DevCluster, sql: &str) -> Vec<String> {
-    let password = std::fs::read_to_string(dev.env("ELPIS_DATABASE_PASSWORD_FILE")).unwrap();
-    let mut client = Command::new("mariadb");
-    client.args([
-        "--no-defaults",
-        "-S",
-        &dev.env("ELPIS_DATABASE_SOCKET"),
-        "-u",
-        &dev.env("ELPIS_DATABASE_USER"),
-    ]);
-    let output = client.args(["elpis", "-NBe", sql]).env("MYSQL_PWD", password.trim()).output().unwrap();
-    assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
-}
-
 /// Returns the status changes of the monitored objects, all of which are healthy throughout.
 fn false_problems(dev: &DevCluster) -> Vec<String> {
     let changes = format!(
         "SELECT FROM_UNIXTIME(e.utimestamp), a.name, e.event FROM tevent e JOIN tagent a USING (id_agent) \
          WHERE a.name<>'{AGENT_NAME}' AND e.event_type REGEXP 'critical|warning|unknown'"
     );
-    sql(dev, &changes)
+    dev.sql(&changes)
 }
 
 fn apply_retention(dev: &DevCluster) {
@@ -57,7 +40,8 @@ fn apply_retention(dev: &DevCluster) {
             "UPDATE {table} SET utimestamp=utimestamp-8*86400 WHERE utimestamp<UNIX_TIMESTAMP()-{RETAINED_S};"
         )
     };
-    sql(dev, &BACKDATED.map(backdate).concat());
+    dev.sql(&BACKDATED.map(backdate).concat());
+    dev.sql(&backdate("tsample_mark").replace("utimestamp", "written_at"));
     dev.run(&["housekeeping", "run", "--force"]);
 }
 
@@ -71,11 +55,11 @@ fn nothing_is_lost_or_grows_under_repeated_faults() {
     let (mut faults, mut usage, mut findings) =
         (faults::Faults::new(seed), usage::Usage::default(), Vec::new());
     let started = Instant::now();
-    while started.elapsed() < Duration::from_secs(minutes * 60) {
+    for number in (0..).take_while(|_| started.elapsed() < Duration::from_secs(minutes * 60)) {
         let round = Instant::now();
         print!("{:>5} s: ", started.elapsed().as_secs());
         faults.strike_and_recover(&dev);
-        counterparts.exercise(&dev);
+        counterparts.exercise(&dev, number);
         let history = dev.try_run(&["run-history", "check", "--from", "5m", "--to", "0s", "--json"]).1;
         let history: Value =
             serde_json::Deserializer::from_str(&history).into_iter().next().unwrap().unwrap();
@@ -93,8 +77,8 @@ fn nothing_is_lost_or_grows_under_repeated_faults() {
     findings.extend(problems.filter(|problem| !EXPECTED_PROBLEMS.iter().any(|name| problem.contains(name))));
     findings.extend(load.stop_and_verify(&dev));
     findings.extend(usage.growth());
-    counterparts.assert_used();
     findings.sort();
     findings.dedup();
     assert!(findings.is_empty(), "seed {seed}:\n{}", findings.join("\n"));
+    counterparts.assert_used();
 }

@@ -73,14 +73,17 @@ pub(super) fn enable(dev: &DevCluster) -> Counterparts {
 
 impl Counterparts {
     /// Starts the work that would otherwise be due too rarely.
-    pub(super) fn exercise(&self, dev: &DevCluster) {
+    pub(super) fn exercise(&self, dev: &DevCluster, round: u32) {
         let time = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
         let module =
             format!("<module><name>time</name><type>generic_data</type><data>{time}</data></module>");
         let report = format!("<agent_data agent_name='web-plant' interval='300'>{module}</agent_data>");
         std::fs::write(self.dir.path().join(format!("incoming/web-plant.{time}.data")), report).unwrap();
         dev.run(&["discovery", "run", "local"]);
-        dev.run(&["report", "schedule", "send", "1"]);
+        // A report can be sent manually only ten times per hour.
+        if round.is_multiple_of(4) {
+            dev.run(&["report", "schedule", "send", "1"]);
+        }
     }
 
     pub(super) fn assert_used(&self) {

@@ -1,6 +1,6 @@
 //! Numbered reports and informs, each of which must be stored exactly once.
 
-use super::{NODES, sql};
+use super::NODES;
 use crate::support::dev::{DevCluster, program};
 use crate::support::snmptrap::net_snmp;
 use std::collections::BTreeSet;
@@ -93,7 +93,7 @@ impl Load {
         let wrong =
             stored_counts(dev).into_iter().filter(|row| !row.ends_with(&format!("\t{reports}").repeat(3)));
         let stored_once =
-            BTreeSet::from_iter(sql(dev, "SELECT oid FROM ttrap GROUP BY oid HAVING COUNT(*)=1"));
+            BTreeSet::from_iter(dev.sql("SELECT oid FROM ttrap GROUP BY oid HAVING COUNT(*)=1"));
         assert!(informs.len() > reports / 2);
         let informs = informs
             .difference(&stored_once)
@@ -103,9 +103,7 @@ impl Load {
 }
 
 fn stored_counts(dev: &DevCluster) -> Vec<String> {
-    sql(
-        dev,
-        "SELECT a.name, COUNT(*), COUNT(DISTINCT d.data), MAX(d.data) FROM tagent a JOIN tagent_module m USING (id_agent) \
+    dev.sql("SELECT a.name, COUNT(*), COUNT(DISTINCT d.data), MAX(d.data) FROM tagent a JOIN tagent_module m USING (id_agent) \
          JOIN tagent_data d USING (id_agent_module) WHERE m.name='count' GROUP BY a.name",
     )
 }

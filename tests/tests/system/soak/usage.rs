@@ -1,6 +1,5 @@
 //! Tracks memory, file descriptors and row counts.
 
-use super::sql;
 use crate::support::dev::DevCluster;
 use std::collections::BTreeMap;
 
@@ -36,13 +35,10 @@ impl Usage {
                 std::fs::read_dir(format!("{process}/fd")).unwrap().count() as u64,
             );
         }
-        let tables = sql(
-            dev,
-            "SELECT table_name FROM information_schema.tables WHERE table_schema=DATABASE() AND table_type='BASE TABLE'",
+        let tables = dev.sql("SELECT table_name FROM information_schema.tables WHERE table_schema=DATABASE() AND table_type='BASE TABLE'",
         );
         let tables = tables.iter().filter(|table| !RETAINED.contains(&table.as_str()));
-        for row in sql(
-            dev,
+        for row in dev.sql(
             &Vec::from_iter(tables.map(|table| format!("SELECT '{table}', COUNT(*) FROM {table};"))).concat(),
         ) {
             let (table, rows) = row.split_once('\t').unwrap();

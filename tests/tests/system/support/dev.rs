@@ -152,10 +152,16 @@ impl DevCluster {
         line.unwrap_or_else(|| panic!("no {name} in {text}")).trim_matches('\'').to_owned()
     }
 
-    /// Runs SQL as the administrator of a cluster from [`DevCluster::up`], and returns the rows, with tabs between columns.
+    /// Runs SQL as the administrator of the cluster's own database, and returns the rows, with tabs between columns.
     pub(crate) fn sql(&self, sql: &str) -> Vec<String> {
         let mut client = Command::new("mariadb");
-        client.args(["--no-defaults", "-N", "-B", "-e", sql, "-S"]).arg(self.dir().join("mariadb/s"));
+        client.args(["--no-defaults", "-N", "-B", "-e", sql, "-S"]);
+        if self.dir().join("mariadb").exists() {
+            client.arg(self.dir().join("mariadb/s"));
+        } else {
+            client.args([&self.env("ELPIS_DATABASE_SOCKET"), "-u", "elpis-admin", "elpis"]);
+            client.env("MYSQL_PWD", self.read("db.password").trim());
+        }
         let output = client.output().unwrap();
         assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
