@@ -47,13 +47,14 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
 const LIMITED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-agent-protocol", &[]),
     ("elpis-cluster-core", &["elpis-node-api"]),
-    ("elpis-monitor", &["elpis-regex"]),
+    ("elpis-monitor", &["elpis-regex", "elpis-text"]),
     ("elpis-panics", &[]),
     ("elpis-reports", &["elpis-api", "elpis-availability", "elpis-monitor", "elpis-store"]),
+    ("elpis-text", &[]),
 ];
 
 /// The software agent is small because its crates use only each other and these.
-const AGENT_DEPENDENCIES: &[&str] = &["elpis-agent-protocol", "elpis-panics"];
+const AGENT_DEPENDENCIES: &[&str] = &["elpis-agent-protocol", "elpis-panics", "elpis-text"];
 
 /// External libraries, and the only crates that may depend on them.
 const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[

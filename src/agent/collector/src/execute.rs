@@ -10,6 +10,7 @@ use elpis_agent_system::defaults::DefaultMetrics;
 use elpis_agent_system::log_reader::{self, Checkpoint, LogReader};
 use elpis_agent_system::paths;
 use elpis_agent_system::probe::{self, ProbeError};
+use elpis_text::number;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -113,7 +114,7 @@ impl Run<'_> {
                 .command(&item.command, MAX_VALUE_BYTES)
                 .and_then(|output| if could_not_run(&output) { require_success(output) } else { Ok(output) })
                 .map_err(|problem| in_step("module_precondition", number, problem))?;
-            if !item.condition.matches(&String::from_utf8_lossy(&output.stdout)) {
+            if !item.condition.matches(&elpis_text::decode(&output.stdout)) {
                 return Ok(false);
             }
         }
@@ -173,9 +174,9 @@ impl Run<'_> {
 
     fn exec(&self, line: &str) -> Result<Outcome, Problem> {
         let output = self.command(line, MAX_VALUE_BYTES)?;
-        let text = String::from_utf8_lossy(&output.stdout);
+        let text = elpis_text::decode(&output.stdout);
         let text = text.trim_start_matches('\u{FEFF}');
-        if output.status == 1 && is_number(text) {
+        if output.status == 1 && number::parse(text).is_some() {
             let (example, remedy) =
                 if cfg!(windows) { ("find /c", "& exit 0") } else { ("grep -c", "|| true") };
             let reason = format!(
@@ -199,7 +200,7 @@ impl Run<'_> {
         let mut outcome =
             self.single_value(single_line.map_or(text, |line| line.trim_end_matches('\r')).to_owned());
         // The value is sent all the same, because the module can have another type on the server.
-        if needs_number(&self.module.module_type) && !is_number(text) {
+        if needs_number(&self.module.module_type) && number::parse(text).is_none() {
             let reason = "the output is not a number, which the module's type requires; print one number \
                           without a unit, or set `module_type generic_data_string`";
             outcome.problems.push(Problem::with_stderr(reason.to_owned(), &output.stderr));
@@ -209,7 +210,7 @@ impl Run<'_> {
 
     fn plugin(&self, line: &str) -> Result<Outcome, Problem> {
         let output = require_success(self.command(line, MAX_PLUGIN_BYTES)?)?;
-        let text = String::from_utf8_lossy(&output.stdout);
+        let text = elpis_text::decode(&output.stdout);
         let fragments = plugin::parse(&text)?;
         let module = self.module;
         let uses_value =
@@ -226,7 +227,7 @@ impl Run<'_> {
         let Output { status: exit_code, stdout, stderr } = output;
         let (status, code_name) =
             nagios::status(exit_code).ok_or_else(|| exit_problem(exit_code, &stderr))?;
-        let mut output = nagios::parse(&String::from_utf8_lossy(&stdout));
+        let mut output = nagios::parse(&elpis_text::decode(&stdout));
         if output.text.is_empty() {
             code_name.clone_into(&mut output.text);
         }
@@ -289,11 +290,6 @@ pub(crate) fn saved_value(value: &str) -> Result<String, Problem> {
 fn needs_number(module_type: &str) -> bool {
     (module_type.starts_with("generic_") || module_type.starts_with("async_"))
         && !module_type.ends_with("_string")
-}
-
-/// Returns whether the server accepts the text as a number. It takes a comma as the decimal separator.
-fn is_number(text: &str) -> bool {
-    text.trim_matches([' ', '\t', '\n', '\r']).replacen(',', ".", 1).parse().is_ok_and(f64::is_finite)
 }
 
 /// Whether the shell could not start a command. `cmd.exe` has no exit status of its own for that.

@@ -100,14 +100,12 @@ impl<'a> ModuleWriter<'a> {
             fragments.push(self.derived(&format!("{name} output"), text_type, "", &output.text));
         }
         for item in &output.values {
-            // The unit `c` marks a counter, which the server turns into a rate.
-            let (module_type, unit) =
-                if item.unit == "c" { ("generic_data_inc", "/s") } else { (number_type, &*item.unit) };
+            let module_type = if item.is_counter { "generic_data_inc" } else { number_type };
             fragments.push(self.derived(
                 &format!("{name}: {}", item.label),
                 module_type,
-                unit,
-                &item.value.to_string(),
+                &item.unit,
+                &item.value,
             ));
         }
         (value.map(str::to_owned), fragments)

@@ -1,7 +1,7 @@
 //! Converts the raw text of a reading to a value (docs/reference/monitoring.md, "Values", "Counters").
 
 use crate::{Module, ModuleState, Reading, ValueKind};
-use std::borrow::Cow;
+pub use elpis_text::number::parse as parse_number;
 
 /// A value that is ready for evaluation, or the reason why there is none.
 #[derive(Clone, Debug, PartialEq)]
@@ -10,16 +10,6 @@ pub(crate) enum Normalized {
     Value { text: String, number: Option<f64>, base: Option<(f64, i64)> },
     /// No value. A counter's base may still change, and a counter reset proves that the source is `alive`.
     Discarded { reason: String, base: Option<(f64, i64)>, alive: bool },
-}
-
-/// Parses a decimal number. The first comma is read as a decimal point and surrounding whitespace is allowed;
-/// hexadecimal, words and infinity are rejected.
-pub fn parse_number(raw: &str) -> Option<f64> {
-    let text = raw.trim_matches([' ', '\t', '\n', '\r']);
-    let text = if text.contains(',') { Cow::Owned(text.replacen(',', ".", 1)) } else { Cow::Borrowed(text) };
-    let decimal = text.bytes().all(|b| b.is_ascii_digit() || matches!(b, b'+' | b'-' | b'.' | b'e' | b'E'));
-    let number = if decimal { text.parse::<f64>().ok() } else { None };
-    number.filter(|n| n.is_finite())
 }
 
 /// Formats a number with five decimals, as stored in the state row.

@@ -61,7 +61,7 @@ fn supervise(mut command: Command, time_limit: Duration, client: &UnixStream) ->
     let left_processes = descendants.kill_all()?;
     let code = code?;
     while output.read(client, 0)? {}
-    let [stdout, stderr] = output.bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let [stdout, stderr] = output.bytes.map(|bytes| elpis_text::decode(&bytes).into_owned());
     Ok(PluginExit { code, stdout, stderr, left_processes, ..PluginExit::default() })
 }
 

@@ -5,12 +5,15 @@ use super::protocol::PluginExit;
 use crate::check::plugin::RESULT_ID;
 use crate::format::ellipsize;
 use crate::{ModuleType, Status, ValueKind};
+use elpis_text::nagios;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
 /// Maximum number of performance values of one check that become modules.
 pub const MAX_METRICS: usize = 32;
 const MAX_LABEL_CHARS: usize = 100;
+/// Number of characters from the end of a long label that distinguish it from others with the same start.
+const LABEL_END_CHARS: usize = 50;
 const MAX_UNIT_BYTES: usize = 16;
 /// Maximum number of characters of a plugin's message in a reason.
 const MAX_MESSAGE_CHARS: usize = 300;
@@ -80,10 +83,10 @@ fn add_note(value: &mut PluginValue, text: &str) {
 }
 
 fn interpret_nagios(exit: &PluginExit, module_type: ModuleType) -> Result<PluginValue, String> {
-    let (text, performance_data) = split_output(&exit.stdout);
+    let output = nagios::parse(&exit.stdout);
     let is_result = module_type.id() == RESULT_ID;
     if !is_result && module_type.kind() != ValueKind::Boolean {
-        return plain_value(text.trim(), exit);
+        return plain_value(&output.text, exit);
     }
     let (status, number, boolean) = match exit.code {
         0 => (Status::Normal, "0", "1"),
@@ -104,20 +107,19 @@ fn interpret_nagios(exit: &PluginExit, module_type: ModuleType) -> Result<Plugin
         value.note = message(exit).unwrap_or_else(|| format!("the plugin exited with code {}", exit.code));
     }
     if is_result {
-        let mut metrics = parse_performance_data(&performance_data);
-        if metrics.len() > MAX_METRICS {
-            metrics.truncate(MAX_METRICS);
-            add_note(&mut value, &format!("only the first {MAX_METRICS} performance values are stored"));
-        }
-        value.details = CheckDetails { status: Some(status), metrics };
+        value.details.status = Some(status);
+        add_metrics(&mut value, output);
     }
     Ok(value)
 }
 
 /// Returns the first line of text that the plugin printed, preferring standard output.
 fn message(exit: &PluginExit) -> Option<String> {
-    let text =
-        if exit.format == OutputFormat::Nagios { split_output(&exit.stdout).0 } else { exit.stdout.clone() };
+    let text = if exit.format == OutputFormat::Nagios {
+        nagios::parse(&exit.stdout).text
+    } else {
+        exit.stdout.clone()
+    };
     let line = text.lines().chain(exit.stderr.lines()).map(str::trim).find(|line| !line.is_empty())?;
     Some(ellipsize(&line.replace(char::is_control, " "), MAX_MESSAGE_CHARS))
 }
@@ -128,58 +130,31 @@ pub(super) fn describe_failure(description: &str, exit: &PluginExit) -> String {
     format!("{description} (exit code {}){message}", exit.code)
 }
 
-/// Separates text from performance data, which follows a `|` in the first line, and a `|` in any later line.
-fn split_output(output: &str) -> (String, String) {
-    let output = output.trim();
-    let (first, rest) = output.split_once('\n').unwrap_or((output, ""));
-    let [(first, first_data), (rest, rest_data)] =
-        [first, rest].map(|part| part.split_once('|').unwrap_or((part, "")));
-    (format!("{}\n{rest}", first.trim_end()), format!("{first_data} {rest_data}"))
-}
-
-/// Parses `LABEL=VALUE[UNIT];WARNING;CRITICAL;MIN;MAX ...`. Omits entries without a number, such as the undetermined
-/// value `U`, and repeated labels. Stops after one more than [`MAX_METRICS`].
-fn parse_performance_data(text: &str) -> Vec<Metric> {
-    let (mut metrics, mut rest) = (Vec::<Metric>::new(), text.trim_start());
-    let mut labels = HashSet::new();
-    while metrics.len() <= MAX_METRICS {
-        let entry =
-            rest.strip_prefix('\'').map_or_else(|| rest.split_once('='), |quoted| quoted.split_once("'="));
-        let Some((label, after)) = entry else { break };
-        let (fields, next) = after.split_at(fields_len(after));
-        rest = next.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
-        let label: String =
-            label.replace("''", "'").replace(char::is_control, " ").chars().take(MAX_LABEL_CHARS).collect();
-        metrics.extend(
-            parse_metric(label.trim(), fields).filter(|metric| labels.insert(metric.label.to_lowercase())),
-        );
+/// Adds the performance values that fit into modules, and a note about the others.
+fn add_metrics(result: &mut PluginValue, nagios::Output { mut values, mut invalid, .. }: nagios::Output) {
+    if values.len() > MAX_METRICS {
+        values.truncate(MAX_METRICS);
+        add_note(result, &format!("only the first {MAX_METRICS} performance values are stored"));
     }
-    metrics
-}
-
-/// Returns the length of an entry's fields. Many plugins separate entries with commas, so a comma also ends the fields,
-/// unless it is a decimal comma.
-fn fields_len(text: &str) -> usize {
-    let is_end = |&(at, c): &(usize, char)| {
-        c.is_whitespace() || (c == ',' && !text[at + 1..].starts_with(|next: char| next.is_ascii_digit()))
-    };
-    text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at)
-}
-
-fn parse_metric(label: &str, fields: &str) -> Option<Metric> {
-    // Plugins that follow the locale print a decimal comma.
-    let text = fields.split(';').next()?.replace(',', ".");
-    let longest = text.find(|c: char| !c.is_ascii_digit() && !"+-.eE".contains(c)).unwrap_or(text.len());
-    let is_number = |end: &usize| text[..*end].parse::<f64>().is_ok_and(f64::is_finite);
-    // The unit may start with an E, as in EB.
-    let (value, unit) = text.split_at([longest, longest.saturating_sub(1)].into_iter().find(is_number)?);
-    let is_valid = !label.is_empty() && unit.len() <= MAX_UNIT_BYTES && !unit.contains(char::is_control);
-    is_valid.then(|| Metric {
-        label: label.to_owned(),
-        value: value.to_owned(),
-        unit: if unit == "c" { "/s" } else { unit }.to_owned(),
-        is_counter: unit == "c",
-    })
+    let mut labels = HashSet::new();
+    for nagios::PerformanceValue { label, value, unit, is_counter } in values {
+        let chars: Vec<char> = label.chars().collect();
+        let (start, rest) = chars.split_at(chars.len().min(MAX_LABEL_CHARS));
+        let mut label = String::from_iter(start).trim_end().to_owned();
+        if labels.contains(&label.to_lowercase()) {
+            label.push('…');
+            label.extend(rest.iter().skip(rest.len().saturating_sub(LABEL_END_CHARS)));
+        }
+        if unit.len() <= MAX_UNIT_BYTES && labels.insert(label.to_lowercase()) {
+            result.details.metrics.push(Metric { label, value, unit, is_counter });
+        } else {
+            invalid.push(label);
+        }
+    }
+    if !invalid.is_empty() {
+        let labels = ellipsize(&invalid.join(", "), MAX_LABEL_CHARS);
+        add_note(result, &format!("malformed or repeated performance data was left out ({labels})"));
+    }
 }
 
 #[cfg(test)]
@@ -209,27 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn parses_performance_data_of_all_lines() {
-        let output =
-            "OK|time=0,5s;;;0; 'it''s = C:'=-1e3MB;1;2 u=U Time=2\nmore\nlast | in=7c\n/a b=3EB e= x";
-        let metrics = nagios(0, output).unwrap().details.metrics;
+    fn long_labels_stay_distinct_and_omitted_values_are_named() {
+        let long = "é".repeat(MAX_LABEL_CHARS);
+        let value = nagios(0, &format!("OK|{long}/a=0,5s {long}/b=7c u=U e=")).unwrap();
+        let metrics = value.details.metrics;
         let found: Vec<_> = metrics.iter().map(|m| (&*m.label, &*m.value, &*m.unit, m.is_counter)).collect();
-        assert_eq!(
-            found,
-            [
-                ("time", "0.5", "s", false),
-                ("it's = C:", "-1e3", "MB", false),
-                ("in", "7", "/s", true),
-                ("/a b", "3", "EB", false)
-            ]
-        );
-    }
-
-    #[test]
-    fn commas_may_separate_performance_values() {
-        let metrics = nagios(0, "OK|a=14kB, b=1,é=2,5s;1,5;3,'d e'=4 , f=5,").unwrap().details.metrics;
-        let found: Vec<_> = metrics.iter().map(|m| format!("{}={} {}", m.label, m.value, m.unit)).collect();
-        assert_eq!(found, ["a=14 kB", "b=1 ", "é=2.5 s", "d e=4 ", "f=5 "]);
+        assert_eq!(found, [(&*long, "0.5", "s", false), (&*format!("{long}…/b"), "7", "/s", true)]);
+        assert_eq!(value.note, "malformed or repeated performance data was left out (e)");
     }
 
     #[test]

@@ -1,0 +1,10 @@
+//! Reads what devices and programs print: text without a declared encoding, numbers, units and plugin output.
+//!
+//! The servers and the software agent share this crate, so that an output gives the same result wherever it is read.
+
+mod encoding;
+pub mod nagios;
+pub mod number;
+pub mod unit;
+
+pub use encoding::decode;

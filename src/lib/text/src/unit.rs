@@ -1,0 +1,70 @@
+//! Converts between the units of one quantity, for plugins that choose the unit by the size of the value.
+
+/// The units that take a decimal prefix.
+const DECIMAL_UNITS: [&str; 14] =
+    ["s", "bit", "bit/s", "bits", "bits/s", "bps", "b", "b/s", "Hz", "W", "Wh", "V", "A", "VA"];
+/// The units whose prefixes are powers of 1,024, as most plugins use them. A prefix alone means bytes, as in `df -h`.
+const BINARY_UNITS: [&str; 3] = ["B", "B/s", "Bps"];
+
+/// Returns the value in another unit, or `None` if the two are not known to measure the same quantity.
+pub fn convert(value: f64, from: &str, to: &str) -> Option<f64> {
+    let ((from_base, from_size), (to_base, to_size)) = (base_and_size(from)?, base_and_size(to)?);
+    (from_base == to_base).then_some(value * from_size / to_size)
+}
+
+fn base_and_size(unit: &str) -> Option<(&str, f64)> {
+    match unit {
+        "min" => return Some(("s", 60.0)),
+        "h" => return Some(("s", 3600.0)),
+        "d" => return Some(("s", 86_400.0)),
+        _ if DECIMAL_UNITS.contains(&unit) || BINARY_UNITS.contains(&unit) => return Some((unit, 1.0)),
+        _ => {}
+    }
+    let mut rest = unit.chars();
+    let power = match rest.next()? {
+        'n' => -3,
+        'u' | 'µ' | 'μ' => -2,
+        'm' => -1,
+        'k' | 'K' => 1,
+        'M' => 2,
+        'G' => 3,
+        'T' => 4,
+        'P' => 5,
+        'E' => 6,
+        _ => return None,
+    };
+    let base = rest.as_str();
+    // There is no fraction of a bit, so `mb` is a misspelling of an unknown unit.
+    if DECIMAL_UNITS.contains(&base) && (power > 0 || !base.starts_with('b')) {
+        return Some((base, 1000_f64.powi(power)));
+    }
+    let base = match base.strip_prefix('i').unwrap_or(base) {
+        "" => "B",
+        base => base,
+    };
+    (power > 0 && BINARY_UNITS.contains(&base)).then(|| (base, 1024_f64.powi(power)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn converts_within_a_quantity() {
+        for (value, from, to, expected) in [
+            (512.0, "MB", "GB", 0.5),
+            (2.0, "GiB", "MB", 2048.0),
+            (3.0, "kB/s", "B/s", 3072.0),
+            (1.5, "T", "G", 1536.0),
+            (1.5, "s", "ms", 1500.0),
+            (90.0, "min", "h", 1.5),
+            (800.0, "Kbps", "Mbps", 0.8),
+            (1.25, "kW", "W", 1250.0),
+        ] {
+            assert_eq!(convert(value, from, to), Some(expected), "{value} {from}");
+        }
+        for (from, to) in [("MB", "%"), ("MB", "Mb"), ("MB", "MB/s"), ("", "B"), ("mb", "kb"), ("m", "K")] {
+            assert_eq!(convert(1.0, from, to), None, "{from} to {to}");
+        }
+    }
+}
