@@ -69,7 +69,10 @@ impl<'a> ModuleWriter<'a> {
         tags.extend(
             self.timing().chain(self.configured_tags().filter(|(name, _)| INHERITED_TAGS.contains(name))),
         );
-        tags.extend((!unit.is_empty()).then_some(("unit", unit)));
+        if !unit.is_empty() {
+            // A plugin may change the unit between runs, and only the server knows the first one.
+            tags.extend([("unit", unit), ("convert_unit", "1")]);
+        }
         Fragment::module(&tags, &[value])
     }
 

@@ -254,6 +254,7 @@ fn nagios_plugins_report_status_text_and_performance_data() {
     assert_eq!(statuses, ["WARNING", "CRITICAL", "WARNING"]);
     assert_eq!((report.value("disk output"), report.value("down output")), ("DISK LOW", "CRITICAL"));
     assert_eq!((report.value("disk: / used"), report.module("disk: / used").tag("unit")), ("93", Some("%")));
+    assert_eq!(report.module("disk: / used").tag("convert_unit"), Some("1"));
     assert_eq!(report.module("disk: io").module_type, "generic_data_inc");
     assert!(report.find("disk: x").is_none());
     assert!(report.errors().starts_with("unknown: ") && report.errors().lines().count() == 2);

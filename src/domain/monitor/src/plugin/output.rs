@@ -4,8 +4,8 @@ use super::OutputFormat;
 use super::protocol::PluginExit;
 use crate::check::plugin::RESULT_ID;
 use crate::format::ellipsize;
-use crate::{ModuleType, Status, ValueKind};
-use elpis_text::nagios;
+use crate::{Module, ModuleType, Status, ValueKind};
+use elpis_text::{nagios, number, unit};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
@@ -69,6 +69,16 @@ pub fn interpret(exit: &PluginExit, module_type: ModuleType) -> Result<PluginVal
         add_note(&mut value, "the plugin left processes running, which were stopped");
     }
     Ok(value)
+}
+
+/// Converts a performance value to its module's unit, because some plugins print `1.2GB` and later `600MB`. A module
+/// with a multiplier gets the value as it is, since its unit applies to the product.
+pub fn in_module_unit(module: &Module, value: String, unit: &str) -> String {
+    if unit == module.unit || ![0.0, 1.0].contains(&module.post_process) {
+        return value;
+    }
+    let converted = number::parse(&value).and_then(|number| unit::convert(number, unit, &module.unit));
+    converted.map_or(value, |number| number.to_string())
 }
 
 fn plain_value(text: &str, exit: &PluginExit) -> Result<PluginValue, String> {
@@ -191,6 +201,15 @@ mod tests {
         let found: Vec<_> = metrics.iter().map(|m| (&*m.label, &*m.value, &*m.unit, m.is_counter)).collect();
         assert_eq!(found, [(&*long, "0.5", "s", false), (&*format!("{long}…/b"), "7", "/s", true)]);
         assert_eq!(value.note, "malformed or repeated performance data was left out (e)");
+    }
+
+    #[test]
+    fn a_value_is_not_scaled_by_both_its_unit_and_the_multiplier() {
+        let mut module = Module::with_defaults(crate::AgentId(1), "free", ModuleType::GENERIC_DATA);
+        module.unit = "GB".into();
+        assert_eq!(in_module_unit(&module, "512".into(), "MB"), "0.5");
+        module.post_process = 0.001;
+        assert_eq!(in_module_unit(&module, "512".into(), "MB"), "512");
     }
 
     #[test]

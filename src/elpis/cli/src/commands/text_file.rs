@@ -4,9 +4,6 @@ use anyhow::{Context, Result, bail, ensure};
 use std::io::Read;
 use std::path::Path;
 
-/// Windows-1252 from 0x80 to 0x9f; its other bytes are their own code points.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
-
 /// Reads a file, or standard input for `-`, of at most `max_bytes`.
 pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
     let is_stdin = file == Path::new("-");
@@ -63,8 +60,7 @@ fn decode_windows_1252(bytes: &[u8], first_invalid: usize) -> Result<String> {
         let line = bytes[..first_invalid].split(|byte| *byte == b'\n').count();
         bail!("line {line} is not UTF-8, and its encoding is unclear; save the file as UTF-8");
     }
-    let special = |byte: u8| WINDOWS_1252.chars().nth(usize::from(byte.checked_sub(0x80)?));
-    Ok(bytes.iter().map(|byte| special(*byte).unwrap_or(char::from(*byte))).collect())
+    Ok(elpis_text::decode(bytes).into_owned())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::incoming::IncomingReport;
 use super::lane::Lane;
+use super::metrics::limit_new_modules;
 use super::poison::{PoisonState, check_result_key};
 use super::sources::{DeliveredCheck, Delivery, SourceMessage};
 use crate::lag;
@@ -113,6 +114,14 @@ impl Lane {
         }
         let index = agent.module_index(result.module)?;
         let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != result.module);
+        if let Some(details) = details.as_mut() {
+            limit_new_modules(
+                agent,
+                &agent.modules.get(index)?.settings,
+                &mut details.metrics,
+                &mut result.note,
+            );
+        }
         let cached = agent.modules.get_mut(index)?;
         if cached.settings.disabled || agent.agent.disabled || !cached.settings.is_check() {
             return None;

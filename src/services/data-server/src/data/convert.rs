@@ -18,6 +18,7 @@ const MAX_INFO_ENTRIES: usize = 100;
 /// Module tags that are left out of the extended info, because Elpis interprets them or they mean nothing to
 /// a user.
 const KNOWN_TAGS: &[&str] = &[
+    "convert_unit",
     "critical_instructions",
     "critical_inverse",
     "cron_interval",

@@ -11,15 +11,17 @@ use super::poison::check_result_key;
 use crate::agent_cache::CachedAgent;
 use crate::lag::bridge_skipped_runs;
 use elpis_monitor::format::ellipsize;
-use elpis_monitor::plugin::output::{MAX_METRICS, Metric};
+use elpis_monitor::plugin::output::{MAX_METRICS, Metric, in_module_unit};
 use elpis_monitor::{Context, Module, ModuleId, ModuleType, Reading, normalize_name, process};
 use elpis_store::LimitKind;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Maximum number of checks whose values wait for their modules. Further checks try again with their next result.
 const MAX_PENDING_CHECKS: usize = 1_000;
 /// Maximum number of checks whose modules are created together. Their modules must fit into one creation batch.
 const MAX_CHECKS_PER_BATCH: usize = 50;
+/// The number of further modules at which a check gets no new ones.
+const MAX_MODULES_PER_CHECK: usize = 4 * MAX_METRICS;
 /// Maximum number of characters of a check's name in the name of a further module.
 const MAX_PREFIX_CHARS: usize = 400;
 
@@ -31,8 +33,8 @@ pub(super) struct PendingMetrics {
     requested: Vec<(ModuleId, i64, Vec<Metric>)>,
 }
 
-fn module_name(check: &Module, metric: &Metric) -> String {
-    format!("{}: {}", ellipsize(&check.name, MAX_PREFIX_CHARS), metric.label)
+fn module_name(check: &Module, label: &str) -> String {
+    format!("{}: {label}", ellipsize(&check.name, MAX_PREFIX_CHARS))
 }
 
 fn new_module(agent: &CachedAgent, check: &Module, metric: &Metric) -> Module {
@@ -42,7 +44,36 @@ fn new_module(agent: &CachedAgent, check: &Module, metric: &Metric) -> Module {
         description: "Performance data of a plugin".to_owned(),
         unit: metric.unit.clone(),
         interval_s: check.interval_s,
-        ..Module::with_defaults(agent.agent.id, &module_name(check, metric), module_type)
+        ..Module::with_defaults(agent.agent.id, &module_name(check, &metric.label), module_type)
+    }
+}
+
+/// Removes the values that need a new module if the check has too many, and says so in the note. Labels that contain a
+/// process ID or a date would otherwise use up the agent's module limit.
+pub(super) fn limit_new_modules(
+    agent: &CachedAgent,
+    check: &Module,
+    metrics: &mut Vec<Metric>,
+    note: &mut String,
+) {
+    if metrics.is_empty() || agent.modules.len() <= MAX_MODULES_PER_CHECK {
+        return;
+    }
+    let prefix = module_name(check, "");
+    let names = agent.modules.iter().map(|cached| &cached.settings.name);
+    let own: HashSet<String> =
+        names.filter(|name| name.starts_with(&prefix)).map(|name| normalize_name(name)).collect();
+    let count = metrics.len();
+    if own.len() >= MAX_MODULES_PER_CHECK {
+        metrics.retain(|metric| own.contains(&normalize_name(&module_name(check, &metric.label))));
+    }
+    if metrics.len() < count {
+        *note = format!(
+            "{note}{}new performance labels are ignored, because the check already has {} modules; make the \
+             plugin's labels constant, and delete the outdated modules",
+            if note.is_empty() { "" } else { "; " },
+            own.len()
+        );
     }
 }
 
@@ -143,7 +174,7 @@ impl Lane {
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let mut missing = Vec::new();
         for metric in metrics {
-            let Some(&index) = indexes.get(&normalize_name(&module_name(&check, &metric))) else {
+            let Some(&index) = indexes.get(&normalize_name(&module_name(&check, &metric.label))) else {
                 missing.push(metric);
                 continue;
             };
@@ -154,7 +185,8 @@ impl Lane {
             // The next value is due when the check runs again.
             let module =
                 Module { interval_s: check.interval_s, cron: check.cron.clone(), ..cached.to_module() };
-            let reading = Reading { time: slot, raw: metric.value, given_status: None };
+            let raw = in_module_unit(&module, metric.value, &metric.unit);
+            let reading = Reading { time: slot, raw, given_status: None };
             let outcome = process(&agent.agent, &module, &cached.state, &reading, &ctx);
             if !outcome.late {
                 bridge_skipped_runs(

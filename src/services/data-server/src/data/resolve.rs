@@ -9,6 +9,7 @@ use super::report_timing::classify_report;
 use super::reports::{DAY_S, error_event};
 use crate::agent_cache::{CachedAgent, CachedModule};
 use elpis_agentxml::{PackedModule, PackedReport};
+use elpis_monitor::plugin::output::in_module_unit;
 use elpis_monitor::{
     AgentId, AgentMode, Module, ModuleId, ModuleType, Reading, Remark, ReportTime, ReportTiming,
     normalize_name,
@@ -212,8 +213,13 @@ impl Lane {
             }
             let is_in_part = |index| parts.is_none_or(|parts| parts.includes(first_value + index));
             let newest = existing.state.timestamp;
+            let unit =
+                module.tag("convert_unit").filter(|flag| *flag == "1").and_then(|_| module.tag("unit"));
             let time_errors = parse_selected_values(module, header, zone, received, is_in_part, |value| {
                 let mut reading = value.reading;
+                if let Some(unit) = unit {
+                    reading.raw = in_module_unit(&existing.settings, reading.raw, unit);
+                }
                 if let ReportTiming::Current { shift_s } = timing {
                     reading.time += shift_s;
                     // The report is current, so its values must not count as late even if the agent's clock
