@@ -190,7 +190,7 @@ impl DevCluster {
     /// Opens a connection pool to the cluster's database.
     pub(crate) async fn database(&self) -> Result<MySqlPool> {
         let databases = self.database_endpoints()?;
-        databases.first().context("the cluster has no database endpoint")?.connect().await
+        databases.first().context("the cluster has no database endpoint")?.connect_within(READY_TIMEOUT).await
     }
 
     /// Returns all database endpoints: the external database, or the database proxy of each node.
@@ -216,8 +216,13 @@ impl DevCluster {
 pub(crate) struct DatabaseEndpoint(MySqlConnectOptions);
 
 impl DatabaseEndpoint {
+    /// Fails quickly, for callers that then try again or use another node.
     pub(crate) async fn connect(&self) -> Result<MySqlPool> {
-        let pool = MySqlPoolOptions::new().max_connections(3).acquire_timeout(CONNECT_TIMEOUT);
+        self.connect_within(CONNECT_TIMEOUT).await
+    }
+
+    async fn connect_within(&self, timeout: Duration) -> Result<MySqlPool> {
+        let pool = MySqlPoolOptions::new().max_connections(3).acquire_timeout(timeout);
         Ok(Box::pin(pool.connect_with(self.0.clone())).await?)
     }
 }
