@@ -199,9 +199,12 @@ impl Store {
             failures.defer(self.delete(w, table, sql, &[], &mut purged).await)?;
         }
         let ranges = self.module_ranges().await?;
-        for range in &ranges {
-            for (table, sql) in [("tmodule_state", STATES), ("tagent_data_inc", BASES)] {
-                failures.defer(self.delete(w, table, sql, range, &mut purged).await)?;
+        for (table, sql) in [("tmodule_state", STATES), ("tagent_data_inc", BASES)] {
+            for range in &ranges {
+                // A table counts as one failure, however many ranges it has.
+                if failures.defer(self.delete(w, table, sql, range, &mut purged).await.map(Some))?.is_none() {
+                    break;
+                }
             }
         }
         failures
