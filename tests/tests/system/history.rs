@@ -200,6 +200,7 @@ async fn uses_a_dedicated_disk_and_never_fills_it() {
     dev.run(&["dev", "start", "n1"]);
     let disks = |status: &Value| node(status, "n1")["disk"]["others"][0]["what"].clone();
     dev.wait_for_json("the disk is detected", TIMEOUT, &STATUS, |status| disks(status) == "history");
+    dev.wait_until("the console responds", TIMEOUT, || dev.try_run(&["history", "status"]).0);
     dev.run(&["history", "set", "--here", "--text-days", "30", "--text-keep", "0"]);
     let report = |what: &str, part: &str| {
         dev.wait_for_json(what, TIMEOUT, &["history", "status"], |report| {
