@@ -14,6 +14,7 @@ pub mod channel;
 pub mod check;
 pub mod clock;
 mod clock_skew;
+mod counter;
 pub mod cron;
 pub mod custom_field;
 pub mod delay;
@@ -52,6 +53,7 @@ pub mod usm;
 pub use agent_info::{AgentInfo, Remark, normalize_name};
 pub use auto_disable::auto_disable;
 pub use clock_skew::{CLOCK_SKEW_WARNING_S, ClockSkewTracker, ReportTime, ReportTiming};
+pub use counter::PolledCounter;
 pub use event::{agent_no_data_event, agent_resumed_event, format_with_precision};
 pub use global_settings::{Context, GlobalSettings, NewAgentPolicy};
 pub use late_samples::{
@@ -63,7 +65,7 @@ pub use normalize::{format_five_decimals, parse_number};
 pub use pattern::Pattern;
 pub use process::{
     Outcome, UNCHANGED_STORE_INTERVAL_S, detect_unknown, effective_interval, process, process_error,
-    reevaluate_counter,
+    process_polled, reevaluate_counter,
 };
 pub use reevaluate::reevaluate_thresholds;
 pub use rollup::{RollupStatus, StatusCounts};

@@ -70,6 +70,9 @@ pub enum AgentMode {
     AutoDisable = 2,
 }
 
+/// The start of the name of the agent that is created for a group's services and other derived modules.
+pub const SERVICES_AGENT_PREFIX: &str = "services-";
+
 /// A monitored host or device.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Agent {
@@ -300,6 +303,9 @@ pub struct ModuleState {
     pub last_slot: i64,
     /// The counter base of rate and difference types, as (raw value, time).
     pub increment: Option<(f64, i64)>,
+    /// The recent behaviour of a polled counter. Not stored.
+    #[serde(skip)]
+    pub counter: Option<Box<crate::PolledCounter>>,
 }
 
 /// A value that is stored in `tagent_data` or `tagent_data_string`.

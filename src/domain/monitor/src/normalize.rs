@@ -1,5 +1,6 @@
 //! Converts the raw text of a reading to a value (docs/reference/monitoring.md, "Values", "Counters").
 
+use crate::counter::{Point, PolledCounter, Step};
 use crate::{Module, ModuleState, Reading, ValueKind};
 pub use elpis_text::number::parse as parse_number;
 
@@ -114,6 +115,34 @@ pub(crate) fn normalize_reading(
         },
         _ => (number, None),
     };
+    normalize_number(module, value, base)
+}
+
+/// Normalises the step of a polled counter to its new base.
+pub(crate) fn normalize_step(module: &Module, step: Step, base: (f64, i64)) -> Normalized {
+    let value = if module.module_type.kind() == ValueKind::Rate { step.rate() } else { step.increase };
+    normalize_number(module, value, Some(base))
+}
+
+/// Returns a module's polled counter, or `None` if it is no counter or has no base yet.
+pub(crate) fn polled_counter(module: &Module, state: &ModuleState) -> Option<Box<PolledCounter>> {
+    let seconds = match module.module_type.kind() {
+        ValueKind::Rate => 1,
+        ValueKind::Difference => state.current_interval.max(1),
+        _ => return None,
+    };
+    let (value, time) = state.increment?;
+    state.counter.clone().filter(|counter| counter.base() == (value, time)).or_else(|| {
+        let rate = parse_number(&state.data).map(|last| last / multiplier(module) / f64::from(seconds));
+        Some(Box::new(PolledCounter::new(Point::new("", value, time), rate)))
+    })
+}
+
+fn multiplier(module: &Module) -> f64 {
+    if module.post_process == 0.0 { 1.0 } else { module.post_process }
+}
+
+fn normalize_number(module: &Module, value: f64, base: Option<(f64, i64)>) -> Normalized {
     match post_process(module, value) {
         Ok((text, number)) => Normalized::Value { text, number: Some(number), base },
         Err(reason) => Normalized::Discarded { reason, base, alive: false },
@@ -123,8 +152,7 @@ pub(crate) fn normalize_reading(
 /// Applies the multiplier and checks the valid range. Returns the value to evaluate and store, as text and as
 /// a number, both with five decimals.
 fn post_process(module: &Module, value: f64) -> Result<(String, f64), String> {
-    let factor = if module.post_process == 0.0 { 1.0 } else { module.post_process };
-    let value = value * factor;
+    let value = value * multiplier(module);
     if !value.is_finite() || is_outside_valid_range(module, value) {
         return Err(format!(
             "{value} is outside the module's valid range of {} to {}",

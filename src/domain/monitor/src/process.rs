@@ -1,8 +1,10 @@
 //! Applies a sample to a module's state (docs/reference/monitoring.md, "Module status", "Sample time",
 //! "Stored samples").
 
+use crate::counter::{Point, PolledCounter, Verdict};
 use crate::event::status_change_event;
-use crate::normalize::{Normalized, normalize_reading};
+use crate::normalize::{Normalized, normalize_reading, normalize_step, polled_counter};
+use crate::parse_number;
 use crate::{
     Agent, Context, Event, Module, ModuleState, Reading, Status, Value, ValueKind, cron, flip_flop, threshold,
 };
@@ -77,6 +79,7 @@ impl ModuleState {
             last_error,
             last_slot: _,
             increment: _,
+            counter: _,
         } = other;
         [self.status, self.known_status, self.last_status, self.last_known_status]
             == [*status, *known_status, *last_status, *last_known_status]
@@ -121,23 +124,107 @@ pub fn process(
     reading: &Reading,
     ctx: &Context<'_>,
 ) -> Outcome {
-    let is_check = module.is_check();
-    if is_check && reading.time <= state.last_slot {
-        return Outcome { state: state.clone(), duplicate: true, ..Outcome::default() };
+    let time = sample_time(agent, module, reading, ctx);
+    if let Some(outcome) = out_of_order(module, state, reading, time, ctx) {
+        return outcome;
     }
-    let interval = effective_interval(agent, module);
-    let ahead = reading.time > ctx.now + i64::from(interval);
-    let time = if ahead { ctx.now } else { reading.time };
-    let stale = ctx.settings.lifo && time <= state.utimestamp;
+    let normalized = normalize_reading(module, state, reading, time);
+    apply(agent, module, state, (reading, time, is_stale(state, time, ctx)), normalized, ctx)
+}
+
+/// Processes a sample that Elpis has polled. Unlike in [`process`], a counter survives wraps, restarts and bad readings.
+///
+/// The first outcome is that of a held reading which this one confirms. It must be applied before the second.
+pub fn process_polled(
+    agent: &Agent,
+    module: &Module,
+    state: &ModuleState,
+    reading: &Reading,
+    ctx: &Context<'_>,
+) -> (Option<Outcome>, Outcome) {
+    let time = sample_time(agent, module, reading, ctx);
+    if let Some(outcome) = out_of_order(module, state, reading, time, ctx) {
+        return (None, outcome);
+    }
+    let point = || Some(Point::new(&reading.raw, parse_number(&reading.raw)?, time));
+    let counter = polled_counter(module, state).filter(|counter| time > counter.last_time());
+    let Some((mut counter, point)) = counter.and_then(|counter| Some((counter, point()?))) else {
+        let mut outcome = process(agent, module, state, reading, ctx);
+        if outcome.increment_changed {
+            outcome.state.counter = point().map(|first| Box::new(PolledCounter::new(first, None)));
+        }
+        return (None, outcome);
+    };
+    let stale = is_stale(state, time, ctx);
+    let confirmed = counter.confirm(point).map(|step| {
+        let base = counter.base();
+        let held = Reading { time: base.1, raw: String::new(), given_status: reading.given_status };
+        apply(agent, module, state, (&held, held.time, stale), normalize_step(module, step, base), ctx)
+    });
+    let verdict = counter.read(point);
+    let base = Some(counter.base());
+    let normalized = match verdict {
+        Verdict::Accepted(step) => normalize_step(module, step, counter.base()),
+        Verdict::Held => Normalized::Discarded { reason: String::new(), base, alive: true },
+        Verdict::Erratic => {
+            let reason = "the last readings do not follow from each other; check that the value is a counter";
+            Normalized::Discarded { reason: reason.to_owned(), base, alive: false }
+        }
+    };
+    let before = confirmed.as_ref().map_or(state, |outcome| &outcome.state);
+    let mut outcome = apply(agent, module, before, (reading, time, stale), normalized, ctx);
+    if verdict == Verdict::Held {
+        // Neither the status history nor unknown detection must see a gap.
+        (outcome.state.timestamp, outcome.state.current_interval) = (time, next_interval(agent, module, ctx));
+    }
+    outcome.state.counter = Some(counter);
+    (confirmed, outcome)
+}
+
+fn sample_time(agent: &Agent, module: &Module, reading: &Reading, ctx: &Context<'_>) -> i64 {
+    let is_ahead = reading.time > ctx.now + i64::from(effective_interval(agent, module));
+    if is_ahead { ctx.now } else { reading.time }
+}
+
+/// Returns whether a sample is only stored, without being evaluated.
+fn is_stale(state: &ModuleState, time: i64, ctx: &Context<'_>) -> bool {
+    ctx.settings.lifo && time <= state.utimestamp
+}
+
+/// Returns the outcome of a duplicate or late sample.
+fn out_of_order(
+    module: &Module,
+    state: &ModuleState,
+    reading: &Reading,
+    time: i64,
+    ctx: &Context<'_>,
+) -> Option<Outcome> {
+    if module.is_check() && reading.time <= state.last_slot {
+        return Some(Outcome { state: state.clone(), duplicate: true, ..Outcome::default() });
+    }
     let newest = state.increment.map_or(state.timestamp, |(_, at)| at.max(state.timestamp));
-    if time < newest && !stale {
-        return Outcome { state: state.clone(), late: true, ..Outcome::default() };
-    }
+    (time < newest && !is_stale(state, time, ctx)).then(|| Outcome {
+        state: state.clone(),
+        late: true,
+        ..Outcome::default()
+    })
+}
+
+/// Applies the value of a reading that counts as taken at `time`.
+fn apply(
+    agent: &Agent,
+    module: &Module,
+    state: &ModuleState,
+    (reading, time, stale): (&Reading, i64, bool),
+    normalized: Normalized,
+    ctx: &Context<'_>,
+) -> Outcome {
+    let (is_check, interval) = (module.is_check(), effective_interval(agent, module));
     let mut next = state.clone();
     if is_check {
         next.last_slot = reading.time;
     }
-    let (text, number, base) = match normalize_reading(module, state, reading, time) {
+    let (text, number, base) = match normalized {
         Normalized::Value { text, number, base } => (text, number, base),
         Normalized::Discarded { reason, base, .. }
             if is_check && state.status == Status::NotInit && !reason.is_empty() =>

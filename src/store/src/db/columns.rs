@@ -76,11 +76,7 @@ pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
         address: r.take()?,
         group: GroupId(r.take()?),
         interval_s: r.take()?,
-        mode: match r.take::<u8>()? {
-            0 => AgentMode::Normal,
-            2 => AgentMode::AutoDisable,
-            _ => AgentMode::Learning,
-        },
+        mode: agent_mode(r.take()?),
         disabled: r.flag()?,
         quiet: r.flag()?,
         cascade_protection: r.flag()?,
@@ -97,6 +93,14 @@ pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
         last_remote_contact: r.take()?,
     };
     Ok((agent, r.take()?))
+}
+
+pub(crate) fn agent_mode(number: u8) -> AgentMode {
+    match number {
+        0 => AgentMode::Normal,
+        2 => AgentMode::AutoDisable,
+        _ => AgentMode::Learning,
+    }
 }
 
 /// Like [`module`] for any number of rows that were read within a transaction on `c`, which stays open meanwhile.
@@ -221,6 +225,7 @@ pub(crate) fn state(
         last_error: r.take()?,
         last_slot: r.take()?,
         increment: None,
+        counter: None,
     };
     let (value, time): (Option<f64>, Option<i64>) = (r.take()?, r.take()?);
     state.increment = value.zip(time);

@@ -8,7 +8,8 @@ use super::sources::{DeliveredCheck, Delivery, SourceMessage};
 use crate::lag;
 use crate::unknown_detection::Coverage;
 use elpis_monitor::{
-    Context, ModuleState, Outcome, Reading, Status, ValueKind, effective_interval, process, process_error,
+    Context, ModuleState, Outcome, Reading, Status, ValueKind, effective_interval, process_error,
+    process_polled,
 };
 use elpis_store::{AgentUpdate, ServerKind};
 use std::sync::Arc;
@@ -133,6 +134,7 @@ impl Lane {
         // A boolean check reports an unreachable target as 0.
         let is_contact =
             value.as_ref().is_ok_and(|raw| raw != "0" || module.module_type.kind() != ValueKind::Boolean);
+        let mut confirmed = None;
         let outcome = match value {
             // Paused by safe mode: record only that the check ran.
             _ if is_paused && result.slot > cached.state.last_slot => {
@@ -146,7 +148,8 @@ impl Lane {
                 let reading = Reading { time: result.slot, raw, given_status };
                 // `last_error` may hold an informational note, which must not affect the evaluation.
                 let before = std::mem::take(&mut cached.state.last_error);
-                let outcome = process(&agent.agent, &module, &cached.state, &reading, &ctx);
+                let (held, outcome) = process_polled(&agent.agent, &module, &cached.state, &reading, &ctx);
+                confirmed = held.map(|held| with_note(held, &before, before.clone()));
                 let outcome = with_note(outcome, &before, std::mem::take(&mut result.note));
                 cached.state.last_error = before;
                 outcome
@@ -187,6 +190,9 @@ impl Lane {
         if is_paused {
             cached.state = batch.add_outcome(&agent.agent, &module, outcome);
         } else {
+            if let Some(confirmed) = confirmed {
+                self.alerts.apply_outcome(agent, (index, &module), confirmed, (&ctx, now_ms), batch);
+            }
             self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
         }
         batch.record_execution(result.module, result.slot, result.forced, remote_node);

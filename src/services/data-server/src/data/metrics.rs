@@ -10,9 +10,9 @@ use super::limits::{self, modules_allowed};
 use super::poison::check_result_key;
 use crate::agent_cache::CachedAgent;
 use crate::lag::bridge_skipped_runs;
-use elpis_monitor::format::ellipsize;
 use elpis_monitor::plugin::output::{MAX_METRICS, Metric, in_module_unit};
-use elpis_monitor::{Context, Module, ModuleId, ModuleType, Reading, normalize_name, process};
+use elpis_monitor::plugin::{METRIC_DESCRIPTION, metric_module_name};
+use elpis_monitor::{Context, Module, ModuleId, ModuleType, Reading, normalize_name, process_polled};
 use elpis_store::LimitKind;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -22,8 +22,6 @@ const MAX_PENDING_CHECKS: usize = 1_000;
 const MAX_CHECKS_PER_BATCH: usize = 50;
 /// The number of further modules at which a check gets no new ones.
 const MAX_MODULES_PER_CHECK: usize = 4 * MAX_METRICS;
-/// Maximum number of characters of a check's name in the name of a further module.
-const MAX_PREFIX_CHARS: usize = 400;
 
 /// The values whose modules do not exist yet, with their slots, by check.
 #[derive(Debug, Default)]
@@ -33,18 +31,14 @@ pub(super) struct PendingMetrics {
     requested: Vec<(ModuleId, i64, Vec<Metric>)>,
 }
 
-fn module_name(check: &Module, label: &str) -> String {
-    format!("{}: {label}", ellipsize(&check.name, MAX_PREFIX_CHARS))
-}
-
 fn new_module(agent: &CachedAgent, check: &Module, metric: &Metric) -> Module {
     let counter = ModuleType::from_name("generic_data_inc").filter(|_| metric.is_counter);
     let module_type = counter.unwrap_or(ModuleType::GENERIC_DATA);
     Module {
-        description: "Performance data of a plugin".to_owned(),
+        description: METRIC_DESCRIPTION.to_owned(),
         unit: metric.unit.clone(),
         interval_s: check.interval_s,
-        ..Module::with_defaults(agent.agent.id, &module_name(check, &metric.label), module_type)
+        ..Module::with_defaults(agent.agent.id, &metric_module_name(&check.name, &metric.label), module_type)
     }
 }
 
@@ -59,13 +53,14 @@ pub(super) fn limit_new_modules(
     if metrics.is_empty() || agent.modules.len() <= MAX_MODULES_PER_CHECK {
         return;
     }
-    let prefix = module_name(check, "");
+    let prefix = metric_module_name(&check.name, "");
     let names = agent.modules.iter().map(|cached| &cached.settings.name);
     let own: HashSet<String> =
         names.filter(|name| name.starts_with(&prefix)).map(|name| normalize_name(name)).collect();
     let count = metrics.len();
     if own.len() >= MAX_MODULES_PER_CHECK {
-        metrics.retain(|metric| own.contains(&normalize_name(&module_name(check, &metric.label))));
+        metrics
+            .retain(|metric| own.contains(&normalize_name(&metric_module_name(&check.name, &metric.label))));
     }
     if metrics.len() < count {
         *note = format!(
@@ -174,7 +169,8 @@ impl Lane {
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let mut missing = Vec::new();
         for metric in metrics {
-            let Some(&index) = indexes.get(&normalize_name(&module_name(&check, &metric.label))) else {
+            let Some(&index) = indexes.get(&normalize_name(&metric_module_name(&check.name, &metric.label)))
+            else {
                 missing.push(metric);
                 continue;
             };
@@ -187,7 +183,7 @@ impl Lane {
                 Module { interval_s: check.interval_s, cron: check.cron.clone(), ..cached.to_module() };
             let raw = in_module_unit(&module, metric.value, &metric.unit);
             let reading = Reading { time: slot, raw, given_status: None };
-            let outcome = process(&agent.agent, &module, &cached.state, &reading, &ctx);
+            let (confirmed, outcome) = process_polled(&agent.agent, &module, &cached.state, &reading, &ctx);
             if !outcome.late {
                 bridge_skipped_runs(
                     &mut cached.state,
@@ -196,7 +192,9 @@ impl Lane {
                     self.settings.unknown_interval,
                 );
                 let batch = &mut self.open_batch.builder;
-                self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
+                for outcome in confirmed.into_iter().chain([outcome]) {
+                    self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
+                }
                 batch.record_derived_samples(id);
             }
         }

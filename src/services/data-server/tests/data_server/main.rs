@@ -8,6 +8,7 @@ mod changes;
 mod check_types;
 mod compression;
 mod contacts;
+mod counters;
 mod credentials;
 mod expensive_reports;
 mod fake_node;
