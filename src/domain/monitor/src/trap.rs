@@ -23,6 +23,7 @@ mod alerts;
 mod condition;
 mod filter;
 mod receiver;
+mod relay;
 mod rule;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub use receiver::{
     ANY_COMMUNITY, ReceiverStatistics, StormNotice, TRAP_RECEIVER_SETTINGS, TRAP_USER_SETTINGS,
     TrapReceiverSettings, TrapUser, loss_event,
 };
+pub use relay::{RelayDecision, TrustedRelays};
 pub use rule::{TRAP_RULE_SETTINGS, TrapRule, TrapSeverity, is_alert_module_name};
 
 use crate::setting::{Setting, SettingValues};
@@ -81,7 +83,7 @@ pub struct Trap {
     pub key: String,
     /// Receive time in Unix milliseconds.
     pub received_ms: i64,
-    /// The sender's IP address.
+    /// The IP address of the sender, or of the device for which it has relayed the trap.
     pub source: String,
     /// The protocol version.
     pub version: SnmpVersion,

@@ -43,7 +43,7 @@ pub struct Trap {
     pub timestamp: i64,
     /// When it was received, in Unix milliseconds.
     pub received_ms: i64,
-    /// The sender's IP address.
+    /// The IP address of the sender, or of the device for which it has relayed the trap.
     pub source: String,
     /// The display name of the agent that had this address; empty = none.
     pub agent: String,

@@ -5,9 +5,7 @@ use crate::usm::{AnyError, Engine, Refusal, UserKeys};
 use crate::variable;
 use async_snmp::ber::Decoder as BerDecoder;
 use async_snmp::message::{CommunityMessage, CommunityPdu};
-use async_snmp::{
-    DecodeConfig, MasterKeys, Pdu, PduType, ResponsePdu, TrapV1Pdu, Value, VarBind, Version, oid,
-};
+use async_snmp::{MasterKeys, Pdu, PduType, ResponsePdu, TrapV1Pdu, Value, VarBind, Version, oid};
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use elpis_monitor::trap::{SnmpVersion, Trap, TrapReceiverSettings, TrapUser};
@@ -103,7 +101,13 @@ impl Decoder {
         if trap.oid.len().max(trap.enterprise.len()) > MAX_OID_BYTES {
             return Err(Rejection::Malformed.into());
         }
+        // Relays append the device's address, which must not be cut off.
+        let device = trap.variables.iter().find(|one| one.device_address().is_some()).cloned();
         variable::limit_size(&mut trap.variables);
+        if let Some(device) = device.filter(|one| !trap.variables.contains(one)) {
+            trap.variables.retain(|one| one.oid != device.oid);
+            trap.variables.push(device);
+        }
         if !trap.is_inform {
             self.last_key = self.last_key.wrapping_add(1);
             trap.key = format!("{:032x}", self.last_key);
@@ -113,8 +117,8 @@ impl Decoder {
     }
 
     fn decode_community_message(&self, data: &Bytes, source: IpAddr) -> Result<Notification, Rejection> {
-        let message = CommunityMessage::decode(data.clone(), DecodeConfig::default());
-        let (version, community, pdu) = message.map_err(|_| Rejection::Malformed)?.value.into_parts();
+        let message = elpis_snmp::decode_community_message(data);
+        let (version, community, pdu) = message.map_err(|_| Rejection::Malformed)?.into_parts();
         let matches = |accepted: &String| community.matches(accepted);
         if self.communities.as_ref().is_some_and(|list| !list.iter().any(matches)) {
             return Err(Rejection::Community);

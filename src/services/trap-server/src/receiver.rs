@@ -8,6 +8,7 @@ use crate::state::{Acknowledgement, PendingTrap, SharedState};
 use crate::storm::StormGuard;
 use crate::usm::Refusal;
 use crate::variable;
+use elpis_monitor::trap::TrustedRelays;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub(crate) struct Receiver {
     state: Arc<SharedState>,
     decoder: Decoder,
     storms: StormGuard,
+    relays: TrustedRelays,
     has_settings: bool,
     /// Datagrams that arrived before the first settings, with their receive times. They stay in memory, because they
     /// contain communities.
@@ -43,6 +45,7 @@ impl Receiver {
             state,
             decoder: Decoder::new().map_err(io::Error::other)?,
             storms: StormGuard::default(),
+            relays: TrustedRelays::default(),
             has_settings: false,
             unchecked: FairQueue::new(config.queue_bytes / 2),
             kernel_drops: 0,
@@ -103,6 +106,7 @@ impl Receiver {
     fn apply_settings(&mut self) {
         let Some(policy) = self.state.new_policy().take() else { return };
         self.storms.configure(policy.settings.storm_limit, policy.settings.storm_window_s);
+        self.relays.clone_from(&policy.settings.trusted_relays);
         self.decoder.configure(policy);
         self.has_settings = true;
     }
@@ -123,8 +127,12 @@ impl Receiver {
     }
 
     fn process(&mut self, socket: &Arc<TrapSocket>, datagram: &Datagram, received_ms: i64) {
-        let (route, source) = (datagram.route, datagram.route.source());
-        let Notification { trap, response } = match self.decoder.decode(&datagram.data, source, received_ms) {
+        let (route, mut source) = (datagram.route, datagram.route.source());
+        let Notification { mut trap, response } = match self.decoder.decode(
+            &datagram.data,
+            source,
+            received_ms,
+        ) {
             Ok(notification) => notification,
             Err(Refusal { reason, report }) => {
                 if let Some(report) = report {
@@ -140,6 +148,11 @@ impl Receiver {
                 return;
             }
         };
+        // The storm of one device must not silence the others behind its relay.
+        while let Some(device) = trap.named_device().filter(|_| self.relays.contains(&trap.source)) {
+            trap.attribute_to(device);
+            source = device;
+        }
         // Only valid traps count, so that forged datagrams cannot silence a device.
         if !self.storms.admit(source, received_ms) {
             self.state.counters().statistics.storm_dropped += 1;

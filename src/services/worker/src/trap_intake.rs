@@ -4,7 +4,7 @@
 use crate::job::JobError;
 use elpis_monitor::trap::{Trap, TrapFilter, TrapReceiverSettings, engine_id, is_filtered};
 use elpis_node_api::NodeClient;
-use elpis_store::traps::TrapNodeUpdate;
+use elpis_store::traps::{ReportedRelays, TrapNodeUpdate};
 use elpis_store::{Store, Writer};
 use elpis_tasks::{Cached, Tasks};
 use elpis_trap_server::protocol::{Connection, REQUEST_TIMEOUT, Report, Request, Response, socket_path};
@@ -34,13 +34,21 @@ struct Intake {
     writer: Mutex<Option<Writer>>,
     settings: Mutex<Cached<TrapReceiverSettings>>,
     filters: Mutex<Cached<Arc<Vec<TrapFilter>>>>,
+    reported_relays: Mutex<ReportedRelays>,
 }
 
 /// Runs until it is dropped.
 pub(crate) async fn run(link: NodeClient, store: watch::Receiver<Option<Store>>, tasks: Tasks) {
     let path = socket_path(link.socket());
     let (settings, filters) = (Mutex::new(tasks.cached()), Mutex::new(tasks.cached()));
-    let intake = Arc::new(Intake { link, store, writer: Mutex::default(), settings, filters });
+    let intake = Arc::new(Intake {
+        link,
+        store,
+        writer: Mutex::default(),
+        settings,
+        filters,
+        reported_relays: Mutex::default(),
+    });
     let mut last_error = String::new();
     loop {
         let Err(error) = listen(&path, &intake).await;
@@ -97,8 +105,9 @@ impl Intake {
                 engine_id: engine_id(&self.link.welcome().cluster),
                 now_ms: self.link.cluster_now_ms(),
             }),
-            Request::Store(traps) => {
+            Request::Store(mut traps) => {
                 let received = traps.len();
+                self.attribute_relayed(&store, &mut traps).await?;
                 let traps = self.apply_filters(&store, traps).await?;
                 store.insert_traps(&self.writer(&store).await?, node, &traps).await?;
                 Ok(Response::Stored { filtered: (received - traps.len()) as u64 })
@@ -124,6 +133,15 @@ impl Intake {
             Writer { name: format!("{}/worker", welcome.name), session, incarnation: welcome.incarnation };
         store.register(&writer).await?;
         Ok(registered.insert(writer).clone())
+    }
+
+    /// Finds the sources that depend on the agents. The trap server has found those behind the listed relays.
+    async fn attribute_relayed(&self, store: &Store, traps: &mut [Trap]) -> Result<(), JobError> {
+        let relays =
+            self.settings.lock().await.get(store.trap_receiver_settings()).await?.trusted_relays.clone();
+        let (writer, now) = (self.writer(store).await?, self.link.cluster_now_ms().div_euclid(1000));
+        let mut reported = self.reported_relays.lock().await;
+        Ok(store.attribute_relayed_traps(&writer, &relays, &mut reported, traps, now).await?)
     }
 
     async fn apply_filters(&self, store: &Store, traps: Vec<Trap>) -> Result<Vec<Trap>, JobError> {

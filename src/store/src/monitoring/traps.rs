@@ -7,6 +7,7 @@ mod config;
 mod evaluation;
 mod insert;
 mod list;
+mod relays;
 mod retention;
 mod sources;
 
@@ -19,6 +20,7 @@ pub use config::TrapRuleRow;
 pub use evaluation::{EvaluatedTraps, QueuedUpdate};
 pub use insert::{TrapNodeRow, TrapNodeUpdate};
 pub use list::{MAX_COUNTED_TRAPS, MAX_TRAP_PAGE, TrapCount, TrapPage, TrapQuery, TrapRow};
+pub use relays::ReportedRelays;
 pub(crate) use sources::{AddressIndex, EnteredAddresses};
 
 use crate::DbRole::{Console, Worker};

@@ -259,3 +259,31 @@ async fn the_old_schema_has_no_traps_and_explains_refused_changes() {
     let error = f.store.insert_traps(&f.writer, "n1", &[trap(1, "::1")]).await.unwrap_err();
     assert!(error.to_string().contains("until the update has finished"), "{error}");
 }
+
+#[tokio::test]
+async fn an_unlisted_relay_reaches_another_agent_only_with_an_event() {
+    let f = Fixture::new().await;
+    let group = f.add_switch().await.0;
+    let addresses = values(&[("address", "10.0.1.1"), ("other_addresses", "10.0.1.2")]);
+    f.run(AddAgent { name: "router".into(), values: addresses }).await.unwrap();
+    let mut reported = ReportedRelays::default();
+    for (relays, sender, device, source) in [
+        ("", "10.9.9.9", "10.0.0.5", "10.0.0.5"),
+        ("", "10.9.9.9", "10.0.0.5", "10.0.0.5"),
+        ("", "10.9.9.8", "10.0.0.6", "10.9.9.8"),
+        ("", "10.0.1.1", "10.0.0.5", "10.0.1.1"),
+        ("none", "10.9.9.7", "10.0.0.5", "10.9.9.7"),
+        ("10.8.0.0/16", "10.9.9.7", "10.0.0.5", "10.9.9.7"),
+        ("none", "10.0.1.2", "10.0.1.1", "10.0.1.1"),
+    ] {
+        let (oid, value_type) = ("1.3.6.1.6.3.18.1.3.0".to_owned(), "IpAddress".to_owned());
+        let variables = vec![TrapVariable { oid, value_type, value: device.into() }];
+        let mut traps = [Trap { variables, ..trap(1, sender) }];
+        let trusted = TrustedRelays::try_from(relays.to_owned()).unwrap();
+        f.store.attribute_relayed_traps(&f.writer, &trusted, &mut reported, &mut traps, NOW).await.unwrap();
+        assert_eq!(traps[0].source, source, "{sender} for {device}, trusting {relays:?}");
+    }
+    let events =
+        "SELECT id_group, LEFT(event, 8) FROM tevent WHERE event LIKE '%trusted relay%' ORDER BY id_event";
+    assert_eq!(f.db.rows(events).await.unwrap(), [format!("{group}|10.9.9.9"), "0|10.0.1.1".to_owned()]);
+}

@@ -11,6 +11,8 @@ pub(super) const MAX_INSTANCES: usize = 500;
 /// The number of alerts in the cluster from which all new instances share one module per rule and agent.
 const MAX_ALERTS: usize = 100_000;
 const SHARED_INSTANCE: &str = "other";
+/// The device of a shared alert that more than one has raised. No trap clears it.
+const SEVERAL_DEVICES: &str = "several";
 const MAX_INSTANCE_CHARS: usize = 100;
 /// Seconds by which the receive times of different nodes may disagree.
 const CLOCK_TOLERANCE_S: i64 = 2;
@@ -66,6 +68,14 @@ pub struct TrapAlert {
     pub last_trap: i64,
     /// The rule's counters.
     pub counters: TrapCounters,
+    /// Which of the devices whose traps go to the agent has raised it; empty = the agent's own, `None` = unknown.
+    pub device: Option<String>,
+}
+
+impl TrapAlert {
+    fn belongs_to(&self, device: &str) -> bool {
+        self.device.as_deref().is_none_or(|own| own == device)
+    }
 }
 
 /// A new status and text for an alert's module.
@@ -97,6 +107,17 @@ pub struct TrapOrigin<'a> {
     pub trap: &'a Trap,
     /// The source's agent; 0 = it has none.
     pub agent: AgentId,
+}
+
+impl TrapOrigin<'_> {
+    /// Returns the value for [`TrapAlert::device`]. The catch-all agent and an untrusted relay have several devices.
+    fn device(self) -> String {
+        let source = (self.agent.0 == 0).then(|| self.trap.source.clone());
+        let named = self.trap.named_devices().take(2).map(|address| address.to_string());
+        let mut addresses: Vec<String> = source.into_iter().chain(named).collect();
+        addresses.dedup();
+        addresses.join(" ")
+    }
 }
 
 /// The enabled rules and the states of all their alerts.
@@ -150,7 +171,9 @@ impl TrapAlerts {
                 let text = single_line(&format!("Cleared by {}", trap.describe(names)), 1000);
                 // A trap that waited in a node's spool must not clear an alert that a later trap has raised.
                 let latest = trap.received_ms.div_euclid(1000) + CLOCK_TOLERANCE_S;
-                if self.alerts.get(&key).is_some_and(|alert| alert.last_trap <= latest) {
+                let is_cleared =
+                    |alert: &TrapAlert| alert.last_trap <= latest && alert.belongs_to(&origin.device());
+                if self.alerts.get(&key).is_some_and(is_cleared) {
                     self.clear(&key, text, changes);
                 }
             } else if position.is_none_or(|first| first == rule.position)
@@ -209,9 +232,8 @@ impl TrapAlerts {
     /// Returns the key and the module name of the alert to which a trap belongs.
     fn locate(&self, rule: &TrapRule, origin: TrapOrigin<'_>, names: &dyn OidNames) -> (AlertKey, String) {
         let TrapOrigin { trap, agent } = origin;
-        let variable = rule.instance.as_ref().and_then(|selector| selector.select(trap, names).next());
-        let value =
-            variable.map_or_else(String::new, |variable| single_line(&variable.value, MAX_INSTANCE_CHARS));
+        let value = rule.instance.as_ref().and_then(|selector| selector.instance(trap, names));
+        let value = single_line(value.unwrap_or_default(), MAX_INSTANCE_CHARS);
         let source = if agent.0 == 0 { trap.source.as_str() } else { "" };
         let locate = |instance: &str| {
             let module = match instance {
@@ -220,7 +242,14 @@ impl TrapAlerts {
             };
             (AlertKey { agent, module: normalize_name(&module) }, module)
         };
-        let own = locate(format!("{source} {value}").trim());
+        // The first device gets the plain name, because most senders that name another address are one device behind NAT.
+        let device = origin.device();
+        let plain = locate(format!("{source} {value}").trim());
+        let label = if device == source { format!("{source} direct") } else { device.clone() };
+        let labelled = locate(format!("{label} {value}").trim());
+        let in_use = self.alerts.get(&plain.0).filter(|alert| alert.is_open || alert.counters.matches > 0);
+        let is_taken = in_use.is_some_and(|alert| !alert.belongs_to(&device));
+        let own = if is_taken || self.alerts.contains_key(&labelled.0) { labelled } else { plain };
         let is_full = self.alerts.len() >= MAX_ALERTS
             || self.counts.get(&(rule.id, agent)).is_some_and(|count| *count >= MAX_INSTANCES);
         if is_full && !self.alerts.contains_key(&own.0) { locate(SHARED_INSTANCE) } else { own }
@@ -241,6 +270,9 @@ impl TrapAlerts {
             TrapAlert { module, ..TrapAlert::default() }
         });
         (alert.rule, alert.last_trap) = (rule.id, alert.last_trap.max(time));
+        let device = origin.device();
+        let is_shared = alert.is_open && !alert.belongs_to(&device);
+        alert.device = Some(if is_shared { SEVERAL_DEVICES.to_owned() } else { device });
         if alert.counters.count(rule, time) {
             alert.is_open = true;
             self.open.insert(key.clone());

@@ -8,6 +8,9 @@ use std::net::IpAddr;
 /// Maximum number of conditions on variables.
 const MAX_CONDITIONS: usize = 20;
 const MAX_PATTERN_CHARS: usize = 500;
+const IF_ENTRY: &str = "1.3.6.1.2.1.2.2.1";
+/// `ifXEntry`, which has the index of `ifEntry`.
+const IF_X_ENTRY: &str = "1.3.6.1.2.1.31.1.1.1";
 
 /// Returns the pattern if it is valid.
 pub(super) fn validated(pattern: Pattern) -> Result<Pattern, String> {
@@ -111,6 +114,10 @@ impl SourcePattern {
         &self.text
     }
 
+    pub(super) fn is_network(&self) -> bool {
+        self.network.is_some()
+    }
+
     pub(super) fn matches(&self, source: &str) -> bool {
         let Some((network, host_bits)) = self.network else { return is_found(&self.pattern, source) };
         let difference = match (network, source.parse()) {
@@ -152,18 +159,36 @@ impl VariableSelector {
         trap: &'a Trap,
         names: &'a dyn OidNames,
     ) -> impl Iterator<Item = &'a TrapVariable> {
-        let (selector, position) = (self.0.as_str(), self.0.parse::<usize>().ok());
-        let lowercase = selector.to_ascii_lowercase();
+        let position = self.0.parse::<usize>().ok();
         let is_selected = move |(at, variable): &(usize, &TrapVariable)| match position {
             Some(position) => position == at + 1,
-            None if selector == "*" => true,
-            None if is_numeric(selector) => starts_with_arcs(&variable.oid, selector),
-            None => names.name_of(&variable.oid).is_some_and(|name| {
-                let name = name.to_ascii_lowercase();
-                starts_with_arcs(&name, &lowercase) || starts_with_arcs(short_name(&name), &lowercase)
-            }),
+            None => self.covers(&variable.oid, names),
         };
         trap.variables.iter().enumerate().filter(is_selected).map(|(_, variable)| variable)
+    }
+
+    fn covers(&self, oid: &str, names: &dyn OidNames) -> bool {
+        match self.0.as_str() {
+            "*" => true,
+            selector if is_numeric(selector) => starts_with_arcs(oid, selector),
+            selector => names.name_of(oid).is_some_and(|name| {
+                let (name, selector) = (name.to_ascii_lowercase(), selector.to_ascii_lowercase());
+                starts_with_arcs(&name, &selector) || starts_with_arcs(short_name(&name), &selector)
+            }),
+        }
+    }
+
+    /// Returns the value of the first selected variable. A table's first column is its index, so if that is missing, any
+    /// other column provides it: `ifDescr.7` means that `ifIndex` is 7.
+    pub(super) fn instance<'a>(&'a self, trap: &'a Trap, names: &'a dyn OidNames) -> Option<&'a str> {
+        let row_index = |variable: &'a TrapVariable| {
+            let (column, index) = variable.oid.rsplit_once('.')?;
+            let (entry, _) = column.rsplit_once('.')?;
+            let entry = if entry == IF_X_ENTRY { IF_ENTRY } else { entry };
+            (index != "0" && self.covers(&format!("{entry}.1.{index}"), names)).then_some(index)
+        };
+        let selected = self.select(trap, names).next().map(|variable| variable.value.as_str());
+        selected.or_else(|| trap.variables.iter().find_map(row_index))
     }
 }
 
@@ -205,6 +230,30 @@ impl VariableCondition {
         self.selector.select(trap, names).any(|variable| {
             is_found(&self.pattern, &variable.value)
                 || variable.label(names).is_some_and(|label| is_found(&self.pattern, label))
+                || self.matches_bytes(variable)
         })
+    }
+
+    /// Compares a pattern that has three hexadecimal bytes in a row with the bytes of a text. Version 0.3.0 showed padded
+    /// and Windows-1252 texts that way, and an address may look like text by chance.
+    fn matches_bytes(&self, variable: &TrapVariable) -> bool {
+        let is_hex = |part: &[u8]| {
+            part.iter()
+                .enumerate()
+                .all(|(at, c)| if at % 3 == 2 { *c == b' ' } else { c.is_ascii_hexdigit() })
+        };
+        if variable.value_type != "STRING" || !self.pattern.as_str().as_bytes().windows(8).any(is_hex) {
+            return false;
+        }
+        let encode = |c: char| {
+            u8::try_from(c)
+                .ok()
+                .or_else(|| (0x80..0xa0).find(|byte| elpis_text::decode(&[*byte]).starts_with(c)))
+        };
+        let pairs: Option<Vec<String>> =
+            variable.value.chars().map(|c| Some(format!("{:02X}", encode(c)?))).collect();
+        let Some(hex) = pairs.map(|pairs| pairs.join(" ")) else { return false };
+        // The text has lost its final NUL bytes.
+        (0..=4).any(|nuls| is_found(&self.pattern, &format!("{hex}{}", " 00".repeat(nuls))))
     }
 }

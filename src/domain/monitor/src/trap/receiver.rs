@@ -1,5 +1,6 @@
 //! The settings of the trap servers, and what they report about themselves.
 
+use super::TrustedRelays;
 use crate::setting::{FieldType, Setting, parse_line, parse_u32};
 use crate::time::{Unit, format_duration, parse_duration_in};
 use crate::usm::{AuthProtocol, MIN_PASSWORD_BYTES, PrivProtocol};
@@ -13,7 +14,7 @@ const MAX_COMMUNITIES: usize = 100;
 const MAX_SECRET_CHARS: usize = 255;
 
 /// The settings of all trap servers.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrapReceiverSettings {
     /// The accepted communities of versions 1 and 2c; empty = every community is accepted.
@@ -24,6 +25,8 @@ pub struct TrapReceiverSettings {
     pub unreadable_users: Vec<String>,
     /// The accepted users of version 3. They have their own settings, [`TRAP_USER_SETTINGS`].
     pub users: Vec<TrapUser>,
+    /// The senders that forward the traps of other devices.
+    pub trusted_relays: TrustedRelays,
     /// Maximum number of traps that a node accepts from one source within the window; 0 = no limit.
     pub storm_limit: u32,
     /// The window of the storm limit, in seconds.
@@ -41,6 +44,7 @@ impl Default for TrapReceiverSettings {
             has_unreadable_communities: false,
             unreadable_users: Vec::new(),
             users: Vec::new(),
+            trusted_relays: TrustedRelays::default(),
             // A chassis with a thousand ports sends several traps for each of them when it restarts.
             storm_limit: 10_000,
             storm_window_s: 60,
@@ -94,6 +98,15 @@ pub static TRAP_RECEIVER_SETTINGS: &[Setting<TrapReceiverSettings>] = &[
             s.communities.join(", ")
         },
         |s, input| (s.communities, s.has_unreadable_communities) = (parse_communities(input)?, false)
+    ),
+    setting!(
+        "trusted_relays",
+        "Trusted relays",
+        FieldType::Text,
+        "IP addresses or networks that forward the traps of other devices, separated by commas, or none; empty = any \
+         sender without an agent, which an event reports",
+        |s| s.trusted_relays.clone().into(),
+        |s, input| s.trusted_relays = TrustedRelays::try_from(input.to_owned())?
     ),
     setting!(
         "storm_limit",

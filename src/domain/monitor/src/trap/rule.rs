@@ -2,6 +2,7 @@
 
 use super::{OidNames, OidPattern, SourcePattern, Trap, VariableCondition, VariableSelector};
 use crate::Status;
+use crate::alert::name_list::{entry_for, pattern_for};
 use crate::alert::{format_rule_channels, parse_rule_channels};
 use crate::setting::{FieldType, Setting, format_bool, parse_bool, parse_line, parse_u32};
 use crate::time::{Unit, format_duration, parse_duration_in};
@@ -319,7 +320,8 @@ impl TrapRule {
 
     /// Returns the patterns with which an alert rule selects all modules of this rule.
     pub fn module_patterns(&self) -> String {
-        format!("{0}, {0} [*", self.module_name())
+        let name = self.module_name();
+        format!("{}, {}", entry_for(&name), pattern_for(&[&format!("{name} ["), ""]))
     }
 
     /// Returns the seconds after its last trap at which an alert is cleared; `None` = only a trap clears it.
@@ -334,7 +336,7 @@ impl TrapRule {
     pub(super) fn is_raised_by(&self, trap: &Trap, name: &str, names: &dyn OidNames) -> bool {
         self.trap_type.is_none_or(|number| number == trap.generic.min(OTHER_TYPE))
             && self.oid.matches(&trap.oid, name)
-            && self.source.matches(&trap.source)
+            && trap.senders().any(|sender| self.source.matches(sender))
             && self.variables.iter().all(|condition| condition.matches(trap, names))
     }
 
@@ -342,7 +344,7 @@ impl TrapRule {
     pub(super) fn is_cleared_by(&self, trap: &Trap, name: &str, names: &dyn OidNames) -> bool {
         !self.clear_oid.as_str().is_empty()
             && self.clear_oid.matches(&trap.oid, name)
-            && self.source.matches(&trap.source)
+            && trap.senders().any(|sender| self.source.matches(sender))
             && self.clear_variables.iter().all(|condition| condition.matches(trap, names))
     }
 
@@ -356,7 +358,17 @@ impl TrapRule {
             rest = remaining;
         }
         text.push_str(rest);
-        single_line(&if text.trim().is_empty() { trap.describe(names) } else { text }, MAX_TEXT_CHARS)
+        if text.trim().is_empty() {
+            text = trap.describe(names);
+        }
+        if let Some(selector) = self.instance.as_ref().filter(|one| one.instance(trap, names).is_none()) {
+            text.extend([
+                " (the instance variable ",
+                selector.as_str(),
+                " is missing, so such traps share one alert)",
+            ]);
+        }
+        single_line(&text, MAX_TEXT_CHARS)
     }
 }
 

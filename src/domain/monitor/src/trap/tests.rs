@@ -123,6 +123,8 @@ fn spoofed_sources_share_one_module_beyond_the_limit() {
         (updates.len(), updates[MAX_INSTANCES].as_str()),
         (MAX_INSTANCES + 1, "Trap: r1 [other] critical")
     );
+    let recovery = Trap { source: from(MAX_INSTANCES).source, ..link(UP, 3, 100) };
+    assert!(send(alerts, 0, &recovery).is_empty(), "the other devices have not recovered");
     assert_eq!(send(alerts, 1, &link(DOWN, 3, 100)), ["Trap: r1 [3] critical"]);
 }
 
@@ -197,4 +199,97 @@ fn settings_round_trip_and_invalid_ones_are_explained() {
     assert!(
         user.validate().unwrap_err().starts_with("auth_protocol") && !format!("{user:?}").contains("hush")
     );
+}
+
+#[test]
+fn a_hexadecimal_condition_matches_the_bytes_of_a_text() {
+    let variable =
+        TrapVariable { oid: "1.3.9".into(), value_type: "STRING".into(), value: "31 °C…".into() };
+    let trap = Trap::from_v1("1.3", ENTERPRISE_SPECIFIC, 1, vec![variable]);
+    for (condition, matches) in [
+        ("1 °C", true),
+        ("1 ^33 31 20 B0 43 85$", true),
+        ("1 85 00 00$", true),
+        ("1 20 B0 46", false),
+        ("1 20", false),
+    ] {
+        assert_eq!(
+            VariableCondition::parse_list(condition).unwrap()[0].matches(&trap, &()),
+            matches,
+            "{condition}"
+        );
+    }
+}
+
+fn naming(device: &str, mut trap: Trap) -> Trap {
+    let oid = "1.3.6.1.6.3.18.1.3.0".to_owned();
+    trap.variables.push(TrapVariable { oid, value_type: "IpAddress".into(), value: device.into() });
+    trap
+}
+
+#[test]
+fn devices_behind_an_untrusted_relay_have_separate_alerts() {
+    for (agent, prefix) in [(1, ""), (0, "10.0.0.5 ")] {
+        let alerts = &mut TrapAlerts::new(vec![link_rule()], []);
+        let mut relay =
+            |device, generic| send(alerts, agent, &naming(device, link(generic, 3, 100))).concat();
+        assert_eq!(relay("10.1.0.1", DOWN), format!("Trap: r1 [{prefix}3] critical"));
+        assert_eq!([relay("10.1.0.2", UP), relay("10.0.0.5", UP)], ["", ""]);
+        assert_eq!(relay("10.1.0.2", DOWN), format!("Trap: r1 [{prefix}10.1.0.2 3] critical"));
+        assert_eq!(relay("0.0.0.0", DOWN), format!("Trap: r1 [{prefix}direct 3] critical"));
+        assert_eq!(relay("10.1.0.1", UP), format!("Trap: r1 [{prefix}3] normal"));
+        assert_eq!(relay("10.1.0.2", UP), format!("Trap: r1 [{prefix}10.1.0.2 3] normal"));
+        assert_eq!(relay("127.0.1.1", UP), format!("Trap: r1 [{prefix}direct 3] normal"));
+    }
+}
+
+#[test]
+fn an_alert_that_was_stored_without_its_device_can_be_cleared() {
+    let alert: TrapAlert =
+        serde_json::from_str(r#"{"rule":1,"module":"Trap: r1 [3]","is_open":true}"#).unwrap();
+    let key = AlertKey { agent: AgentId(1), module: crate::normalize_name(&alert.module) };
+    let alerts = &mut TrapAlerts::new(vec![link_rule()], [(key, alert)]);
+    assert_eq!(send(alerts, 1, &naming("10.1.0.1", link(UP, 3, 100))), ["Trap: r1 [3] normal"]);
+}
+
+#[test]
+fn the_source_of_a_rule_matches_the_device_or_its_relay() {
+    let mut trap = naming("10.1.0.1", link(DOWN, 3, 100));
+    trap.attribute_to(trap.named_device().unwrap());
+    let matches = |source| rule(1, &[("source", source)]).is_raised_by(&trap, "", &Names);
+    assert_eq!(["10.1.0.1", "10.0.0.5", "10.1.0.2"].map(matches), [true, true, false]);
+}
+
+#[test]
+fn trusted_relays_are_addresses_or_networks() {
+    let parse = |text: &str| TrustedRelays::try_from(text.to_owned()).map(String::from);
+    for text in ["", "none", "10.0.0.0/24, 2001:db8::1"] {
+        assert_eq!(parse(text).unwrap(), text);
+    }
+    for text in ["relay.example", ".*", "10.0.0.0/33", "none, 10.0.0.1"] {
+        assert!(parse(text).unwrap_err().contains("write IP addresses"), "{text}");
+    }
+}
+
+#[test]
+fn a_missing_instance_is_taken_from_another_column_or_reported() {
+    let only = |generic, oid: &str| {
+        let variable = TrapVariable { oid: oid.into(), value_type: "STRING".into(), value: "port".into() };
+        Trap { variables: vec![variable], ..link(generic, 0, 100) }
+    };
+    let alerts = &mut TrapAlerts::new(vec![link_rule()], []);
+    assert_eq!(send(alerts, 1, &only(DOWN, "1.3.6.1.2.1.2.2.1.2.7")), ["Trap: r1 [7] critical"]);
+    assert!(send(alerts, 1, &only(UP, "1.3.6.1.2.1.2.2.1.2.8")).is_empty());
+    assert_eq!(send(alerts, 1, &only(UP, "1.3.6.1.2.1.31.1.1.1.1.7")), ["Trap: r1 [7] normal"]);
+    assert!(link_rule().alert_text(&only(DOWN, "1.3.9.2.7"), &Names).contains("ifIndex is missing"));
+}
+
+#[test]
+fn a_forwarded_version_1_trap_leads_through_its_sender_to_its_agent_address() {
+    let mut trap = naming("192.168.0.2", naming("10.1.0.1", link(DOWN, 3, 100)));
+    for source in ["10.1.0.1", "192.168.0.2"] {
+        trap.attribute_to(trap.named_device().unwrap());
+        assert_eq!(trap.source, source);
+    }
+    assert_eq!(trap.named_device(), None);
 }
