@@ -9,6 +9,27 @@ const MAX_ARCS: usize = 64;
 /// Maximum length of a chain of imports or of type definitions, which ends circular ones.
 const MAX_HOPS: usize = 16;
 
+/// Former and misspelled names of standard modules, each with the module that has its definitions.
+const SUCCESSORS: [(&str, &str); 17] = [
+    ("RFC-1155", "RFC1155-SMI"),
+    ("RFC-1213", "RFC1213-MIB"),
+    ("RFC1066-MIB", "RFC1213-MIB"),
+    ("RFC1156-MIB", "RFC1213-MIB"),
+    ("RFC1212", "RFC-1212"),
+    ("RFC1213", "RFC1213-MIB"),
+    ("RFC1215", "RFC-1215"),
+    ("RFC1253-MIB", "OSPF-MIB"),
+    ("RFC1271-MIB", "RMON-MIB"),
+    ("RFC1286-MIB", "BRIDGE-MIB"),
+    ("RFC1315-MIB", "FRAME-RELAY-DTE-MIB"),
+    ("RFC1316-MIB", "CHARACTER-MIB"),
+    ("RFC1406-MIB", "DS1-MIB"),
+    ("RFC1573-MIB", "IF-MIB"),
+    ("RFC1757-MIB", "RMON-MIB"),
+    ("SNMPv2-SMI-v1", "SNMPv2-SMI"),
+    ("SNMPv2-TC-v1", "SNMPv2-TC"),
+];
+
 /// The position of a definition: its module's index, and its index in that module.
 type Position = (usize, usize);
 
@@ -50,7 +71,13 @@ impl<'a> Linker<'a> {
     }
 
     pub(crate) fn has_module(&self, name: &str) -> bool {
-        self.by_name.contains_key(name)
+        self.find_module(name).is_some()
+    }
+
+    /// Returns the module with this name, or else its successor.
+    fn find_module(&self, name: &str) -> Option<usize> {
+        let successor = || self.by_name.get(SUCCESSORS.iter().find(|(former, _)| *former == name)?.1);
+        self.by_name.get(name).or_else(successor).copied()
     }
 
     /// Returns the module that defines a name as `module` sees it. Standard names need no correct import. Other names
@@ -61,7 +88,7 @@ impl<'a> Linker<'a> {
                 return Some(module);
             }
             match self.modules[module].imports.get(name) {
-                Some(source) if module >= self.builtin_count => module = *self.by_name.get(&**source)?,
+                Some(source) if module >= self.builtin_count => module = self.find_module(source)?,
                 _ => return self.builtin_names.get(name).copied(),
             }
         }

@@ -164,6 +164,21 @@ fn a_missing_import_is_reported_and_not_taken_from_another_vendor() {
 }
 
 #[test]
+fn an_import_from_a_renamed_standard_module_uses_its_successor() {
+    let body = "IMPORTS mib-2 FROM RFC-1213 rmon FROM RFC1271-MIB;
+        dns OBJECT IDENTIFIER ::= { mib-2 32 } tokenRing OBJECT IDENTIFIER ::= { rmon 10 }";
+    let (old, rmon) =
+        (module("OLD-MIB", body), module("RMON-MIB", "rmon OBJECT IDENTIFIER ::= { mib-2 16 }"));
+    assert_eq!(build(&[&old]).files()[0].missing_imports, ["RFC1271-MIB"]);
+    let index = build(&[&old, &rmon]);
+    assert_eq!(
+        ["dns", "tokenRing"].map(|name| index.resolve(name).unwrap()),
+        ["1.3.6.1.2.1.32", "1.3.6.1.2.1.16.10"]
+    );
+    assert!(index.files()[0].missing_imports.is_empty());
+}
+
+#[test]
 fn an_upload_adds_to_standard_names_but_does_not_change_them() {
     let body = "sysUpTime OBJECT IDENTIFIER ::= { enterprises 1 } clock OBJECT IDENTIFIER ::= { system 3 }
         ifDescr OBJECT-TYPE SYNTAX DisplayString DESCRIPTION \"Text.\" ::= { ifEntry 2 }";
