@@ -39,7 +39,7 @@ pub(crate) fn sanitize(text: &str) -> Option<String> {
     let lower = name.to_lowercase();
     let is_useless = USELESS_NAMES.contains(&lower.as_str())
         || lower.starts_with("localhost.")
-        // The prober puts this in place of a community that occurs in the name.
+        // The prober puts this in place of a name that is the community.
         || text.contains("[redacted]")
         || !name.chars().any(char::is_alphabetic);
     (!is_useless).then(|| name.to_owned())
@@ -105,7 +105,7 @@ mod tests {
             ("localhost.localdomain", "b.example."),
             ("(none)", "localhost"),
             ("10.0.0.3", ""),
-            ("[redacted]-web", ""),
+            ("[redacted]", ""),
             ("Twin", ""),
             ("twin", ""),
         ];

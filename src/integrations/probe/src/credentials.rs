@@ -106,6 +106,12 @@ impl Secrets {
         redacted.into()
     }
 
+    /// Replaces a text only if it is a secret. An SNMP community is often a part of the device's names, where a gap would
+    /// both spoil the name and disclose the community.
+    pub(crate) fn redact_whole(&self, text: String) -> String {
+        if self.0.iter().any(|secret| secret == text.trim()) { self.redact_text(text) } else { text }
+    }
+
     /// Like [`Secrets::redact`] for text.
     pub(crate) fn redact_text(&self, text: String) -> String {
         if self.0.is_empty() {

@@ -50,6 +50,10 @@ const FALLBACK_TIMEOUT_DIVISOR: u32 = 4;
 pub(crate) enum GetResult {
     /// The value as plain text.
     Value(String),
+    /// Bytes that are not text, in hexadecimal.
+    Binary(String),
+    /// The response cannot be decoded, for the given reason.
+    Malformed(String),
     /// The target did not respond, for the given reason.
     NoResponse(String),
     /// The target responded without a value, for the given reason.
@@ -70,6 +74,7 @@ pub(crate) struct Job<'a> {
 pub(crate) struct SnmpClient {
     sockets: SocketPool,
     capacities: Mutex<Capacities>,
+    bulk_capacities: Mutex<Capacities<{ walk::OBJECTS_PER_REQUEST }>>,
     keys: Cache<User, OnceCell<Arc<UserKeys>>>,
     sessions: Cache<(SocketAddr, User), v3::Session>,
     /// By address, credentials and name column.

@@ -5,7 +5,6 @@
 
 use crate::rejection::Rejection;
 use crate::replay::ReplayGuard;
-use async_snmp::ber::Decoder;
 use async_snmp::message::{
     MsgFlags, MsgGlobalData, RawMsgData, RawV3Message, ScopedPdu, SecurityLevel, V3Message,
 };
@@ -155,15 +154,14 @@ impl Engine {
                 return Err(Rejection::TimeWindow);
             }
         }
-        let decode = |data: Bytes| ScopedPdu::decode(&mut Decoder::new(data));
         let scoped = match (message.msg_data(), &keys.privacy) {
             (RawMsgData::Plaintext { data, .. }, None) => {
-                decode(data.clone()).map_err(|_| Rejection::Malformed)?
+                elpis_snmp::decode_scoped_pdu(data).map_err(|_| Rejection::Malformed)?
             }
             (RawMsgData::Encrypted(data), Some(key)) => key
                 .decrypt(data, security.engine_boots(), security.engine_time(), security.priv_params())
                 .ok()
-                .and_then(|plain| decode(plain).ok())
+                .and_then(|plain| elpis_snmp::decode_scoped_pdu(&plain).ok())
                 .ok_or(Rejection::Decryption)?,
             _ => return Err(Rejection::Malformed),
         };

@@ -1,8 +1,7 @@
 //! Converts variable bindings to text, with the type names of Net-SNMP.
 
-use async_snmp::{Value, VarBind};
+use async_snmp::VarBind;
 use elpis_monitor::trap::TrapVariable;
-use std::net::Ipv4Addr;
 
 /// Maximum size of a trap's variables in memory. Thousands of traps are read at once, and the variables of one datagram
 /// could otherwise take more than a megabyte.
@@ -38,34 +37,11 @@ pub(crate) fn limit_size(variables: &mut Vec<TrapVariable>) {
 /// Converts a binding. A forwarded community is a credential, so it is masked before it can reach alerts and reports.
 pub(crate) fn convert(binding: &VarBind) -> TrapVariable {
     let oid = binding.oid.to_string();
-    let (value_type, value) = match &binding.value {
-        _ if oid == FORWARDED_COMMUNITY_OID => ("STRING", "(hidden)".to_owned()),
-        Value::Integer(number) => ("INTEGER", number.to_string()),
-        Value::OctetString(bytes) => match printable(bytes) {
-            Some(text) => ("STRING", text.to_owned()),
-            None => ("Hex-STRING", hex(bytes)),
-        },
-        Value::ObjectIdentifier(oid) => ("OID", oid.to_string()),
-        Value::IpAddress(octets) => ("IpAddress", Ipv4Addr::from(*octets).to_string()),
-        Value::Counter32(number) => ("Counter32", number.to_string()),
-        Value::Gauge32(number) => ("Gauge32", number.to_string()),
-        Value::UInteger32(number) => ("UInteger32", number.to_string()),
-        Value::TimeTicks(ticks) => ("Timeticks", ticks.to_string()),
-        Value::Counter64(number) => ("Counter64", number.to_string()),
-        Value::Opaque(bytes) => ("Opaque", hex(bytes)),
-        Value::Nsap(data) | Value::Unknown { data, .. } => ("Hex-STRING", hex(data)),
-        _ => ("NULL", String::new()),
+    let (value_type, value) = if oid == FORWARDED_COMMUNITY_OID {
+        ("STRING", "(hidden)".to_owned())
+    } else {
+        let content = elpis_snmp::decode_value(binding);
+        (elpis_snmp::type_name(&binding.value, &content), content.into_text())
     };
     TrapVariable { oid, value_type: value_type.to_owned(), value }
-}
-
-/// Returns the bytes as text, unless they are binary. Some devices end their texts with a NUL.
-fn printable(bytes: &[u8]) -> Option<&str> {
-    let bytes = bytes.strip_suffix(b"\0").filter(|text| !text.is_empty()).unwrap_or(bytes);
-    let text = std::str::from_utf8(bytes).ok()?;
-    text.chars().all(|c| !c.is_control() || matches!(c, '\t' | '\r' | '\n')).then_some(text)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(" ")
 }

@@ -1,8 +1,8 @@
-//! Runs Net-SNMP's `snmptrap` and `snmpinform`, which `scripts/setup` unpacks.
+//! Runs Net-SNMP's `snmptrap`, `snmpinform` and `snmpget`, which `scripts/setup` unpacks.
 
 use std::process::{Command, Stdio};
 
-/// Returns a command for `snmptrap` or `snmpinform` that reads no configuration and no MIB files. `arguments` are
+/// Returns a command for one of these programs that reads no configuration and no MIB files. `arguments` are
 /// separated by spaces. `state` is a directory for the program's engine ID.
 pub(crate) fn net_snmp(program: &str, arguments: &str, state: &std::path::Path) -> Command {
     let here = std::env::current_dir().unwrap();

@@ -87,10 +87,10 @@ pub(super) async fn browse(caller: &Caller, app: &App, template: Module) -> Resu
     let walk =
         Box::pin(prober.walk_snmp(request, &roots, BROWSE_TIMEOUT)).await.map_err(ApiError::bad_request)?;
     let (mut offers, (name, description)) = (offers::offer_checks(&walk), offers::identify(&walk));
-    let mut warnings = walk.errors;
+    let mut warnings = [walk.errors, walk.warnings].concat();
     if warnings.len() > MAX_WARNINGS {
         let others = warnings.split_off(MAX_WARNINGS).len();
-        warnings.push(format!("further columns that could not be read: {others}"));
+        warnings.push(format!("further columns that could not be read completely: {others}"));
     }
     if offers.len() > MAX_OFFERS {
         warnings.push(format!("only the first {MAX_OFFERS} of {} checks are listed", offers.len()));

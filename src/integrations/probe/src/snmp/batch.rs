@@ -6,6 +6,7 @@
 
 use super::{GetResult, value};
 use async_snmp::{ErrorStatus, Oid, VarBind};
+use elpis_snmp::Content;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -18,6 +19,8 @@ pub(super) enum Response {
     Values(Vec<VarBind>),
     /// An error status, and the 1-based index of the OID that caused it, or 0 if no OID is named.
     Error(ErrorStatus, usize),
+    /// The response cannot be decoded.
+    Malformed,
     /// The device did not respond, or the request could not be sent, for the given reason.
     Failed(String),
 }
@@ -136,6 +139,7 @@ impl Batch {
                 [only] if only.oid == *oid => to_result(peer, only),
                 _ => GetResult::Missing(format!("{peer} responded with an OID other than {oid}")),
             },
+            Response::Malformed => malformed(peer, oid),
             Response::Error(ErrorStatus::NoSuchName, _) => missing(peer, oid),
             Response::Error(status, _) => {
                 *last_error =
@@ -165,6 +169,7 @@ impl Batch {
                 (vec![vec![named], others], None)
             }
             Response::Error(..) => (singles(request), Some(1)),
+            Response::Malformed => (singles(request), None),
             Response::Failed(reason) => {
                 for index in request {
                     self.handle_single(peer, *index, Response::Failed(reason.clone()));
@@ -176,30 +181,43 @@ impl Batch {
     }
 
     fn handle_values(&mut self, peer: SocketAddr, request: &[usize], values: &[VarBind]) -> Step {
-        let (mut found, mut absent) = (Vec::new(), Vec::new());
+        let (mut found, mut again, mut absent) = (Vec::new(), Vec::new(), Vec::new());
         for (position, index) in request.iter().enumerate() {
             let Some(PendingOid { oid, .. }) = self.pending.get(index) else { continue };
             let in_order = values.get(position).filter(|value| value.oid == *oid);
-            match in_order.or_else(|| values.iter().find(|value| value.oid == *oid)) {
-                Some(value) => found.push((*index, to_result(peer, value))),
+            match in_order
+                .or_else(|| values.iter().find(|value| value.oid == *oid))
+                .map(|value| to_result(peer, value))
+            {
+                // Some devices damage values only in large responses.
+                Some(GetResult::Malformed(_)) => again.push(vec![*index]),
+                Some(result) => found.push((*index, result)),
                 None => absent.push(vec![*index]),
             }
         }
         let capacity = (!absent.is_empty()).then_some(found.len().max(1));
-        Step { results: found, requests: self.build_requests(absent.into_iter()), capacity }
+        Step { results: found, requests: self.build_requests(absent.into_iter().chain(again)), capacity }
     }
 }
 
 fn to_result(peer: SocketAddr, binding: &VarBind) -> GetResult {
     let oid = &binding.oid;
-    match value::format_value(&binding.value, oid) {
-        Some(value) => GetResult::Value(value),
+    match value::decode(binding) {
+        Content::Text(text) => GetResult::Value(text),
+        Content::Binary(hex) => GetResult::Binary(hex),
+        Content::Malformed(_) => malformed(peer, oid),
         // The device knows the object, so the instance is wrong or was left out.
-        None if binding.value == async_snmp::Value::NoSuchInstance => GetResult::Missing(format!(
+        Content::Absent if binding.value == async_snmp::Value::NoSuchInstance => GetResult::Missing(format!(
             "OID {oid} does not exist on {peer}; it must end with .0, or with the index of an existing table row"
         )),
-        None => missing(peer, oid),
+        Content::Absent => missing(peer, oid),
     }
+}
+
+fn malformed(peer: SocketAddr, oid: &Oid) -> GetResult {
+    GetResult::Malformed(format!(
+        "{peer} sent a malformed value for {oid}; update its firmware, or use another OID"
+    ))
 }
 
 fn missing(peer: SocketAddr, oid: &Oid) -> GetResult {

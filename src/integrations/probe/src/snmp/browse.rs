@@ -1,7 +1,7 @@
 //! Reads several tables of a device, so that a user can choose what to monitor.
 
 use super::query::parse_oid;
-use super::walk::{SnmpColumn, WalkError, walk_first};
+use super::walk::{Listing, SnmpColumn, WalkError, walk_first};
 use super::{Connection, Job};
 use crate::credentials::{self, Secrets};
 use crate::{Failure, ProbeJob, ProbeRequest, Prober};
@@ -21,6 +21,16 @@ pub struct SnmpWalk {
     pub columns: BTreeMap<String, SnmpColumn>,
     /// Why the other OIDs are missing.
     pub errors: Vec<String>,
+    /// Which of the columns have malformed values. These are empty.
+    pub warnings: Vec<String>,
+}
+
+impl SnmpWalk {
+    fn add(&mut self, root: &str, listing: Listing) {
+        self.columns.insert(root.to_owned(), listing.column);
+        self.warnings
+            .extend(listing.malformed.map(|oid| format!("the device sent a malformed value for {oid}")));
+    }
 }
 
 impl Prober {
@@ -65,13 +75,13 @@ impl Prober {
         let mut result = SnmpWalk::default();
         let Some((first, others)) = roots.split_first() else { return Ok(result) };
         let column = read_column(&connection, first, limit, &secrets, deadline).await?;
-        result.columns.insert(first.clone(), column);
+        result.add(first, column);
         let walks: Vec<_> =
             others.iter().map(|root| read_column(&connection, root, limit, &secrets, deadline)).collect();
         let columns: Vec<_> = stream::iter(walks).buffered(CONCURRENT_WALKS).collect().await;
         for (root, column) in others.iter().zip(columns) {
             match column {
-                Ok(column) => drop(result.columns.insert(root.clone(), column)),
+                Ok(column) => result.add(root, column),
                 Err(why) => result.errors.push(why),
             }
         }
@@ -85,14 +95,14 @@ async fn read_column(
     limit: u32,
     secrets: &Secrets,
     deadline: Instant,
-) -> Result<SnmpColumn, String> {
+) -> Result<Listing, String> {
     let root = parse_oid(root).map_err(|failure| failure.to_string())?;
-    let mut column = walk_first(connection, &root, limit, deadline).await.map_err(|error| match error {
+    let mut listing = walk_first(connection, &root, limit, deadline).await.map_err(|error| match error {
         WalkError::NoResponse(why) => format!("{why}; check the address, the SNMP version and the community"),
         WalkError::Failed(failure) => failure.to_string(),
     })?;
-    for value in column.values_mut().filter(|value| parse_number(value).is_none()) {
-        *value = secrets.redact_text(std::mem::take(value));
+    for value in listing.column.values_mut().filter(|value| parse_number(value).is_none()) {
+        *value = secrets.redact_whole(std::mem::take(value));
     }
-    Ok(column)
+    Ok(listing)
 }

@@ -16,15 +16,15 @@ const CACHE_TTL: Duration = Duration::from_secs(3600);
 /// few requests.
 const MAX_DEVICES: usize = 10_000;
 
-/// The learned limit of each device, and when it was learned.
+/// The learned limit of each device, and when it was learned. Other devices have the limit `MAX`.
 #[derive(Debug, Default)]
-pub(super) struct Capacities(HashMap<SocketAddr, (usize, Instant)>);
+pub(super) struct Capacities<const MAX: usize = MAX_OIDS_PER_REQUEST>(HashMap<SocketAddr, (usize, Instant)>);
 
-impl Capacities {
+impl<const MAX: usize> Capacities<MAX> {
     pub(super) fn get(&self, device: SocketAddr, now: Instant) -> usize {
         match self.0.get(&device) {
             Some((oid_count, learned_at)) if now.duration_since(*learned_at) < CACHE_TTL => *oid_count,
-            _ => MAX_OIDS_PER_REQUEST,
+            _ => MAX,
         }
     }
 
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn keeps_lowest_limit_for_an_hour() {
         let (device, now) = (SocketAddr::from(([10, 0, 0, 1], 161)), Instant::now());
-        let mut capacities = Capacities::default();
+        let mut capacities: Capacities = Capacities::default();
         assert_eq!(capacities.get(device, now), MAX_OIDS_PER_REQUEST);
         assert!(capacities.learn(device, 4, now) && !capacities.learn(device, 8, now));
         assert_eq!(capacities.get(device, now + CACHE_TTL / 2), 4);
@@ -63,7 +63,7 @@ mod tests {
     fn cache_size_is_bounded() {
         let now = Instant::now();
         let device = |number: usize| SocketAddr::from(([10, 0, 0, 1], u16::try_from(number).unwrap()));
-        let mut capacities = Capacities::default();
+        let mut capacities: Capacities = Capacities::default();
         for number in 0..=MAX_DEVICES {
             capacities.learn(device(number), 1, now);
         }

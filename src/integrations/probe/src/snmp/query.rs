@@ -3,9 +3,17 @@
 use super::GetResult;
 use crate::Failure;
 use async_snmp::Oid;
+use elpis_monitor::Check;
 use elpis_monitor::check::snmp::name_column;
-use elpis_monitor::{Check, parse_number};
+use elpis_snmp::is_same_name;
+use elpis_text::number;
+use std::ops::Range;
 use std::str::FromStr;
+
+/// `hrStorageSize`, which cannot be less than the used part.
+const STORAGE_SIZE: [u32; 11] = [1, 3, 6, 1, 2, 1, 25, 2, 3, 1, 5];
+/// The codes with which printers and other devices report an amount as unlimited or unknown (RFC 3805).
+const UNKNOWN_AMOUNTS: Range<f64> = -3.0..0.0;
 
 /// What a check reads.
 pub(super) struct Query<'a> {
@@ -58,30 +66,43 @@ impl<'a> Query<'a> {
         let total = if self.total.is_some() { results.next() } else { None };
         if let Some((_, name)) = &self.row {
             match results.next()? {
-                GetResult::Value(actual) if actual.trim() == *name => {}
-                no_response @ GetResult::NoResponse(_) => return Some(Ok(no_response)),
+                GetResult::Value(actual) | GetResult::Binary(actual) if is_same_name(actual.trim(), name) => {
+                }
+                unread @ (GetResult::NoResponse(_) | GetResult::Malformed(_)) => return Some(Ok(unread)),
                 _ => return None,
             }
         }
-        Some(match (value, total) {
-            (GetResult::Value(part), Some(GetResult::Value(total))) => percentage(&part, &total),
-            (GetResult::Value(_), Some(without_total)) => Ok(without_total),
+        let Some(total) = total else { return Some(Ok(value)) };
+        let is_storage = self.total.as_ref().is_some_and(|oid| oid.arcs().starts_with(&STORAGE_SIZE));
+        Some(match (value.byte_as_number(), total.byte_as_number()) {
+            (GetResult::Value(part), GetResult::Value(total)) => percentage(&part, &total, is_storage),
+            (GetResult::Value(_), without_total) => Ok(without_total),
             (value, _) => Ok(value),
         })
     }
 }
 
-fn percentage(part: &str, total: &str) -> Result<GetResult, Failure> {
+fn percentage(part: &str, total: &str, is_storage: bool) -> Result<GetResult, Failure> {
+    let none = |why: &str| Err(Failure::failed(format!("there is no percentage, because {why}")));
+    let (Some((part, unit)), Some((total, total_unit))) = (number::with_unit(part), number::with_unit(total))
+    else {
+        return none("the value or the total is not numeric");
+    };
     // Some agents let the size of a large disk overflow into a negative 32-bit number.
-    let size = |text: &str| parse_number(text).map(|n| if n < 0.0 { n + 2_f64.powi(32) } else { n });
-    match (size(part), size(total)) {
-        (Some(part), Some(total)) if total > 0.0 => {
-            Ok(GetResult::Value(format!("{:.3}", 100.0 * part / total)))
-        }
-        (Some(_), Some(_)) => {
-            Err(Failure::failed("there is no percentage, because the device reports a total of 0"))
-        }
-        _ => Err(Failure::failed("there is no percentage, because the value or the total is not numeric")),
+    let [used, size] = [part, total].map(|n| if n < 0.0 { n + 2_f64.powi(32) } else { n });
+    if unit != total_unit {
+        none("the value and the total have different units")
+    } else if UNKNOWN_AMOUNTS.contains(&part) || UNKNOWN_AMOUNTS.contains(&total) {
+        none(&format!("the device reports {part} of {total}, which means that it does not know the amount"))
+    } else if size <= 0.0 {
+        none(&format!("the device reports a total of {total}"))
+    } else if used < 0.0 || (used > size && (is_storage || part < 0.0)) {
+        none(&format!(
+            "the device reports {part} of {total}, which indicates a 32-bit overflow; update its SNMP agent, or use \
+             the vendor's 64-bit objects"
+        ))
+    } else {
+        Ok(GetResult::Value(format!("{:.3}", 100.0 * used / size)))
     }
 }
 
@@ -90,9 +111,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentage_needs_a_total_and_tolerates_overflow() {
-        assert_eq!(percentage("1", "8").unwrap(), GetResult::Value("12.500".into()));
-        assert_eq!(percentage("1073741824", "-2147483648").unwrap(), GetResult::Value("50.000".into()));
-        assert!(percentage("1", "0").is_err() && percentage("full", "8").is_err());
+    fn percentage_needs_a_plausible_total() {
+        for (part, total, is_storage, expected) in [
+            ("1", "8", true, "12.500"),
+            ("1073741824", "-2147483648", true, "50.000"),
+            ("900W", "600 W", false, "150.000"),
+            ("900", "600", true, "overflow"),
+            ("-1688085691", "581602966", false, "overflow"),
+            ("-3", "-2", false, "does not know"),
+            ("50", "-2", false, "does not know"),
+            ("600 MB", "2 GB", false, "different units"),
+            ("1", "0", false, "total of 0"),
+            ("full", "8", false, "not numeric"),
+        ] {
+            match percentage(part, total, is_storage) {
+                Ok(result) => assert_eq!(result, GetResult::Value(expected.into())),
+                Err(why) => assert!(why.to_string().contains(expected), "{part} of {total}: {why}"),
+            }
+        }
     }
 }

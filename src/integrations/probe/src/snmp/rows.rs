@@ -4,6 +4,7 @@ use super::Connection;
 use super::walk::{SnmpColumn, WalkError, walk};
 use crate::Failure;
 use async_snmp::Oid;
+use elpis_snmp::is_same_name;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -53,18 +54,23 @@ impl NameTable {
 
 /// Returns the index of the only row with this name.
 pub(super) fn find_row<'a>(names: &'a SnmpColumn, column: &Oid, name: &str) -> Result<&'a [u32], Failure> {
-    let mut matching = names.iter().filter(|(_, value)| *value == name).map(|(index, _)| index.as_slice());
-    match (matching.next(), matching.count()) {
-        (Some(index), 0) => Ok(index),
-        (Some(_), others) => Err(Failure::failed(format!(
+    // This runs for every poll, and the plain comparison is much faster.
+    let rows = || names.iter().map(|(index, value)| (index.as_slice(), value.as_str()));
+    let mut matching: Vec<_> = rows().filter(|(_, value)| *value == name).collect();
+    if matching.is_empty() {
+        matching.extend(rows().filter(|(_, value)| is_same_name(value, name)));
+    }
+    match matching[..] {
+        [(index, _)] => Ok(index),
+        [_, _, ..] => Err(Failure::failed(format!(
             "{} rows are named {name:?} in the column {column}; set row_column to a column with unique names, or \
              use an OID with an index",
-            others + 1
+            matching.len()
         ))),
-        (None, _) if names.is_empty() => Err(Failure::failed(format!(
+        [] if names.is_empty() => Err(Failure::failed(format!(
             "the device has no name column {column}; set row_column, for example to ifDescr"
         ))),
-        (None, _) => Err(Failure::failed(format!(
+        [] => Err(Failure::failed(format!(
             "no row is named {name:?} in the column {column}; it may have been removed or renamed. Browse the \
              device to see its rows"
         ))),

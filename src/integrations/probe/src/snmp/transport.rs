@@ -7,9 +7,8 @@ use crate::{Failure, LeaseGuard};
 use async_snmp::message::CommunityMessage;
 use async_snmp::v3::ReportStatus;
 use async_snmp::{
-    Candidate, Community, CommunityResponsePolicy, CommunityVersion, DecodeConfig, Error, ErrorStatus,
-    GetBulkPdu, Oid, Pdu, PduType, RequestPdu, RequestRegistration, Transport, UdpHandle, UdpTransport,
-    VarBind, Version,
+    Candidate, Community, CommunityResponsePolicy, CommunityVersion, Error, ErrorStatus, GetBulkPdu, Oid,
+    Pdu, PduType, RequestPdu, RequestRegistration, Transport, UdpHandle, UdpTransport, VarBind, Version,
 };
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -52,6 +51,8 @@ pub(super) enum Operation<'a> {
 enum ExchangeError {
     /// Another attempt may succeed.
     Transient(Box<Error>),
+    /// The response cannot be decoded.
+    Malformed,
     Fatal(Failure),
 }
 
@@ -108,6 +109,7 @@ impl Device<'_> {
                 Ok(Response::Failed(format!("no response within {} s", self.timeout.as_secs_f32())))
             }
             Err(ExchangeError::Transient(error)) => Ok(Response::Failed(error.to_string())),
+            Err(ExchangeError::Malformed) => Ok(Response::Malformed),
             Err(ExchangeError::Fatal(failure)) => Err(failure),
         }
     }
@@ -131,7 +133,8 @@ impl Device<'_> {
         match &self.access {
             Access::Community(version, community) => {
                 self.guard.ensure_valid().map_err(ExchangeError::Fatal)?;
-                Ok(exchange_with_community(&handle, *version, community, operation, deadline).await?)
+                let pdu = exchange_with_community(&handle, *version, community, operation, deadline).await?;
+                pdu.ok_or(ExchangeError::Malformed)
             }
             Access::User(keys, session) => {
                 self.exchange_with_user(&handle, keys, session, operation, deadline).await
@@ -173,6 +176,10 @@ impl Device<'_> {
                     session.confirm();
                     return Ok(pdu);
                 }
+                Reply::Malformed => {
+                    session.confirm();
+                    return Err(ExchangeError::Malformed);
+                }
                 Reply::Report(status, security) => {
                     let is_outdated = matches!(
                         status,
@@ -191,27 +198,28 @@ impl Device<'_> {
     }
 }
 
+/// Returns `None` if the response is malformed.
 async fn exchange_with_community(
     handle: &UdpHandle,
     version: CommunityVersion,
     community: &Community,
     operation: Operation<'_>,
     deadline: Instant,
-) -> async_snmp::Result<Pdu> {
+) -> async_snmp::Result<Option<Pdu>> {
     let id = handle.alloc_request_id();
     let data = CommunityMessage::new(version, community, operation.to_pdu(version.into(), id)?)?.encode()?;
     let exact = CommunityResponsePolicy::Exact;
     let registration = RequestRegistration::community(id, deadline, version, community, exact);
-    let validate = |data, _| {
-        let Ok(message) = CommunityMessage::decode(data, DecodeConfig::default()) else {
-            return Ok(Candidate::Reject);
+    let validate = |data: bytes::Bytes, _| {
+        let Ok(message) = elpis_snmp::decode_community_message(&data) else {
+            // The transport has compared the request ID and the community.
+            return Ok(Candidate::Accept(None));
         };
-        let message = message.value;
         let is_match =
             message.version() == version.into() && message.community().matches(community.as_bytes());
         Ok(match message.into_pdu() {
             Some(pdu) if is_match && pdu.pdu_type() == PduType::Response && pdu.request_id() == id => {
-                Candidate::Accept(pdu)
+                Candidate::Accept(Some(pdu))
             }
             _ => Candidate::Reject,
         })

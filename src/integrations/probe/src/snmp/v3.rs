@@ -5,7 +5,6 @@
 //! request, and cannot check the lease before each packet.
 
 use super::security::UserKeys;
-use async_snmp::ber::Decoder;
 use async_snmp::message::{MsgFlags, MsgGlobalData, RawMsgData, RawV3Message, ScopedPdu, V3Message};
 use async_snmp::v3::auth::{authenticate_message, verify_message};
 use async_snmp::v3::{MAX_ENGINE_TIME, PrivKey, ReportStatus, UsmSecurityParams, classify_report};
@@ -35,6 +34,8 @@ pub(super) struct Engine {
 /// A message from the device that belongs to a request.
 pub(super) enum Reply {
     Response(Pdu),
+    /// An authentic message whose content cannot be decoded.
+    Malformed,
     /// The reason why the device rejected the request, and its engine.
     Report(ReportStatus, Box<UsmSecurityParams>),
 }
@@ -160,7 +161,9 @@ pub(super) fn decode(engine: Option<&Engine>, id: i32, data: &Bytes) -> Option<R
                 .ok()?
         }
     };
-    let pdu = ScopedPdu::decode(&mut Decoder::new(plaintext)).ok()?.pdu;
+    let Ok(ScopedPdu { pdu, .. }) = elpis_snmp::decode_scoped_pdu(&plaintext) else {
+        return (sender.is_some() && message.msg_id() == id).then_some(Reply::Malformed);
+    };
     match pdu.pdu_type() {
         _ if message.msg_id() != id => None,
         PduType::Report => Some(Reply::Report(classify_report(&pdu).ok()?, Box::new(security))),

@@ -1,12 +1,17 @@
 //! Tests probes against listeners on 127.0.0.0/8.
-#![allow(clippy::unwrap_used)] // test helpers are outside #[test] functions
+#![allow(clippy::unwrap_used, clippy::expect_used)] // test helpers are outside #[test] functions
 
 mod certificate;
 mod dns;
 mod http;
 mod snmp;
 mod snmp_agent;
+mod snmp_faults;
+mod snmp_values;
 mod snmpd;
+#[path = "../../../../../tests/tests/system/support/snmptrap.rs"]
+mod snmptrap;
+mod tls;
 
 use elpis_monitor::{Check, ModuleType};
 use elpis_probe::{Limits, Outcome, Prober};

@@ -166,6 +166,49 @@ async fn accepts_version_3_traps_after_an_uncounted_restart_and_with_the_reporta
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn decodes_irregular_values_in_every_version() {
+    let world =
+        World::started(TrapReceiverSettings { users: vec![user("sam", None, None)], ..Default::default() })
+            .await;
+    let recorder = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let values =
+        "1.3.9.1 x 333120B0430000 1.3.9.2 x B827EB414243 1.3.9.3 F 23.5 1.3.9.4 x 00F0000001 1.3.9.5 x 0A00";
+    for (options, header) in [
+        ("-v1 -c one", "1.3.9 127.0.0.1 6 1 42"),
+        ("-v2c -c two", "42 1.3.9"),
+        ("-v3 -u sam -l noAuthNoPriv", "42 1.3.9"),
+    ] {
+        let arguments = format!("{options} {} {header} {values}", recorder.local_addr().unwrap());
+        assert!(
+            crate::snmptrap::net_snmp("snmptrap", &arguments, world.directory.path())
+                .status()
+                .unwrap()
+                .success()
+        );
+        let mut data = [0; 1000];
+        let length = recorder.recv(&mut data).unwrap();
+        // The last two strings become an INTEGER and an IpAddress.
+        for (arc, tag) in [(4, 0x02), (5, 0x40)] {
+            let oid = data.windows(5).position(|bytes| bytes == [6, 3, 43, 9, arc]).unwrap();
+            data[oid + 5] = tag;
+        }
+        world.device("127.0.0.1").send(&data[..length]).unwrap();
+    }
+    let expected = [
+        "STRING: 31 °C",
+        "Hex-STRING: B8 27 EB 41 42 43",
+        "Opaque: 23.5",
+        "INTEGER: 4026531841",
+        "Malformed: 0A 00",
+    ];
+    for trap in world.traps(3).await {
+        let values: Vec<_> =
+            trap.variables.iter().map(|one| format!("{}: {}", one.value_type, one.value)).collect();
+        assert_eq!(values, expected, "{:?}", trap.version);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shortens_a_huge_trap_and_says_so() {
     let world = World::started(TrapReceiverSettings::default()).await;
     let variables = vec![VarBind::new(oid!(1, 3, 9), Value::OctetString("ä".repeat(10_000).into())); 3];

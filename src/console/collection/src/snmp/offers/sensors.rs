@@ -128,7 +128,7 @@ fn simple_sensors(walk: &SnmpWalk, table: &SimpleTable) -> Vec<Offer> {
             value,
         )
     };
-    // The values are unsigned, so a negative one wraps around and cannot be converted by a factor.
+    // A sensor without a reading may report the highest number of its type.
     values.numbers().filter(|(_, value)| *value < f64::from(i32::MAX)).map(offer).collect()
 }
 
