@@ -35,7 +35,10 @@ pub(super) fn sample() -> Sample {
 
 /// Adds the modules that need no earlier sample.
 pub(super) fn add_levels(all: &mut Collection, now: &Sample) {
-    all.add(MEMORY, procfs::load("/proc/meminfo", memory).map(Some));
+    // Only hosts with ZFS have this file.
+    let arcstats =
+        procfs::load("/proc/spl/kstat/zfs/arcstats", |text| Some(text.to_owned())).unwrap_or_default();
+    all.add(MEMORY, procfs::load("/proc/meminfo", |meminfo| memory(meminfo, &arcstats)).map(Some));
     all.add(SWAP, procfs::load("/proc/meminfo", swap));
     all.add(LOAD, now.cpu.clone().and_then(|times| load_average(times.processors)));
     all.add(
@@ -51,8 +54,17 @@ pub(super) fn add_services(all: &mut Collection) {
     }
 }
 
-fn memory(meminfo: &str) -> Option<Measurement> {
-    memory_usage(system::kib(meminfo, "MemAvailable")?, system::kib(meminfo, "MemTotal")?)
+fn memory(meminfo: &str, arcstats: &str) -> Option<Measurement> {
+    let (available, total) = (system::kib(meminfo, "MemAvailable")?, system::kib(meminfo, "MemTotal")?);
+    memory_usage(available.saturating_add(reclaimable_arc_kib(arcstats, total).unwrap_or(0)), total)
+}
+
+/// `MemAvailable` leaves out the cache of ZFS (ARC), which shrinks to `c_min` when memory is needed.
+fn reclaimable_arc_kib(arcstats: &str, total_kib: u64) -> Option<u64> {
+    let kib = |name| system::zfs_statistic(arcstats, name).map(|bytes| bytes >> 10);
+    // A container can see its own memory limit together with the host's cache.
+    let is_container = kib("memory_all_bytes")?.saturating_sub(total_kib) > total_kib / 100;
+    kib("size")?.checked_sub(kib("c_min")?).filter(|_| !is_container)
 }
 
 /// The inner value is `None` on a host without swap.
@@ -79,12 +91,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn memory_counts_the_hosts_zfs_cache_above_its_minimum_as_available() {
+        let used = |size_kib: u64, host_kib: u64| {
+            let arcstats = format!(
+                "9 1 0x01 147 39984 1 2\nname    type data\nc_min   4    102400\nl2_size 4    7\n\
+                 size    4    {}\nmemory_all_bytes 4    {}\n",
+                size_kib << 10,
+                host_kib << 10
+            );
+            memory("MemTotal: 1000 kB\nMemAvailable: 40 kB\n", &arcstats).unwrap().value
+        };
+        assert_eq!([used(600, 1000), used(50, 1000), used(600, 8000)], [46.0, 96.0, 96.0]);
+    }
+
+    #[test]
     fn memory_counts_cache_as_available() {
         let meminfo =
             "MemTotal: 3000 kB\nMemFree: 10 kB\nMemAvailable: 2000 kB\nSwapTotal: 0 kB\nSwapFree: 0 kB\n";
-        assert_eq!(memory(meminfo).unwrap().value, 33.33);
+        assert_eq!(memory(meminfo, "").unwrap().value, 33.33);
         assert_eq!(swap(meminfo), Some(None));
         assert_eq!(swap("SwapTotal: 200 kB\nSwapFree: 150 kB\n").unwrap().unwrap().value, 25.0);
-        assert_eq!(memory("MemTotal: 3000 kB\n"), None);
+        assert_eq!(memory("MemTotal: 3000 kB\n", ""), None);
     }
 }

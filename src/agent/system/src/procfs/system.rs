@@ -21,6 +21,12 @@ pub(crate) fn kib(text: &str, field: &str) -> Option<u64> {
     value.split_ascii_whitespace().next()?.parse().ok()
 }
 
+/// A value in a statistics file of ZFS, whose lines have a name, a type and a number.
+pub(crate) fn zfs_statistic(text: &str, name: &str) -> Option<u64> {
+    let fields = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+    numbers(fields)?.get(1).copied()
+}
+
 /// The number at `index` in `/proc/loadavg` or `/proc/uptime`.
 pub(crate) fn decimal(text: &str, index: usize) -> Option<f64> {
     text.split_ascii_whitespace().nth(index)?.parse().ok().filter(|value: &f64| value.is_finite())
