@@ -42,7 +42,10 @@ impl LineReader {
         diagnostics: &mut Diagnostics,
     ) -> Vec<Line<'a>> {
         let mut lines = Vec::new();
-        for (index, text) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+        let text = text.trim_start_matches('\u{feff}');
+        // A line ends with LF, CRLF or CR.
+        for (index, text) in text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r')).enumerate()
+        {
             let text = text.trim();
             if text.is_empty() || text.starts_with('#') {
                 continue;
@@ -73,10 +76,8 @@ impl LineReader {
 fn problem(text: &str) -> Option<&'static str> {
     if text.len() > MAX_LINE_BYTES {
         Some("the line is longer than 64 KiB; move long commands into a script")
-    } else if text.contains(['\0', '\r']) {
-        Some(
-            "the line contains a NUL or carriage return; save the file as UTF-8 with LF or CRLF line endings",
-        )
+    } else if text.contains('\0') {
+        Some("the line contains a NUL character; save the file as UTF-8")
     } else {
         None
     }

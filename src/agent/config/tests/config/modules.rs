@@ -177,3 +177,15 @@ fn ineffective_settings_are_kept_with_a_warning() {
         assert_eq!(warned(line, "generic_proc").module_type, "generic_data");
     }
 }
+
+#[test]
+fn all_line_ends_are_read_alike() {
+    let text = format!("# Comment\ninterval 7\n\n{}debug maybe\n", block("module_exec x"));
+    for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+        let config = with_problem(&text.replace('\n', end), Error, 8, "expected 1 or 0");
+        assert_eq!(
+            (config.runtime.interval.as_secs(), &config.modules[0].source),
+            (7, &Source::Exec("x".into()))
+        );
+    }
+}
