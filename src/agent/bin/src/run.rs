@@ -77,7 +77,7 @@ impl Setup<'_> {
     }
 
     /// Replaces the running agent. If the new configuration cannot be prepared, the old one stays.
-    fn restart(&self, agent: Agent, event: Event) -> Result<(Agent, bool)> {
+    fn restart(&self, mut agent: Agent, event: Event) -> Result<(Agent, bool)> {
         let file = match event {
             Event::Reload => ConfigFile::load(self.paths.config.as_deref()),
             Event::Refresh => Ok(agent.file.with_remote(None)),
@@ -85,9 +85,10 @@ impl Setup<'_> {
         let prepared = match file.and_then(|file| Prepared::new(file, self)) {
             Ok(prepared) => prepared,
             Err(error) => {
-                log::error(format!(
-                    "reload failed, and the previous configuration stays in effect: {error:#}"
-                ));
+                let message =
+                    format!("reload failed, and the previous configuration stays in effect: {error:#}");
+                log::error(&message);
+                agent.reload_error = Some(message);
                 if let (Some(remote), Event::Refresh) = (&self.remote, event) {
                     remote.end_trial(Err(format!("the agent cannot reload: {error:#}")));
                 }
@@ -168,6 +169,8 @@ struct Agent {
     is_trial: bool,
     /// Whether the remote configuration has failed its trial.
     needs_rollback: bool,
+    /// Why the last attempt to replace this agent failed.
+    reload_error: Option<String>,
 }
 
 impl Agent {
@@ -199,6 +202,7 @@ impl Agent {
             logged_failures: HashMap::new(),
             is_trial,
             needs_rollback: false,
+            reload_error: None,
         })
     }
 
@@ -219,9 +223,8 @@ impl Agent {
         let is_trial = std::mem::take(&mut self.is_trial);
         let remote = setup.remote.as_ref().filter(|_| is_trial);
         remote.inspect(|remote| remote.begin_trial());
-        if let Some(control) = &setup.control {
-            self.collector.set_agent_errors(control.errors());
-        }
+        let errors = setup.control.iter().flat_map(Control::errors).chain(self.reload_error.clone());
+        self.collector.set_agent_errors(errors.collect());
         let cycle = (!self.file.config.runtime.standby).then(|| self.collector.run_cycle(mode));
         if let Some(remote) = remote {
             let failures = cycle.as_ref().map_or(&[][..], |cycle| &cycle.failures);

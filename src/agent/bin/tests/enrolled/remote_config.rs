@@ -1,6 +1,8 @@
 //! Applying, refusing and rolling back remote configurations.
 
 use crate::{Site, module};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::process::{Child, Stdio};
@@ -138,7 +140,7 @@ impl Drop for Process {
 fn a_running_agent_follows_changes() {
     let site = Site::enrolled();
     site.configure("interval 1");
-    let _agent = Process(site.agent("run").stderr(Stdio::null()).spawn().unwrap());
+    let agent = Process(site.agent("run").stderr(Stdio::null()).spawn().unwrap());
     let wait_for = |text: &str, version: u32| {
         let deadline = Instant::now() + Duration::from_secs(60);
         while !(site.cluster.last_report().contains(text)
@@ -158,4 +160,13 @@ fn a_running_agent_follows_changes() {
     wait_for("rolled back version 2", 1);
     publish_probe(&site, 3);
     wait_for("probe-3", 3);
+
+    let (config, moved) = (site.path("agent.conf"), site.path("moved"));
+    let reload = || kill(Pid::from_raw(agent.0.id().cast_signed()), Signal::SIGHUP).unwrap();
+    fs::rename(&config, &moved).unwrap();
+    reload();
+    wait_for("Agent: reload failed", 3);
+    fs::rename(&moved, &config).unwrap();
+    reload();
+    wait_for("<data>None</data>", 3);
 }
