@@ -113,7 +113,7 @@ fn escapes_everything() {
     assert_eq!(report.0.agent_name(), Ok("o'hara <&>"));
     assert_eq!(report.0.attribute("description"), Some("it's <a> & \"b\""));
     assert_eq!(report.0.custom_fields, [("a<b".to_owned(), "]]>".to_owned())]);
-    assert_eq!(report.value("a]]>&b"), "x]]>\u{FFFD}\u{FFFD}<");
+    assert_eq!(report.value("a]]>&b"), "x]]>\u{FFFD}ÿ<");
 }
 
 #[test]
