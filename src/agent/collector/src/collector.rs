@@ -8,8 +8,8 @@ use crate::schedule::{self, Schedule, Tick, Timer};
 use crate::task::{Environment, Task};
 use crate::{Context, Cycle, Mode, ModuleFailure, header, run_times};
 use elpis_agent_config::{Address, Config, Identity, Runtime, Severity};
+use elpis_agent_system::checkpoint::Checkpoint;
 use elpis_agent_system::host;
-use elpis_agent_system::log_reader::Checkpoint;
 use jiff::{Timestamp, Zoned};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -271,7 +271,7 @@ impl Collector {
             let reason = match run.started.get() {
                 Some(started) if now.duration_since(*started) > entry.task.time_limit => format!(
                     "no result after {} s, and it cannot run again until it returns; \
-                     check for a hung file system",
+                     check for a hung file system or system service",
                     entry.task.time_limit.as_secs()
                 ),
                 None if now.duration_since(run.queued) > MAX_QUEUE_TIME + entry.task.input_time_limit() => {

@@ -54,6 +54,10 @@ fn source(source: &Source) -> String {
         Source::FileAge(path) => format!("age of {path} (seconds)"),
         Source::FileExists(path) => format!("whether {path} exists"),
         Source::FileCount(path) => format!("number of entries in {path}"),
+        Source::EventLog(filter) => format!("new events in the event log {}", filter.log),
+        Source::PerfCounter { path, is_cooked: true } => format!("performance counter {path}"),
+        Source::PerfCounter { path, is_cooked: false } => format!("raw performance counter {path}"),
+        Source::Wmi { query, column } => format!("column {column} of the WMI query `{query}`"),
     }
 }
 
@@ -96,6 +100,9 @@ fn privilege_note(module: &Module) -> Option<String> {
         Source::Regexp { path, .. } | Source::FileCount(path) => Some(format!("needs read access to {path}")),
         Source::FileSize(path) | Source::FileAge(path) | Source::FileExists(path) => {
             Some(format!("needs access to the directory that contains {path}"))
+        }
+        Source::EventLog(filter) if filter.log.eq_ignore_ascii_case("Security") => {
+            Some("needs membership in the group Event Log Readers".to_owned())
         }
         _ => None,
     }

@@ -1,19 +1,21 @@
 //! Performs one run of a module. Everything here may block, and runs on a worker thread.
 
 use crate::errors::Problem;
+use crate::event_log::{EventReader, Search};
 use crate::module_xml::{self, ModuleWriter};
 use crate::report::Fragment;
 use crate::{nagios, plugin, xml};
-use elpis_agent_config::{Module, Pattern, Source};
+use elpis_agent_config::{EventFilter, Module, Pattern, Source};
+use elpis_agent_system::checkpoint::Checkpoint;
 use elpis_agent_system::command::{self, CommandSpec, Output};
 use elpis_agent_system::defaults::DefaultMetrics;
-use elpis_agent_system::log_reader::{self, Checkpoint, LogReader};
-use elpis_agent_system::paths;
+use elpis_agent_system::log_reader::{self, LogReader, NewLines};
 use elpis_agent_system::probe::{self, ProbeError};
+use elpis_agent_system::{event_log, paths};
 use elpis_text::number;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time limit for each command and probe of a module without `module_timeout`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -72,14 +74,20 @@ pub(crate) fn default_metrics(metrics: &mut DefaultMetrics, overridden: &[String
     }
 }
 
+/// What a log module keeps between runs. Its first run creates the reader.
+#[derive(Debug, Default)]
+pub(crate) struct Readers {
+    file: Option<LogReader>,
+    events: Option<EventReader>,
+}
+
 /// One run of a configured module.
 pub(crate) struct Run<'a> {
     pub(crate) module: &'a Module,
     pub(crate) writer: ModuleWriter<'a>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) state_dir: Option<&'a Path>,
-    /// Created by the first run of a log module.
-    pub(crate) log_reader: &'a mut Option<LogReader>,
+    pub(crate) readers: &'a mut Readers,
     pub(crate) is_cancelled: &'a AtomicBool,
 }
 
@@ -141,6 +149,9 @@ impl Run<'_> {
             Source::Plugin(line) => return self.plugin(line),
             Source::Nagios(line) => return self.nagios(line),
             Source::Regexp { path, pattern } => return self.log(&paths::from_config(path), pattern.as_ref()),
+            Source::EventLog(filter) => return self.events(filter),
+            Source::Wmi { query, column } => return self.wmi(query, column),
+            Source::PerfCounter { path, is_cooked } => text(probe::performance_counter(path, *is_cooked)),
             Source::Proc(line) => text(probe::process_running(line).map(u8::from)),
             Source::Service(name) => text(probe::service_running(name).map(u8::from)),
             Source::CpuProc(line) => text(probe::process_cpu_percent(line)),
@@ -257,12 +268,44 @@ impl Run<'_> {
         Ok(Outcome { fragments, value, problems, ..Outcome::default() })
     }
 
+    fn wmi(&self, query: &str, column: &str) -> Result<Outcome, Problem> {
+        let values = probe::wmi_values(query, column, timeout(self.module), MAX_VALUE_BYTES);
+        let values = values.map_err(|error| error.to_string())?;
+        let values: Vec<&str> = values.iter().map(String::as_str).collect();
+        let Some(first) = values.first() else {
+            let reason =
+                "the WMI query returned no value; check it and module_wmicolumn, or use an async module type";
+            let is_async = self.module.module_type.starts_with("async");
+            return if is_async { Ok(Outcome::default()) } else { Err(reason.to_owned().into()) };
+        };
+        let mut problems = Vec::new();
+        if needs_number(&self.module.module_type) && values.iter().any(|value| number::parse(value).is_none())
+        {
+            problems.push(format!("{column} is not a number; set `module_type generic_data_string`").into());
+        }
+        let fragments = vec![self.writer.values(&values, None)];
+        Ok(Outcome { fragments, value: Some((*first).to_owned()), problems, ..Outcome::default() })
+    }
+
+    fn state_file(&self, log: &Path) -> Option<PathBuf> {
+        self.state_dir.map(|dir| dir.join(log_reader::state_file_name(&self.module.name, log)))
+    }
+
+    fn events(&mut self, filter: &EventFilter) -> Result<Outcome, Problem> {
+        let (state_file, timeout) = (self.state_file(Path::new(&filter.log)), timeout(self.module));
+        let reader = self.readers.events.get_or_insert_with(|| EventReader::new(state_file));
+        let max_bytes = module_xml::reports_lines(&self.module.module_type).then_some(MAX_VALUE_BYTES);
+        let search = Search { filter, max_bytes, deadline: Instant::now() + timeout };
+        let new = event_log::open(&filter.log, timeout).and_then(|mut log| reader.read(&mut *log, &search));
+        let new = new.map_err(|error| event_log::describe_error(&filter.log, &error))?;
+        Ok(log_outcome(&self.writer, new, reader.checkpoint()))
+    }
+
     fn log(&mut self, path: &Path, pattern: Option<&Pattern>) -> Result<Outcome, Problem> {
-        let reader = match &mut *self.log_reader {
+        let state_file = self.state_file(path);
+        let reader = match &mut self.readers.file {
             Some(reader) => reader,
             empty => {
-                let state_file: Option<PathBuf> =
-                    self.state_dir.map(|dir| dir.join(log_reader::state_file_name(&self.module.name, path)));
                 let reader = LogReader::new(path.to_owned(), pattern.map(Pattern::as_str), state_file);
                 empty.insert(reader.map_err(|error| error.to_string())?)
             }
@@ -270,10 +313,14 @@ impl Run<'_> {
         let reports_lines = module_xml::reports_lines(&self.module.module_type);
         let new = if reports_lines { reader.read(MAX_VALUE_BYTES) } else { reader.count() };
         let new = new.map_err(|error| error.to_string())?;
-        let (value, fragments) = self.writer.log(&new.lines, new.line_count);
-        let problems = new.warnings.into_iter().map(Problem::from).collect();
-        Ok(Outcome { fragments, value, problems, checkpoint: reader.checkpoint(), ..Outcome::default() })
+        Ok(log_outcome(&self.writer, new, reader.checkpoint()))
     }
+}
+
+fn log_outcome(writer: &ModuleWriter<'_>, new: NewLines, checkpoint: Option<Checkpoint>) -> Outcome {
+    let (value, fragments) = writer.log(&new.lines, new.line_count);
+    let problems = new.warnings.into_iter().map(Problem::from).collect();
+    Outcome { fragments, value, problems, checkpoint, ..Outcome::default() }
 }
 
 /// Checks a value for `module_save`. One that the environment cannot hold would make later commands fail.

@@ -8,6 +8,7 @@
 mod collector;
 mod describe;
 mod errors;
+mod event_log;
 mod execute;
 mod header;
 mod module_xml;

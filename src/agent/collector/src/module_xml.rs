@@ -9,7 +9,7 @@ use elpis_agent_system::defaults::Measurement;
 use std::time::Duration;
 
 /// Beyond this number of log lines in one run, several lines share a value.
-const MAX_LOG_VALUES: usize = 1_000;
+pub(crate) const MAX_LOG_VALUES: usize = 1_000;
 /// The tags that a Nagios plugin's additional modules share with its status module.
 const INHERITED_TAGS: [&str; 3] = ["module_group", "tags", "quiet"];
 

@@ -1,12 +1,11 @@
 //! A unit of work for the thread pool: one configured module, or the default metrics.
 
 use crate::Context;
-use crate::execute::{self, Outcome, Run};
+use crate::execute::{self, Outcome, Readers, Run};
 use crate::module_xml::ModuleWriter;
 use crate::saved::SavedVariable;
 use elpis_agent_config::{Module, Runtime};
 use elpis_agent_system::defaults::DefaultMetrics;
-use elpis_agent_system::log_reader::LogReader;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -60,7 +59,7 @@ impl Environment {
 
 #[derive(Debug)]
 enum Work {
-    Module { module: Box<Module>, log_reader: Mutex<Option<LogReader>> },
+    Module { module: Box<Module>, readers: Box<Mutex<Readers>> },
     Defaults { metrics: Box<Mutex<DefaultMetrics>>, overridden: Vec<String> },
 }
 
@@ -106,7 +105,7 @@ impl Task {
         let steps =
             u32::try_from(1 + module.preconditions.len() + module.conditions.len()).unwrap_or(u32::MAX);
         Task {
-            work: Work::Module { module: Box::new(module.clone()), log_reader: Mutex::new(None) },
+            work: Work::Module { module: Box::new(module.clone()), readers: Box::default() },
             inputs: savers.iter().filter_map(|saver| saver.output.clone()).map(input).collect(),
             input_time_limit: savers.iter().map(|saver| saver.time_limit).sum(),
             time_limit: (execute::timeout(module) + STEP_MARGIN).saturating_mul(steps),
@@ -153,12 +152,12 @@ impl Task {
                 &mut metrics.lock().unwrap_or_else(PoisonError::into_inner),
                 overridden,
             ),
-            Work::Module { module, log_reader } => Run {
+            Work::Module { module, readers } => Run {
                 module,
                 writer: ModuleWriter::new(module, environment.interval, local_minute),
                 env: environment.variables.iter().cloned().chain(inputs).collect(),
                 state_dir: environment.state_dir.as_deref(),
-                log_reader: &mut log_reader.lock().unwrap_or_else(PoisonError::into_inner),
+                readers: &mut readers.lock().unwrap_or_else(PoisonError::into_inner),
                 is_cancelled: &environment.is_cancelled,
             }
             .execute(),

@@ -9,7 +9,7 @@ use crate::macros::Macros;
 use crate::pattern::MAX_PATTERN_BYTES;
 use crate::tokens::{self, Format};
 use crate::values::{self, DAY_SECONDS};
-use crate::{AbsoluteInterval, Module, Source};
+use crate::{AbsoluteInterval, EventFilter, Module, Source, windows};
 
 const MAX_BLOCK_LINES: usize = 256;
 const MAX_NAME_CHARS: usize = 255;
@@ -245,10 +245,11 @@ fn source<'a>(
         .find(|entry| tokens::SOURCES.contains(&entry.line.token))
         .ok_or_else(nothing_to_run)?;
     let token = entry.line.token;
-    for (option, owner) in [("module_pattern", "module_regexp"), ("module_port", "module_tcpcheck")] {
-        if let Some(unused) = find(option).filter(|_| token != owner) {
+    for &(option, owners) in tokens::OPTIONS {
+        if let Some(unused) = find(option).filter(|_| !owners.contains(&token)) {
+            let owners = owners.join("` or `");
             diagnostics
-                .warning(&unused.line, format!("`{option}` has no effect without `{owner}`; remove it"));
+                .warning(&unused.line, format!("`{option}` has no effect without `{owners}`; remove it"));
         }
     }
     let argument = || entry.parse(values::required);
@@ -290,8 +291,38 @@ fn source<'a>(
                 port.ok_or_else(|| Rejection(entry.line, "it has no port; add `module_port`".to_owned()))?;
             Source::TcpCheck { host, port }
         }
+        "module_logevent" | "module_logchannel" => Source::EventLog(Box::new(EventFilter {
+            log: option(entries, "module_source", windows::name)?
+                .ok_or_else(|| Rejection(entry.line, "it names no log; add `module_source`".to_owned()))?,
+            types: option(entries, "module_eventtype", windows::event_types)?.unwrap_or_default(),
+            codes: option(entries, "module_eventcode", windows::event_codes)?.unwrap_or_default(),
+            application: option(entries, "module_application", windows::name)?,
+            pattern: option(entries, "module_pattern", windows::event_pattern)?,
+        })),
+        "module_perfcounter" => Source::PerfCounter {
+            path: entry.parse(windows::counter_path)?,
+            // For a counter type, the server computes the rate.
+            is_cooked: option(entries, "module_cooked", values::flag)?
+                .unwrap_or_else(|| !find("module_type").is_some_and(|entry| entry.value.contains("_inc"))),
+        },
+        "module_wmiquery" => Source::Wmi {
+            query: entry.parse(windows::name)?,
+            column: option(entries, "module_wmicolumn", windows::name)?.ok_or_else(|| {
+                Rejection(entry.line, "it names no column; add `module_wmicolumn`".to_owned())
+            })?,
+        },
         _ => return Err(nothing_to_run()),
     })
+}
+
+/// Parses the value of a token, unless it is absent or empty.
+fn option<'a, T>(
+    entries: &[Entry<'a>],
+    token: &str,
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<Option<T>, Rejection<'a>> {
+    let entry = entries.iter().find(|entry| entry.line.token == token && !entry.value.is_empty());
+    entry.map(|entry| entry.parse(parse)).transpose()
 }
 
 /// An invalid descriptive token is dropped, but its module still runs.
@@ -324,8 +355,11 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 fn module_type(text: &str, source: &Source) -> Result<String, String> {
-    if text == "log" && !matches!(source, Source::Regexp { .. }) {
-        return Err("the type `log` needs `module_regexp`; use `async_string` for other text".to_owned());
+    if text == "log" && !matches!(source, Source::Regexp { .. } | Source::EventLog(_)) {
+        return Err(
+            "the type `log` needs `module_regexp` or an event log; use `async_string` for other text"
+                .to_owned(),
+        );
     }
     if tokens::MODULE_TYPES.contains(&text) {
         return Ok(text.to_owned());

@@ -22,6 +22,7 @@ mod server_options;
 mod settings;
 mod tokens;
 mod values;
+mod windows;
 
 pub use condition::{Comparison, Condition, ConditionalCommand};
 pub use crontab::Crontab;
@@ -31,3 +32,4 @@ pub use parser::{REMOTE_FILE, ReadIncludes, parse, parse_remote, parse_with_remo
 pub use pattern::Pattern;
 pub use settings::{Address, Buffer, Config, Delivery, Identity, Protocol, Runtime, SecondaryMode, Server};
 pub use values::host_and_port;
+pub use windows::{EventFilter, EventType};

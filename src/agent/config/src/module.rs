@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Condition, ConditionalCommand, Crontab, Pattern};
+use crate::{Condition, ConditionalCommand, Crontab, EventFilter, Pattern};
 
 /// One module block or `module_plugin` line, with its macros expanded.
 #[derive(Debug, Clone, PartialEq)]
@@ -10,7 +10,7 @@ pub struct Module {
     /// Unique in the configuration, ignoring case. A plugin without `module_name` is named after its program.
     pub name: String,
     /// `module_type`, or the default for the source. With `module_absoluteinterval once`, it is already the
-    /// asynchronous type. The type `log` occurs only with [`Source::Regexp`].
+    /// asynchronous type. The type `log` occurs only with [`Source::Regexp`] and [`Source::EventLog`].
     pub module_type: String,
     pub description: Option<String>,
     pub source: Source,
@@ -100,6 +100,12 @@ pub enum Source {
     FileExists(String),
     /// `module_filecount`: the number of entries in a directory.
     FileCount(String),
+    /// `module_logevent` or `module_logchannel`: new events of a Windows event log.
+    EventLog(Box<EventFilter>),
+    /// `module_perfcounter`: a Windows performance counter. Its cooked value is the one that Performance Monitor shows.
+    PerfCounter { path: String, is_cooked: bool },
+    /// `module_wmiquery` and `module_wmicolumn`: a value from each row.
+    Wmi { query: String, column: String },
 }
 
 impl Source {

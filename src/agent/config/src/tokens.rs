@@ -41,17 +41,31 @@ pub(crate) const SERVER: &[&str] = &[
 pub(crate) const SOURCES: &[&str] = &[
     "module_cpuproc", "module_cpuusage", "module_exec", "module_fileage", "module_filecount",
     "module_fileexists", "module_filesize", "module_freedisk", "module_freememory", "module_freepercentdisk",
-    "module_freepercentmemory", "module_memproc", "module_nagios", "module_occupiedpercentdisk",
-    "module_plugin", "module_proc", "module_process", "module_regexp", "module_service", "module_systemd",
-    "module_tcpcheck",
+    "module_freepercentmemory", "module_logchannel", "module_logevent", "module_memproc", "module_nagios",
+    "module_occupiedpercentdisk", "module_perfcounter", "module_plugin", "module_proc", "module_process",
+    "module_regexp", "module_service", "module_systemd", "module_tcpcheck", "module_wmiquery",
+];
+
+const EVENT_SOURCES: &[&str] = &["module_logevent", "module_logchannel"];
+
+/// Tokens that apply only to some sources, and those sources.
+pub(crate) const OPTIONS: &[(&str, &[&str])] = &[
+    ("module_application", EVENT_SOURCES),
+    ("module_cooked", &["module_perfcounter"]),
+    ("module_eventcode", EVENT_SOURCES),
+    ("module_eventtype", EVENT_SOURCES),
+    ("module_pattern", &["module_regexp", "module_logevent", "module_logchannel"]),
+    ("module_port", &["module_tcpcheck"]),
+    ("module_source", EVENT_SOURCES),
+    ("module_wmicolumn", &["module_wmiquery"]),
 ];
 
 /// The other module tokens that the agent interprets itself.
 #[rustfmt::skip]
 pub(crate) const CONTROL: &[&str] = &[
     "module_absoluteinterval", "module_condition", "module_crontab", "module_description",
-    "module_intensive_condition", "module_interval", "module_name", "module_pattern", "module_port",
-    "module_precondition", "module_save", "module_timeout", "module_type",
+    "module_intensive_condition", "module_interval", "module_name", "module_precondition", "module_save",
+    "module_timeout", "module_type",
 ];
 
 const STRUCTURE: &[&str] = &["file_collection", "include", "module_begin", "module_end"];
@@ -178,21 +192,8 @@ const UNSUPPORTED: &[Unsupported] = &[
     },
     Unsupported {
         switch: None,
-        tokens: &["module_exec_powershell", "module_wmicolumn", "module_wmiquery"],
-        remedy: "on Windows, use `module_exec powershell -NoProfile -Command`, with `Get-CimInstance` for WMI",
-    },
-    Unsupported {
-        switch: None,
-        tokens: &["module_perfcounter"],
-        remedy: "on Windows, use `module_exec powershell -NoProfile -Command` with `Get-Counter`",
-    },
-    Unsupported {
-        switch: None,
-        tokens: &[
-            "module_application", "module_eventcode", "module_eventtype", "module_logchannel", "module_logevent",
-            "module_source",
-        ],
-        remedy: "the agent does not read the Windows event log; use `module_exec` with `wevtutil` or `Get-WinEvent`",
+        tokens: &["module_exec_powershell"],
+        remedy: "on Windows, use `module_exec powershell -NoProfile -Command`",
     },
     Unsupported {
         switch: None,
@@ -224,6 +225,7 @@ pub(crate) fn unsupported(token: &str) -> Option<&'static Unsupported> {
 pub(crate) fn is_module_token(token: &str) -> bool {
     SOURCES.contains(&token)
         || CONTROL.contains(&token)
+        || OPTIONS.iter().any(|(name, _)| *name == token)
         || DESCRIPTIVE.iter().any(|(name, ..)| *name == token)
         || token.starts_with("module_macro")
 }
@@ -235,6 +237,7 @@ fn all() -> impl Iterator<Item = &'static str> {
         .chain(UNSUPPORTED.iter().map(|feature| feature.tokens))
         .flatten()
         .copied()
+        .chain(OPTIONS.iter().map(|(token, _)| *token))
         .chain(DESCRIPTIVE.iter().map(|(token, ..)| *token))
 }
 

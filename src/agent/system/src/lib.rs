@@ -5,11 +5,13 @@
 
 #[cfg(any(windows, test))]
 pub mod acl;
+pub mod checkpoint;
 pub mod command;
 mod counters;
 pub mod defaults;
 mod disk_usage;
 pub mod encoding;
+pub mod event_log;
 #[cfg_attr(unix, path = "host/unix.rs")]
 #[cfg_attr(windows, path = "host/windows.rs")]
 pub mod host;

@@ -7,6 +7,7 @@ mod globals;
 mod limits;
 mod modules;
 mod remote;
+mod windows;
 
 use elpis_agent_config::{Config, Module, Severity};
 

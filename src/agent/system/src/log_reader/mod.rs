@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use regex::{Regex, RegexBuilder};
 
+use crate::checkpoint::{self, Checkpoint};
 use crate::probe::ProbeError;
 use file::{has_inode, identity, open, read_at};
 use lines::Encoding;
@@ -49,25 +50,6 @@ pub fn state_file_name(module: &str, log: &Path) -> String {
         "log-{:016x}.position",
         position::hash(&[module.as_bytes(), b"\0", log.as_os_str().as_encoded_bytes()].concat())
     )
-}
-
-/// A position to save once the lines before it are stored safely.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Checkpoint {
-    state_file: PathBuf,
-    position: Position,
-}
-
-impl Checkpoint {
-    /// Makes a new reader continue from this position. The error is a complete message for the user.
-    pub fn save(&self) -> Result<(), String> {
-        self.position.save(&self.state_file).map_err(|error| {
-            format!(
-                "cannot save the log position to {}: {error}; lines may be repeated or missed after a restart",
-                self.state_file.display()
-            )
-        })
-    }
 }
 
 /// Follows one log file. Keep it between runs.
@@ -114,7 +96,7 @@ impl LogReader {
 
     /// Returns the position after the lines read so far, or `None` without a position or a state file.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
-        Some(Checkpoint { state_file: self.state_file.clone()?, position: self.position? })
+        Some(Checkpoint { state_file: self.state_file.clone()?, position: self.position?.to_text() })
     }
 
     fn run(&mut self, max_bytes: Option<usize>) -> Result<NewLines, ProbeError> {
@@ -236,12 +218,9 @@ impl LogReader {
 
     fn restore(&mut self, warnings: &mut Vec<String>) {
         let (None, Some(path)) = (self.position, &self.state_file) else { return };
-        match Position::load(path) {
+        match checkpoint::load(path, Position::parse) {
             Ok(position) => (self.position, self.has_saved_position) = (position, position.is_some()),
-            Err(error) => warnings.push(format!(
-                "cannot read the log position from {}: {error}; continuing from the end of the log",
-                path.display()
-            )),
+            Err(warning) => warnings.push(warning),
         }
     }
 

@@ -1,8 +1,7 @@
-//! A place in a log file, and its state file.
+//! A place in a log file.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
-use std::path::Path;
+use std::fs::File;
+use std::io;
 
 use super::file::{identity, read_at};
 
@@ -40,28 +39,17 @@ impl Position {
         }
     }
 
-    pub(super) fn load(path: &Path) -> io::Result<Option<Self>> {
-        let mut text = String::new();
-        match File::open(path) {
-            Ok(file) => file.take(256).read_to_string(&mut text)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
+    pub(super) fn parse(text: &str) -> Option<Self> {
         match text.split_ascii_whitespace().map(str::parse).collect::<Result<Vec<u64>, _>>().as_deref() {
-            Ok(&[inode, offset, fingerprint]) if text.ends_with('\n') && i64::try_from(offset).is_ok() => {
-                Ok(Some(Self { inode, offset, fingerprint }))
+            Ok(&[inode, offset, fingerprint]) if i64::try_from(offset).is_ok() => {
+                Some(Self { inode, offset, fingerprint })
             }
-            _ => Err(io::Error::other("the file is damaged")),
+            _ => None,
         }
     }
 
-    pub(super) fn save(&self, path: &Path) -> io::Result<()> {
-        if let Some(directory) = path.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        let temporary = path.with_added_extension("tmp");
-        fs::write(&temporary, format!("{} {} {}\n", self.inode, self.offset, self.fingerprint))?;
-        fs::rename(temporary, path)
+    pub(super) fn to_text(self) -> String {
+        format!("{} {} {}", self.inode, self.offset, self.fingerprint)
     }
 }
 

@@ -30,7 +30,7 @@ pub use tcp::tcp_port_open;
 #[cfg(windows)]
 pub use windows::processes::{process_count, process_cpu_percent, process_memory_mb, process_running};
 #[cfg(windows)]
-pub use windows::services::service_running;
+pub use windows::{performance::performance_counter, services::service_running, wmi::wmi_values};
 
 /// `module_service`, which is the same as `module_proc` on Unix.
 #[cfg(unix)]
@@ -42,6 +42,23 @@ pub fn service_running(command_line: &str) -> Result<bool, ProbeError> {
 #[cfg(windows)]
 pub fn systemd_unit_active(_unit: &str, _timeout: std::time::Duration) -> Result<bool, ProbeError> {
     Err(ProbeError::Failed("Windows has no systemd; use module_service instead".into()))
+}
+
+/// `module_perfcounter`, which has no value on Unix.
+#[cfg(unix)]
+pub fn performance_counter(_path: &str, _is_cooked: bool) -> Result<String, ProbeError> {
+    Err(ProbeError::Failed("only Windows has performance counters; remove the module".into()))
+}
+
+/// `module_wmiquery`, which has no value on Unix.
+#[cfg(unix)]
+pub fn wmi_values(
+    _query: &str,
+    _column: &str,
+    _timeout: std::time::Duration,
+    _max_bytes: usize,
+) -> Result<Vec<String>, ProbeError> {
+    Err(ProbeError::Failed("only Windows has WMI; remove the module".into()))
 }
 
 const PRIVILEGE_ADVICE: &str = if cfg!(windows) {

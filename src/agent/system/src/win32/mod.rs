@@ -3,9 +3,11 @@
 #![warn(clippy::undocumented_unsafe_blocks)]
 
 pub mod console;
+pub(crate) mod event_log;
 pub mod folders;
 pub(crate) mod job;
 pub(crate) mod network;
+pub(crate) mod performance;
 pub(crate) mod pipe;
 pub(crate) mod processes;
 pub mod security;
@@ -13,6 +15,7 @@ pub mod services;
 pub mod storage;
 pub(crate) mod system;
 pub(crate) mod text;
+pub(crate) mod wmi;
 
 use std::ffi::OsStr;
 use std::io;
