@@ -4,6 +4,9 @@ use super::output::describe_failure;
 use super::protocol::PluginExit;
 use crate::Pattern;
 
+const DENIED_ADVICE: &str = "; check the account. Current Windows also refuses a client that does not sign its \
+                             requests; use module_wmiquery in the software agent instead";
+
 /// Returns the client's arguments. The credentials are in its standard input: see [`authentication_file`].
 pub fn arguments(host: &str, namespace: &str, query: &str) -> Vec<String> {
     let namespace = (!namespace.is_empty()).then(|| format!("--namespace={namespace}"));
@@ -27,7 +30,10 @@ pub fn interpret(exit: &PluginExit, query: &str, column: usize, filter: &str) ->
     let mut lines = exit.stdout.trim_start().lines();
     let class = lines.next().unwrap_or_default();
     if exit.code != 0 || class.contains("ERROR") {
-        return Err(describe_failure("the WMI query failed", exit));
+        let is_denied = [&exit.stdout, &exit.stderr].iter().any(|text| text.contains("ACCESS_DENIED"));
+        return Err(
+            describe_failure("the WMI query failed", exit) + if is_denied { DENIED_ADVICE } else { "" }
+        );
     }
     let (Some(header), Some(row)) = (lines.next(), lines.next()) else {
         return Err("the WMI query returned no rows; check its class and WHERE clause".to_owned());
@@ -68,6 +74,16 @@ pub(crate) fn selected_columns(query: &str) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn denied_access_points_to_the_agent() {
+        let error = |stderr: &str| {
+            let exit = PluginExit { code: 1, stderr: stderr.into(), ..PluginExit::default() };
+            interpret(&exit, "SELECT A FROM c", 0, "").unwrap_err()
+        };
+        assert!(error("NTSTATUS: NT_STATUS_ACCESS_DENIED - Access denied").contains("module_wmiquery"));
+        assert!(!error("NTSTATUS: NT_STATUS_IO_TIMEOUT").contains("module_wmiquery"));
+    }
 
     #[test]
     fn reports_missing_rows_and_columns() {
