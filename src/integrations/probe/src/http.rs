@@ -1,14 +1,20 @@
 //! HTTP checks: runs the steps of a transaction and turns the result into the module's value.
 
 mod body;
+mod compression;
 mod connection;
 mod content;
 mod cookies;
+mod digest;
 mod error;
 mod exchange;
+mod head;
+mod http1;
+mod http2;
 mod redirect;
 mod request;
 mod session;
+mod text;
 mod timing;
 
 use crate::credentials::{self, Secrets};

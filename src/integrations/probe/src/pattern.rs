@@ -5,6 +5,7 @@ use crate::{Failure, credentials};
 use elpis_monitor::{Check, Pattern, ValueKind};
 use elpis_panics::inherit_blocking;
 use elpis_regex::Budget;
+use elpis_text::decode;
 use std::borrow::Cow;
 use tokio::sync::Semaphore;
 
@@ -70,7 +71,7 @@ pub(crate) async fn is_expected(
     response: &[u8],
     budget: &mut Budget,
 ) -> Result<bool, Failure> {
-    let (text, mut linear_only) = (text(response), Budget::EMPTY);
+    let (text, mut linear_only) = (decode(response), Budget::EMPTY);
     if let Ok(found) = linear_only.run(|| expect.find(&text)) {
         return Ok(found == Some(true));
     }
@@ -92,23 +93,15 @@ pub(crate) async fn run_expensive<T: Send + 'static>(
     search.await.map_err(|error| Failure::failed(format!("cannot search the response: {error}")))
 }
 
-/// Decodes a response as UTF-8, falling back to Latin-1, in which every byte is a valid character.
-pub(crate) fn text(response: &[u8]) -> Cow<'_, str> {
-    match std::str::from_utf8(response) {
-        Ok(text) => text.into(),
-        Err(_) => response.iter().map(|byte| char::from(*byte)).collect::<String>().into(),
-    }
-}
-
 /// Returns the start of a response, quoted for use in a message. A server may repeat a password in its response, so the
 /// words of the `sent` exchanges are removed.
 pub(crate) fn excerpt(response: &[u8], sent: &[Exchange]) -> String {
-    let sent: Vec<Cow<'_, str>> = sent.iter().map(|exchange| text(&exchange.send)).collect();
+    let sent: Vec<Cow<'_, str>> = sent.iter().map(|exchange| decode(&exchange.send)).collect();
     let is_separator = |c: char| c.is_whitespace() || "=&?:,;\"'".contains(c);
     let mut words: Vec<&str> = sent.iter().flat_map(|request| request.split(is_separator)).collect();
     words.retain(|word| word.len() >= MIN_SECRET_BYTES && !word.starts_with("HTTP/"));
     words.sort_by_key(|word| std::cmp::Reverse(word.len()));
-    let response = text(response);
+    let response = decode(response);
     let (mut rest, mut start) = (response.trim(), String::new());
     for _ in 0..EXCERPT_CHARS {
         let Some(first) = rest.chars().next() else { break };
@@ -123,19 +116,17 @@ pub(crate) fn excerpt(response: &[u8], sent: &[Exchange]) -> String {
 /// integer is used, provided that the response contains no letters and no punctuation that could change the
 /// number's meaning.
 pub(crate) fn number(response: &[u8], sent: &[Exchange]) -> Result<String, Failure> {
-    let text = text(response);
+    let text = decode(response);
     let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\0');
     if text.is_empty() {
         return Err(Failure::failed("expected a number, but the response is empty"));
     }
-    let normalized = text.replace(',', ".");
-    let digits = normalized.strip_prefix(['-', '+']).unwrap_or(&normalized);
-    let is_decimal = digits.starts_with(|c: char| c.is_ascii_digit())
-        && digits.ends_with(|c: char| c.is_ascii_digit())
-        && digits.bytes().all(|b| b.is_ascii_digit() || b == b'.')
-        && digits.bytes().filter(|b| *b == b'.').count() <= 1;
-    if is_decimal {
-        return Ok(normalized.trim_start_matches('+').to_owned());
+    // A 64-bit counter has more digits than a float.
+    if let Ok(integer) = text.parse::<u64>() {
+        return Ok(integer.to_string());
+    }
+    if let Some(number) = elpis_text::number::parse(text) {
+        return Ok(number.to_string());
     }
     let is_ambiguous = text.chars().any(|c| c.is_alphabetic() || ".,-/\\()[]".contains(c));
     let first = text.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty());
@@ -148,7 +139,7 @@ pub(crate) fn number(response: &[u8], sent: &[Exchange]) -> Result<String, Failu
 /// Converts a response to the value of a text or numeric module.
 pub(crate) fn to_value(response: &[u8], kind: ValueKind, sent: &[Exchange]) -> Result<String, Failure> {
     match kind {
-        ValueKind::Text => Ok(text(response).into_owned()),
+        ValueKind::Text => Ok(decode(response).into_owned()),
         _ => number(response, sent),
     }
 }
@@ -174,6 +165,11 @@ mod tests {
     #[case(" 42\r\n", Some("42"))]
     #[case("-3.5\n", Some("-3.5"))]
     #[case("3,5", Some("3.5"))]
+    #[case("1.6777216e+09", Some("1677721600"))]
+    #[case(".5", Some("0.5"))]
+    #[case("18446744073709551615", Some("18446744073709551615"))]
+    #[case("NaN", None)]
+    #[case("500 Server error", None)]
     #[case("* 17 *", Some("17"))]
     #[case("load 17", None)]
     #[case("1/2", None)]
@@ -209,10 +205,5 @@ mod tests {
         );
         assert_eq!(parse("", r"a\|b").unwrap()[0].expect.as_ref().unwrap().is_match("a|b"), Some(true));
         assert!(parse("", "(").is_err());
-    }
-
-    #[test]
-    fn decodes_invalid_utf_8_as_latin_1() {
-        assert_eq!(text(b"K\xfcche"), "Küche");
     }
 }

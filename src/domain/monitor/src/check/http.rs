@@ -14,7 +14,7 @@ pub use address::percent_decode;
 pub use status::StatusSet;
 pub use transaction::{Assertion, Auth, Extraction, Phase, Proxy, Step, Transaction};
 
-use super::common::{CA, EXPECT, TARGET, TIMEOUT, TRIES, VERIFY_TLS};
+use super::common::{CA, CLIENT_CERTIFICATE, EXPECT, TARGET, TIMEOUT, TRIES, VERIFY_TLS};
 use super::definition::{Definition, apply_arguments, invalid};
 use super::{CheckType, Variant, certificate};
 use crate::format::ellipsize;
@@ -48,6 +48,7 @@ pub(super) static TYPE: CheckType = CheckType {
         &settings::BODY,
         &settings::USER,
         &settings::PASSWORD,
+        &settings::AUTH_SCHEME,
         &settings::TOKEN,
         &settings::REDIRECTS,
         &settings::EXPECT_STATUS,
@@ -61,6 +62,7 @@ pub(super) static TYPE: CheckType = CheckType {
         &settings::PROXY_PASSWORD,
         &VERIFY_TLS,
         &CA,
+        &CLIENT_CERTIFICATE,
         &TIMEOUT,
         &TRIES,
     ],

@@ -1,33 +1,62 @@
 //! Opens the connection for one request: name lookup, TCP, proxy tunnel and TLS.
 
 use super::error::Error;
+use super::head::describe_status;
+use super::http1;
 use super::request::{bracketed, host_name, is_https, normalize_host, proxy_authorization};
 use super::timing::Timer;
 use crate::{Failure, Prober, concurrency::TargetPermit, tcp, tls};
 use elpis_monitor::check::http::{Phase, Proxy, Transaction};
-use hyper::StatusCode;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::{net::TcpStream, time::Instant};
 use url::Url;
 
-const MAX_TUNNEL_RESPONSE_BYTES: usize = 16 * 1024;
+/// Where and how to connect.
+#[derive(Clone, Copy)]
+pub(super) struct Route<'a> {
+    pub(super) url: &'a Url,
+    /// The host that serves the URL.
+    pub(super) destination: &'a str,
+    pub(super) client_certificate: &'a str,
+    pub(super) offers_http2: bool,
+}
 
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
-/// Connects to `destination`, the host that serves `url`. The permit must be held while the stream is in use.
+/// Connects to a server. The permit must be held while the connection is in use.
 pub(super) async fn open(
+    prober: &Prober,
+    transaction: &Transaction,
+    route: Route<'_>,
+    timer: &mut Timer,
+) -> Result<(tls::Connection, TargetPermit), Error> {
+    let Route { url, destination, client_certificate, offers_http2 } = route;
+    if !is_https(url) {
+        let (stream, permit) = open_tcp(prober, transaction, url, destination, timer).await?;
+        return Ok((tls::Connection { stream: Box::new(stream), protocol: None }, permit));
+    }
+    let settings = tls::Settings { ca: &transaction.ca, verify: transaction.verify_tls, client_certificate };
+    // Unusable certificates in the settings are not a failure of the server.
+    let client = tls::Client::new(settings).map_err(Error::local)?;
+    let server_name = host_name(url);
+    let mut handshake = client.handshake(&server_name, if offers_http2 { &["h2", "http/1.1"] } else { &[] });
+    loop {
+        let (stream, permit) = open_tcp(prober, transaction, url, destination, timer).await?;
+        prober.guard.ensure_valid()?;
+        match timer.measure(Phase::Tls, Box::pin(handshake.run(stream))).await? {
+            Ok(connection) => return Ok((connection, permit)),
+            Err(tls::Error::Reconnect) => {}
+            Err(tls::Error::Failed(why)) => return Err(Error::target("TLS", why)),
+        }
+    }
+}
+
+/// Connects directly or to the proxy, which tunnels HTTPS.
+async fn open_tcp(
     prober: &Prober,
     transaction: &Transaction,
     url: &Url,
     destination: &str,
     timer: &mut Timer,
-) -> Result<(Box<dyn Stream>, TargetPermit), Error> {
-    if is_https(url) && transaction.verify_tls {
-        // Unusable authorities are not a failure of the server.
-        tls::verifier(&transaction.ca).map_err(Error::local)?;
-    }
+) -> Result<(TcpStream, TargetPermit), Error> {
     let port = url.port_or_known_default().unwrap_or_default();
     let (mut stream, permit) = match &transaction.proxy {
         None => connect(prober, destination, port, ("DNS", "connect"), timer).await?,
@@ -35,20 +64,13 @@ pub(super) async fn open(
             connect(prober, &normalize_host(&proxy.host), proxy.port, ("proxy", "proxy"), timer).await?
         }
     };
-    if !is_https(url) {
-        return Ok((Box::new(stream), permit));
-    }
-    if let Some(proxy) = &transaction.proxy {
+    if let Some(proxy) = transaction.proxy.as_ref().filter(|_| is_https(url)) {
         prober.guard.ensure_valid()?;
         let authority = format!("{}:{port}", bracketed(destination));
         let tunnel = timer.measure(Phase::Connect, open_tunnel(&mut stream, proxy, &authority)).await?;
         tunnel.map_err(|why| Error::target("proxy", format!("no tunnel to {authority}: {why}")))?;
     }
-    prober.guard.ensure_valid()?;
-    let server_name = host_name(url);
-    let handshake = Box::pin(tls::handshake(stream, &server_name, &transaction.ca, transaction.verify_tls));
-    let stream = timer.measure(Phase::Tls, handshake).await?.map_err(|why| Error::target("TLS", why))?;
-    Ok((Box::new(stream), permit))
+    Ok((stream, permit))
 }
 
 async fn connect(
@@ -88,19 +110,10 @@ async fn open_tunnel(stream: &mut TcpStream, proxy: &Proxy, authority: &str) -> 
         authorization.unwrap_or_default()
     );
     stream.write_all(request.as_bytes()).await.map_err(|why| why.to_string())?;
-    let mut response = Vec::with_capacity(512);
-    while !response.windows(4).any(|bytes| bytes == b"\r\n\r\n") {
-        if response.len() > MAX_TUNNEL_RESPONSE_BYTES {
-            return Err("the proxy's response is too long".to_owned());
-        }
-        if stream.read_buf(&mut response).await.map_err(|why| why.to_string())? == 0 {
-            return Err("the proxy closed the connection".to_owned());
-        }
-    }
-    let code = response.strip_prefix(b"HTTP/1.").and_then(|rest| rest.get(2..5));
-    match code.and_then(|code| StatusCode::from_bytes(code).ok()) {
-        Some(status) if status.is_success() => Ok(()),
-        Some(status) => Err(format!("the proxy responded with {}", super::exchange::describe_status(status))),
-        None => Err("the proxy's response is not HTTP".to_owned()),
+    let status = http1::read_head(BufReader::new(stream)).await.map_err(|why| why.to_string())?.status;
+    if status.is_success() {
+        Ok(())
+    } else {
+        Err(format!("the proxy responded with {}", describe_status(status)))
     }
 }

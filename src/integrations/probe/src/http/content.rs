@@ -1,8 +1,9 @@
 //! Evaluates the assertions of a step and extracts its variables and value.
 
 use super::Measurement;
-use super::body::{Body, Text};
+use super::body::{Body, Cut};
 use super::error::Error;
+use super::text::{Text, contains_ignoring_case};
 use crate::credentials::Secrets;
 use crate::pattern::{self, Exchange};
 use elpis_monitor::check::http::{Assertion, Extraction, Transaction};
@@ -47,16 +48,10 @@ impl Evaluation {
     /// Also returns whether the evaluation stopped because it needs a larger budget.
     fn run_with(&self, mut budget: Budget) -> (Result<Extracted, Error>, bool) {
         let (is_inline, needs_budget) = (budget == Budget::EMPTY, Cell::new(false));
-        let result = self.body.decode().and_then(|Text { text, is_truncated }| {
+        let result = self.body.decode().and_then(|(text, cut)| {
             let json = OnceCell::new();
-            let content = Content {
-                evaluation: self,
-                text,
-                is_truncated,
-                json,
-                is_inline,
-                needs_budget: &needs_budget,
-            };
+            let content =
+                Content { evaluation: self, text, cut, json, is_inline, needs_budget: &needs_budget };
             budget.run(|| content.evaluate())
         });
         (result, needs_budget.get())
@@ -65,8 +60,8 @@ impl Evaluation {
 
 struct Content<'a> {
     evaluation: &'a Evaluation,
-    text: String,
-    is_truncated: bool,
+    text: Text,
+    cut: Option<Cut>,
     json: OnceCell<Option<Value>>,
     is_inline: bool,
     needs_budget: &'a Cell<bool>,
@@ -94,7 +89,7 @@ impl Content<'_> {
     }
 
     fn verify(&self, assertion: &Assertion) -> Result<(), Error> {
-        let contains = |text: &str| self.text.to_lowercase().contains(&text.to_lowercase());
+        let contains = |text: &str| self.text.contains(text);
         let matches =
             |pattern: &str| self.find(pattern, Regex::new(pattern, true)).map(|found| found.is_some());
         match assertion {
@@ -103,12 +98,16 @@ impl Content<'_> {
             Assertion::Matches(pattern) => self.require(matches(pattern)?, &describe_pattern(pattern)),
             Assertion::DoesNotMatch(pattern) => self.forbid(matches(pattern)?, &describe_pattern(pattern)),
             Assertion::JsonExists(path) => self.node(path).map(drop),
+            Assertion::JsonLacks(path, text) => {
+                let is_found = self.nodes(path)?.into_iter().any(|node| node_contains(node, text));
+                self.forbid(is_found, &format!("the text \"{text}\" at {path}"))
+            }
             Assertion::JsonEquals(path, expected) => {
-                let actual = node_text(self.node(path)?);
-                if actual.to_lowercase() == expected.to_lowercase() {
+                let Some(node) = self.nodes(path)?.into_iter().find(|node| !node_equals(node, expected))
+                else {
                     return Ok(());
-                }
-                let actual = self.evaluation.secrets.redact_text(actual);
+                };
+                let actual = self.evaluation.secrets.redact_text(node_text(node));
                 let actual = pattern::excerpt(actual.as_bytes(), std::slice::from_ref(&self.evaluation.sent));
                 Err(Error::target("content", format!("{path} is {actual}, expected \"{expected}\"")))
             }
@@ -120,23 +119,29 @@ impl Content<'_> {
     }
 
     fn forbid(&self, is_found: bool, subject: &str) -> Result<(), Error> {
-        let reason = match (is_found, self.is_truncated) {
+        let reason = match (is_found, self.cut) {
             (true, _) => format!("the response contains {subject}"),
-            (false, true) => {
-                format!("cannot rule out {subject}, because only the first 2 MiB of the response are read")
-            }
-            (false, false) => return Ok(()),
+            (false, Some(cut)) => format!("cannot rule out {subject}, because {}", describe_cut(cut)),
+            (false, None) => return Ok(()),
         };
         Err(Error::target("content", reason))
     }
 
     fn missing(&self, subject: &str) -> Error {
-        let limit = if self.is_truncated { " in its first 2 MiB; the rest is not read" } else { "" };
+        let limit = match self.cut {
+            Some(Cut::Size) => " in its first 2 MiB; the rest is not read",
+            Some(Cut::Stream) => " before the timeout",
+            None => "",
+        };
         Error::target("content", format!("the response does not contain {subject}{limit}"))
     }
 
     fn find(&self, pattern: &str, regex: Result<Regex, elpis_regex::Error>) -> Result<Option<&str>, Error> {
-        regex.and_then(|regex| regex.find(&self.text)).map_err(|why| {
+        let found = regex.and_then(|regex| match regex.find(&self.text.source)? {
+            None => self.text.unescaped().map_or(Ok(None), |text| regex.find(text)),
+            found => Ok(found),
+        });
+        found.map_err(|why| {
             self.needs_budget.set(why == elpis_regex::Error::BudgetExhausted);
             Error::local(format!("cannot use the pattern \"{pattern}\": {why}"))
         })
@@ -144,6 +149,11 @@ impl Content<'_> {
 
     /// Returns the first node that a JSON path selects.
     fn node(&self, path: &str) -> Result<&Value, Error> {
+        Ok(self.nodes(path)?[0])
+    }
+
+    /// Returns the nodes that a JSON path selects; at least one.
+    fn nodes(&self, path: &str) -> Result<Vec<&Value>, Error> {
         let unusable = |why: String| Error::local(format!("cannot use the JSON path {path}: {why}"));
         let query = JsonPath::parse(path).map_err(|why| unusable(why.to_string()))?;
         // Each descendant segment multiplies the selected nodes by up to the depth of the document.
@@ -155,15 +165,17 @@ impl Content<'_> {
             self.needs_budget.set(true);
             return Err(unusable("it takes too many steps".to_owned()));
         }
-        if self.is_truncated {
+        if let Some(cut) = self.cut {
             return Err(Error::target(
                 "content",
-                "cannot parse the response as JSON, because only its first 2 MiB are read",
+                format!("cannot parse the response as JSON, because {}", describe_cut(cut)),
             ));
         }
-        let json = self.json.get_or_init(|| serde_json::from_str(&self.text).ok());
+        let json = self.json.get_or_init(|| serde_json::from_str(&self.text.source).ok());
         let json = json.as_ref().ok_or_else(|| Error::target("content", "the response is not valid JSON"))?;
-        query.query(json).first().ok_or_else(|| self.missing(&format!("a value at {path}")))
+        Some(query.query(json).all())
+            .filter(|nodes| !nodes.is_empty())
+            .ok_or_else(|| self.missing(&format!("a value at {path}")))
     }
 
     fn extract(&self, extraction: &Extraction) -> Result<String, Error> {
@@ -179,12 +191,10 @@ impl Content<'_> {
         let text = match extraction {
             Some(Extraction::Json(path)) if measurement == Measurement::Number => match self.node(path)? {
                 Value::Bool(value) => u8::from(*value).to_string(),
-                // Unlike JSON's notation, this one has no exponent.
-                Value::Number(number) if number.is_f64() => number.as_f64().unwrap_or(f64::NAN).to_string(),
                 node => node_text(node),
             },
             Some(extraction) => self.extract(extraction)?,
-            None => self.text.trim().to_owned(),
+            None => self.text.source.trim().to_owned(),
         };
         let text = to_stored_text(text, &self.evaluation.secrets);
         if measurement != Measurement::Number {
@@ -205,6 +215,28 @@ pub(super) fn to_stored_text(text: String, secrets: &Secrets) -> String {
 
 fn describe_pattern(pattern: &str) -> String {
     format!("a match for the pattern \"{pattern}\"")
+}
+
+fn describe_cut(cut: Cut) -> &'static str {
+    match cut {
+        Cut::Size => "only the first 2 MiB of the response are read",
+        Cut::Stream => "the stream did not end before the timeout",
+    }
+}
+
+/// Numbers are compared by value, and anything else as text, ignoring case.
+fn node_equals(node: &Value, expected: &str) -> bool {
+    match (node, expected.parse::<serde_json::Number>()) {
+        (Value::Number(number), Ok(expected)) if number.is_f64() || expected.is_f64() => {
+            number.as_f64() == expected.as_f64()
+        }
+        _ => node_text(node).to_lowercase() == expected.to_lowercase(),
+    }
+}
+
+/// A number contains only itself, so that 10 passes where 0 is rejected.
+fn node_contains(node: &Value, text: &str) -> bool {
+    if node.is_number() { node_equals(node, text) } else { contains_ignoring_case(&node_text(node), text) }
 }
 
 fn node_text(node: &Value) -> String {

@@ -1,18 +1,22 @@
 //! Decides whether a redirect is followed, and what the next request may contain. Performs no I/O.
 
 use super::error::Error;
+use super::head::Head;
 use super::request::{Request, host_name, is_http, is_https};
 use bytes::Bytes;
 use elpis_monitor::check::http::Step;
-use hyper::header::{self, HeaderValue};
-use hyper::{Method, StatusCode, http::response::Parts};
+use http::header::{self, HeaderValue};
+use http::{Method, StatusCode};
+use percent_encoding::{CONTROLS, percent_encode};
 use url::Url;
 
 const MAX_LOCATION_BYTES: usize = 16 * 1024;
+/// The configured headers that follow a redirect to another origin.
+const PUBLIC_HEADERS: [&str; 4] = ["accept", "accept-encoding", "accept-language", "user-agent"];
 
 /// Returns whether a response is a redirect that must be followed. A step that expects the redirect itself stops
 /// at it.
-pub(super) fn is_followed(head: &Parts, step: &Step, max_redirects: u32) -> bool {
+pub(super) fn is_followed(head: &Head, step: &Step, max_redirects: u32) -> bool {
     let status = head.status.as_u16();
     let is_expected = step.status.contains(status) && !step.status.contains(200);
     matches!(status, 301 | 302 | 303 | 307 | 308) && !is_expected && max_redirects > 0
@@ -24,7 +28,7 @@ pub(super) fn follow(
     status: StatusCode,
     location: &HeaderValue,
 ) -> Result<Request, Error> {
-    let url = request.url.join(&String::from_utf8_lossy(location.as_bytes())).ok();
+    let url = request.url.join(&percent_encode(location.as_bytes(), CONTROLS).to_string()).ok();
     let url = url
         .filter(|url| is_http(url) && url.as_str().len() <= MAX_LOCATION_BYTES)
         .ok_or_else(|| Error::target("redirect", "the location is not a valid HTTP or HTTPS URL"))?;
@@ -44,7 +48,9 @@ pub(super) fn follow(
                 format!("the request body is not sent to another origin, {origin}; check that URL directly");
             return Err(Error::target("redirect", reason));
         }
-        request.headers.clear();
+        let public = request.headers.iter().filter(|(name, _)| PUBLIC_HEADERS.contains(&name.as_str()));
+        request.headers = public.map(|(name, value)| (name.clone(), value.clone())).collect();
+        request.login = None;
     }
     Ok(Request { url, ..request })
 }

@@ -1,12 +1,12 @@
 //! Builds the request of a step. Performs no I/O.
 
+use super::digest::{Challenge, Subject};
 use super::error::Error;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use elpis_monitor::check::http::{Auth, Proxy, Step, Transaction};
-use http_body_util::Full;
-use hyper::Method;
-use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::Method;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::HashMap;
 use url::{Host, Position, Url, form_urlencoded};
@@ -24,6 +24,17 @@ pub(super) type Variables = HashMap<String, String>;
 pub(super) struct Request {
     pub(super) method: Method,
     pub(super) url: Url,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+    /// The user and password.
+    pub(super) login: Option<(String, String)>,
+}
+
+/// A request as it is sent.
+pub(super) struct Message {
+    pub(super) method: Method,
+    /// The path and query, or the whole URL for a proxy.
+    pub(super) target: String,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
 }
@@ -46,16 +57,16 @@ impl Request {
         for (name, value) in &step.headers {
             let name = HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| Error::local("a header name is not valid; fix it in the module's settings"))?;
-            let value = header_value(&name, &expand(value)?)?;
+            let value = header_value(&name, expand(value)?)?;
             headers.try_append(name, value).map_err(|_| Error::local("the request has too many headers"))?;
         }
-        let authorization = match &step.auth {
-            Some(Auth::Basic { user, password }) => Some(basic(&expand(user)?, &expand(password)?)),
-            Some(Auth::Bearer(token)) => Some(format!("Bearer {}", expand(token)?)),
-            None => None,
-        };
-        if let Some(authorization) = authorization {
-            set_default(&mut headers, header::AUTHORIZATION, &authorization)?;
+        let mut login = None;
+        match step.auth.as_ref().filter(|_| !headers.contains_key(header::AUTHORIZATION)) {
+            Some(Auth::Password { user, password }) => login = Some((expand(user)?, expand(password)?)),
+            Some(Auth::Bearer(token)) => {
+                set_default(&mut headers, header::AUTHORIZATION, &format!("Bearer {}", expand(token)?))?;
+            }
+            None => {}
         }
         let form: Vec<(String, String)> = step
             .form
@@ -74,7 +85,7 @@ impl Request {
                 set_default(&mut headers, header::CONTENT_TYPE, "application/x-www-form-urlencoded")?;
             }
         }
-        Ok(Request { method, url, headers, body: body.into() })
+        Ok(Request { method, url, headers, body: body.into(), login })
     }
 
     /// Returns the message to send to `destination`, the host that serves the URL.
@@ -82,12 +93,16 @@ impl Request {
         &self,
         transaction: &Transaction,
         destination: &str,
-        mut cookies: Vec<String>,
-    ) -> Result<hyper::Request<Full<Bytes>>, Error> {
+        mut cookies: Vec<Vec<u8>>,
+        challenge: Option<&Challenge>,
+    ) -> Result<Message, Error> {
         let mut headers = HeaderMap::new();
         // Some embedded servers expect `Host` to be the first header.
         set_default(&mut headers, header::HOST, &self.url[Position::BeforeHost..Position::AfterPort])?;
         headers.extend(self.headers.clone());
+        if let Some(authorization) = self.authorization(transaction, challenge)? {
+            headers.insert(header::AUTHORIZATION, header_value(&header::AUTHORIZATION, authorization)?);
+        }
         let user_agent = Some(transaction.user_agent.as_str()).filter(|agent| !agent.is_empty());
         set_default(&mut headers, header::USER_AGENT, user_agent.unwrap_or(DEFAULT_USER_AGENT))?;
         set_default(&mut headers, header::ACCEPT, "*/*")?;
@@ -95,10 +110,8 @@ impl Request {
         set_default(&mut headers, header::CONNECTION, "close")?;
         if !cookies.is_empty() {
             let configured = headers.get_all(header::COOKIE);
-            cookies.extend(
-                configured.iter().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
-            );
-            headers.insert(header::COOKIE, header_value(&header::COOKIE, &cookies.join("; "))?);
+            cookies.extend(configured.iter().map(|value| value.as_bytes().to_vec()));
+            headers.insert(header::COOKIE, header_value(&header::COOKIE, cookies.join(b"; ".as_slice()))?);
         }
         // The framing always describes the body that is actually sent.
         headers.remove(header::TRANSFER_ENCODING);
@@ -106,7 +119,7 @@ impl Request {
         if !self.body.is_empty() || matches!(self.method, Method::POST | Method::PUT | Method::PATCH) {
             headers.insert(header::CONTENT_LENGTH, self.body.len().into());
         }
-        let mut target = self.url[Position::BeforePath..Position::AfterQuery].to_owned();
+        let mut target = self.path_and_query().to_owned();
         if let Some(proxy) = transaction.proxy.as_ref().filter(|_| !is_https(&self.url)) {
             let port = &self.url[Position::AfterHost..Position::AfterPort];
             target = format!("http://{}{port}{target}", bracketed(destination));
@@ -114,17 +127,48 @@ impl Request {
                 set_default(&mut headers, header::PROXY_AUTHORIZATION, &authorization)?;
             }
         }
-        let message = hyper::Request::builder().method(self.method.clone()).uri(target);
-        let mut message = message.body(Full::new(self.body.clone())).map_err(|why| {
-            Error::local(format!("the URL cannot be sent: {why}; fix it in the module's settings"))
-        })?;
-        *message.headers_mut() = headers;
-        Ok(message)
+        Ok(Message { method: self.method.clone(), target, headers, body: self.body.clone() })
+    }
+
+    fn path_and_query(&self) -> &str {
+        &self.url[Position::BeforePath..Position::AfterQuery]
+    }
+
+    /// Basic authentication does not wait for a challenge, because many APIs never send one.
+    fn authorization(
+        &self,
+        transaction: &Transaction,
+        challenge: Option<&Challenge>,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let Some((user, password)) = &self.login else { return Ok(None) };
+        let Some(challenge) = challenge else {
+            return Ok(transaction.allows_basic.then(|| basic(user, password).into_bytes()));
+        };
+        let mut nonce = [0; 16];
+        aws_lc_rs::rand::fill(&mut nonce)
+            .map_err(|_| Error::local("this node cannot generate random numbers"))?;
+        let (method, uri) = (self.method.as_str(), self.path_and_query());
+        let subject = Subject { user, password, method, uri, body: &self.body };
+        Ok(Some(challenge.answer(&subject, hex::encode(nonce).as_bytes())))
+    }
+
+    /// Returns the URL that cookies belong to. The server knows itself by a configured `Host` header.
+    pub(super) fn cookie_url(&self) -> Url {
+        let host = self.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let url = host.and_then(|host| self.url.join(&format!("//{host}{}", self.url.path())).ok());
+        url.unwrap_or_else(|| self.url.clone())
+    }
+
+    /// Returns whether a configured header has a meaning only in HTTP/1.
+    pub(super) fn has_http1_header(&self) -> bool {
+        self.headers.contains_key(header::CONNECTION) || self.headers.contains_key(header::UPGRADE)
     }
 
     /// Returns the texts of the request that must not appear in a failure reason.
     pub(super) fn private_text(&self) -> Vec<u8> {
-        let mut parts = vec![self.url.query().unwrap_or_default().as_bytes(), &self.body];
+        let login =
+            self.login.as_ref().map(|(user, password)| encode_login(user, password)).unwrap_or_default();
+        let mut parts = vec![self.url.query().unwrap_or_default().as_bytes(), &self.body, login.as_bytes()];
         parts.extend(self.headers.values().map(HeaderValue::as_bytes));
         parts.join(&b' ')
     }
@@ -162,7 +206,7 @@ pub(super) fn proxy_authorization(proxy: &Proxy) -> Option<String> {
 pub(super) fn authentication_secrets(transaction: &Transaction) -> Vec<String> {
     let login = |user: &str, password: &str| vec![password.to_owned(), encode_login(user, password)];
     let steps = transaction.steps.iter().filter_map(|step| step.auth.as_ref()).flat_map(|auth| match auth {
-        Auth::Basic { user, password } => login(user, password),
+        Auth::Password { user, password } => login(user, password),
         Auth::Bearer(token) => vec![token.clone()],
     });
     let proxy = transaction.proxy.iter().filter(|proxy| !proxy.user.is_empty());
@@ -185,8 +229,8 @@ fn set_default(headers: &mut HeaderMap, name: HeaderName, value: &str) -> Result
     Ok(())
 }
 
-fn header_value(name: &HeaderName, value: &str) -> Result<HeaderValue, Error> {
-    HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
+fn header_value(name: &HeaderName, value: impl AsRef<[u8]>) -> Result<HeaderValue, Error> {
+    HeaderValue::from_bytes(value.as_ref()).map_err(|_| {
         Error::local(format!(
             "the {name} header would contain a line break or another control character; check its value and \
              the variables that it uses"

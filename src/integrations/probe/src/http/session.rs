@@ -1,17 +1,23 @@
 //! One attempt at a transaction: runs its steps in order, with shared cookies, variables and timeout.
 
-use super::body::Body;
+use super::body::{Body, BodyUse};
+use super::connection::{self, Route};
 use super::content::{self, Evaluation};
 use super::cookies::CookieJar;
+use super::digest::Challenge;
 use super::error::Error;
-use super::exchange::{self, BodyUse};
-use super::request::{Request, Variables, host_name, normalize_host};
+use super::exchange::{self, Reply};
+use super::head::{Head, describe_status};
+use super::request::{Message, Request, Variables, host_name, is_https, normalize_host};
 use super::timing::Timer;
-use super::{Measurement, connection, redirect};
+use super::{Measurement, redirect};
 use crate::{ProbeJob, credentials::Secrets, pattern::Exchange};
 use elpis_monitor::check::http::{Step, Transaction};
-use hyper::{StatusCode, http::response::Parts};
+use http::StatusCode;
 use std::sync::Arc;
+
+/// Maximum number of Digest challenges to answer for one request.
+const MAX_CHALLENGES: u32 = 2;
 
 pub(super) struct Session<'a> {
     job: &'a ProbeJob<'a>,
@@ -23,6 +29,8 @@ pub(super) struct Session<'a> {
     variables: Variables,
     /// The host of the first URL, whose address the module's target replaces.
     first_host: Option<String>,
+    /// The host of the current step's URL. Hosts that it redirects to do not get the client certificate.
+    step_host: String,
     is_repeatable: bool,
 }
 
@@ -42,6 +50,7 @@ impl<'a> Session<'a> {
             cookies: CookieJar::default(),
             variables: Variables::new(),
             first_host: None,
+            step_host: String::new(),
             is_repeatable: true,
         }
     }
@@ -83,6 +92,7 @@ impl<'a> Session<'a> {
         let transaction = self.transaction;
         let step = &transaction.steps[index];
         let request = Request::of(step, &self.variables)?;
+        self.step_host = host_name(&request.url);
         let body_use = match measurement {
             Some(Measurement::StatusLine) => BodyUse::Skip,
             None if step.assertions.is_empty() && step.variables.is_empty() => BodyUse::Discard,
@@ -91,10 +101,10 @@ impl<'a> Session<'a> {
         let sent = Exchange { send: request.private_text(), expect: None };
         let (head, body) = self.fetch(step, request, body_use).await?;
         if measurement == Some(Measurement::StatusLine) {
-            return Ok(Some(content::to_stored_text(exchange::status_line(&head), self.secrets)));
+            return Ok(Some(content::to_stored_text(head.status_line(), self.secrets)));
         }
         if !step.status.contains(head.status.as_u16()) {
-            let status = exchange::describe_status(head.status);
+            let status = describe_status(head.status);
             return Err(Error::target("status", format!("{status}, expected {}", step.status)));
         }
         if body_use != BodyUse::Retain {
@@ -113,19 +123,19 @@ impl<'a> Session<'a> {
         step: &Step,
         mut request: Request,
         body_use: BodyUse,
-    ) -> Result<(Parts, Body), Error> {
+    ) -> Result<(Head, Body), Error> {
         let max_redirects = self.transaction.max_redirects;
-        let body_use = move |head: &Parts| {
+        let body_use = move |head: &Head| {
             let is_final = !redirect::is_followed(head, step, max_redirects);
             if is_final && step.status.contains(head.status.as_u16()) { body_use } else { BodyUse::Skip }
         };
         for _ in 0..=max_redirects {
-            let (head, body) = self.send(step, &request, body_use).await?;
+            let (head, body) = self.send_authenticated(step, &request, body_use).await?;
             if !redirect::is_followed(&head, step, max_redirects) {
                 return Ok((head, body));
             }
-            let location = head.headers.get(hyper::header::LOCATION).ok_or_else(|| {
-                let status = exchange::describe_status(head.status);
+            let location = head.headers.get(http::header::LOCATION).ok_or_else(|| {
+                let status = describe_status(head.status);
                 Error::target("redirect", format!("{status} without a Location header"))
             })?;
             request = redirect::follow(request, head.status, location)?;
@@ -133,32 +143,92 @@ impl<'a> Session<'a> {
         Err(Error::target("redirect", format!("more than {max_redirects} redirects")))
     }
 
-    /// Sends one request on a new connection.
+    /// Sends a request, and again if the server responds with a Digest challenge.
+    async fn send_authenticated(
+        &mut self,
+        step: &Step,
+        request: &Request,
+        body_use: impl Fn(&Head) -> BodyUse + Copy,
+    ) -> Result<(Head, Body), Error> {
+        let (mut challenge, mut answered) = (None, 0);
+        loop {
+            let (head, body) = self.send(step, request, challenge.as_ref(), body_use).await?;
+            let may_answer = head.status == StatusCode::UNAUTHORIZED
+                && request.login.is_some()
+                && answered < MAX_CHALLENGES;
+            challenge = may_answer.then(|| Challenge::find(&head.headers)).flatten();
+            // Repeating a wrong password could lock the account.
+            if challenge.as_ref().is_none_or(|challenge| answered > 0 && !challenge.is_stale()) {
+                return Ok((head, body));
+            }
+            answered += 1;
+        }
+    }
+
+    /// Sends one request with its cookies, and stores those of the response.
     async fn send(
         &mut self,
         step: &Step,
         request: &Request,
-        body_use: impl FnOnce(&Parts) -> BodyUse,
-    ) -> Result<(Parts, Body), Error> {
-        let (prober, transaction, url) = (self.job.prober, self.transaction, &request.url);
-        let destination = self.destination(host_name(url));
-        let cookies = if step.use_cookies { self.cookies.pairs(url) } else { Vec::new() };
-        let message = request.to_message(transaction, &destination, cookies)?;
-        let (stream, _permit) =
-            connection::open(prober, transaction, url, &destination, &mut self.timer).await?;
-        prober.guard.ensure_valid()?;
-        self.is_repeatable &= request.method.is_idempotent();
-        let (head, body) = exchange::send(stream, message, &mut self.timer, body_use).await?;
+        challenge: Option<&Challenge>,
+        body_use: impl Fn(&Head) -> BodyUse + Copy,
+    ) -> Result<(Head, Body), Error> {
+        let (transaction, url, cookie_url) = (self.transaction, &request.url, request.cookie_url());
+        let host = host_name(url);
+        let client_certificate =
+            if host == self.step_host { transaction.client_certificate.as_str() } else { "" };
+        let destination = self.destination(host);
+        let cookies = if step.use_cookies { self.cookies.pairs(&cookie_url) } else { Vec::new() };
+        let message = request.to_message(transaction, &destination, cookies, challenge)?;
+        // Only HTTP/1 has a status line.
+        let offers_http2 = self.measurement != Measurement::StatusLine && !request.has_http1_header();
+        let route = Route { url, destination: &destination, client_certificate, offers_http2 };
+        let (head, body) = self.exchange_in_any_version(route, &message, body_use).await?;
         if transaction.proxy.is_some() && head.status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Err(Error::target(
                 "proxy",
-                format!("the proxy responded with {}", exchange::describe_status(head.status)),
+                format!("the proxy responded with {}", describe_status(head.status)),
             ));
         }
         if step.use_cookies {
-            self.cookies.store(url, &head.headers)?;
+            self.cookies.store(&cookie_url, &head.headers)?;
         }
         Ok((head, body))
+    }
+
+    /// Tries the other version of HTTP if the first one fails.
+    async fn exchange_in_any_version(
+        &mut self,
+        route: Route<'_>,
+        message: &Message,
+        body_use: impl Fn(&Head) -> BodyUse + Copy,
+    ) -> Result<(Head, Body), Error> {
+        let first = self.exchange(route, message, body_use).await?;
+        let has_other_version = is_https(route.url) && first.is_http2 == route.offers_http2;
+        if !has_other_version || !first.suggests_other_version(&message.method) {
+            return first.into_response();
+        }
+        let route = Route { offers_http2: !route.offers_http2, ..route };
+        match self.exchange(route, message, body_use).await {
+            Ok(second) => first.or(second).into_response(),
+            Err(Error::Target(_)) if !first.is_declined() => first.into_response(),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends a message on a new connection.
+    async fn exchange(
+        &mut self,
+        route: Route<'_>,
+        message: &Message,
+        body_use: impl Fn(&Head) -> BodyUse,
+    ) -> Result<Reply, Error> {
+        let prober = self.job.prober;
+        let (connection, _permit) =
+            connection::open(prober, self.transaction, route, &mut self.timer).await?;
+        prober.guard.ensure_valid()?;
+        self.is_repeatable &= message.method.is_idempotent();
+        exchange::send(connection, message, &mut self.timer, body_use).await
     }
 
     /// Returns the host to connect to for a URL's host.

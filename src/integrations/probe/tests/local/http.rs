@@ -1,6 +1,10 @@
 //! Tests HTTP checks against nginx and scripted servers.
 
+mod content;
+mod digest;
+mod irregular;
 mod servers;
+mod versions;
 
 use elpis_monitor::Module;
 use elpis_monitor::check::definition;
@@ -40,6 +44,24 @@ async fn run(definition: &str, settings: &[(&str, &str)]) -> String {
         Outcome::Error(reason) => format!("error: {reason}"),
         Outcome::Cancelled => panic!("the lease is valid"),
     }
+}
+
+/// Returns the body that curl prints with the options that equal a check's defaults, or `None` if it fails.
+async fn curl(url: &str, options: &[&str]) -> Option<String> {
+    let mut command = tokio::process::Command::new("curl");
+    command.args([
+        "-q",
+        "--silent",
+        "--fail",
+        "--location",
+        "--compressed",
+        "--cookie",
+        "",
+        "--noproxy",
+        "*",
+    ]);
+    let output = command.args(["--max-time", "20"]).args(options).arg(url).output().await.unwrap();
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 #[track_caller]
@@ -103,6 +125,18 @@ async fn verifies_tls_against_a_private_authority() {
     assert_starts(&run(&format!("http {}", nginx.http.replace("http:", "https:")), &[]).await, "down: TLS: ");
     assert!(run(&format!("http-time {url} phase tls"), &ca).await.parse::<f64>().unwrap() > 0.0);
     assert_eq!(run(&format!("http-time {} phase tls", nginx.http), &[]).await, "0.000000");
+}
+
+#[tokio::test]
+async fn presents_a_client_certificate_only_to_the_urls_host() {
+    let nginx = Nginx::start().await;
+    for (path, expected) in [("client", "SUCCESS"), ("elsewhere", "NONE")] {
+        let mut module =
+            module(&format!("http-text {}/{path} target 127.0.0.1 verify_tls no", nginx.https), &[]);
+        let credential = format!("\0s{}\0", hex::encode(&nginx.identity));
+        module.check.as_mut().unwrap().set_parameter("client_certificate", credential);
+        assert_eq!(probe(&super::prober(), &module).await.outcome, Outcome::Data(expected.to_owned()));
+    }
 }
 
 #[tokio::test]
@@ -207,27 +241,14 @@ async fn decodes_the_charset_that_the_document_declares() {
 
 #[tokio::test]
 async fn tolerates_a_missing_close_notify() {
-    let (ca, certificate) = servers::certificates();
-    let key = certificate.key().serialize_der().try_into().unwrap();
-    let config = rustls::ServerConfig::builder_with_provider(elpis_tls::crypto_provider())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], key)
-        .unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
+    let (listener, acceptor, url) = servers::tls_listener(&[]).await;
     tokio::spawn(async move {
-        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
         let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
         servers::read_request(&mut stream).await.unwrap();
         stream.write_all(format!("{OK}complete").as_bytes()).await.unwrap();
         stream.flush().await.unwrap();
     });
-    assert_eq!(
-        run(&format!("http-text https://shop.test:{port}/ target 127.0.0.1"), &[("ca", &ca)]).await,
-        "complete"
-    );
+    assert_eq!(run(&format!("http-text {url}"), &[]).await, "complete");
 }
 
 #[tokio::test]
@@ -256,10 +277,9 @@ async fn redirects_do_not_take_credentials_to_another_origin() {
         assert!(requests[1].contains(expected), "{expected} is missing from {requests:?}");
     }
     let expected = format!(
-        "GET / HTTP/1.1\r\nHost: {}\r\nUser-Agent: elpis/{}\r\nAccept: */*\r\nAccept-Encoding: gzip\r\n\
+        "GET / HTTP/1.1\r\nHost: {}\r\nUser-Agent: custom\r\nAccept: */*\r\nAccept-Encoding: gzip\r\n\
          Connection: close\r\n\r\n",
-        other.url.trim_start_matches("http://"),
-        env!("CARGO_PKG_VERSION")
+        other.url.trim_start_matches("http://")
     );
     assert_eq!(other.take_requests(), [expected]);
     let refused = run(&format!("http {}/body", server.url), &settings).await;

@@ -199,7 +199,7 @@ impl Task {
         Ok(Step {
             status: status.unwrap_or_else(if has_check_string { StatusSet::any } else { StatusSet::default }),
             form: names.into_iter().zip(values).collect(),
-            auth: (!user.is_empty()).then_some(Auth::Basic { user, password }),
+            auth: (!user.is_empty()).then_some(Auth::Password { user, password }),
             ..step
         })
     }

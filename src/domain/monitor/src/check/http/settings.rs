@@ -10,6 +10,7 @@ use crate::{Module, Pattern};
 use serde_json_path::JsonPath;
 
 const METHODS: &[&str] = &["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+const AUTH_SCHEMES: &[&str] = &["auto", "digest"];
 const PHASES: &[&str] = &["total", "dns", "connect", "tls", "wait", "transfer"];
 /// Maximum length of a single-line setting, in characters.
 const MAX_LINE_CHARS: usize = 4_000;
@@ -59,15 +60,29 @@ pub(super) static BODY: Setting<Module> = parameter!(
     parse_lines
 );
 
-pub(super) static USER: Setting<Module> =
-    parameter!("user", "User", "User name for HTTP Basic authentication", FieldType::Text, parse_text);
+pub(super) static USER: Setting<Module> = parameter!(
+    "user",
+    "User",
+    "User name for HTTP Basic or Digest authentication",
+    FieldType::Text,
+    parse_text
+);
 
 pub(super) static PASSWORD: Setting<Module> = parameter!(
     "password",
     "Password",
-    "Password for HTTP Basic authentication",
+    "Password for HTTP Basic or Digest authentication",
     FieldType::Secret,
     parse_text
+);
+
+pub(super) static AUTH_SCHEME: Setting<Module> = parameter!(
+    "auth_scheme",
+    "Authentication scheme",
+    "auto = Basic, then Digest if the server asks for it; digest = never send the password itself",
+    FieldType::Choice(AUTH_SCHEMES),
+    |input| parse_choice(input, AUTH_SCHEMES),
+    "auto"
 );
 
 pub(super) static TOKEN: Setting<Module> = parameter!(
@@ -98,7 +113,7 @@ pub(super) static EXPECT_STATUS: Setting<Module> = parameter!(
 pub(super) static REJECT: Setting<Module> = parameter!(
     "reject",
     "Reject",
-    "Text that the response must not contain, ignoring case",
+    "Text that the response, or what the JSON path selects, must not contain, ignoring case",
     FieldType::Text,
     parse_text
 );
@@ -115,8 +130,8 @@ pub(super) static REGEX: Setting<Module> = parameter!(
 pub(super) static JSON_PATH: Setting<Module> = parameter!(
     "json_path",
     "JSON path",
-    "JSON path that must exist in the response, such as $.status. Its first node must equal the expected text, if \
-        any, and is the value of http-number and http-text",
+    "JSON path that must exist in the response, such as $.status. Each of its nodes must equal the expected text, if \
+        any. The first is the value of http-number and http-text",
     FieldType::Text,
     |input| parse_text(input).and_then(|text| validate_json_path(&text).map(|()| text))
 );

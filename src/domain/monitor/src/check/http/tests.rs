@@ -136,7 +136,10 @@ fn settings_become_one_step() {
         [false, true, true, false, true]
     );
     let json = Assertion::JsonEquals("$.s".into(), "up".into());
-    assert_eq!(step.assertions, [json, Assertion::Lacks("down".into()), Assertion::Matches("v(.)".into())]);
+    assert_eq!(
+        step.assertions,
+        [json, Assertion::JsonLacks("$.s".into(), "down".into()), Assertion::Matches("v(.)".into())]
+    );
     assert_eq!(step.value, Some(Extraction::Json("$.s".into())));
     assert_eq!(check.other_hosts(), ["a", "p"]);
 }

@@ -13,7 +13,7 @@ pub(super) const DEFAULT_REDIRECTS: &str = "10";
 pub(super) const MAX_REDIRECTS: u32 = 20;
 
 /// Everything that one run of a web check does.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Transaction {
     /// The requests, in order; at least one.
     pub steps: Vec<Step>,
@@ -31,6 +31,10 @@ pub struct Transaction {
     pub verify_tls: bool,
     /// Further trusted certificates, in PEM format.
     pub ca: String,
+    /// The client's certificate and private key, in PEM format; empty = none.
+    pub client_certificate: String,
+    /// Whether a password may be sent with Basic authentication, which reveals it.
+    pub allows_basic: bool,
 }
 
 /// An HTTP proxy.
@@ -94,8 +98,8 @@ pub struct Step {
 /// HTTP authentication.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Auth {
-    /// Basic authentication.
-    Basic {
+    /// Basic or Digest authentication.
+    Password {
         /// The user name.
         user: String,
         /// The user's password.
@@ -118,8 +122,10 @@ pub enum Assertion {
     DoesNotMatch(String),
     /// This JSON path selects a node.
     JsonExists(String),
-    /// The first node that the JSON path selects equals the text.
+    /// Every node that the JSON path selects equals the text.
     JsonEquals(String, String),
+    /// No node that the JSON path selects contains the text.
+    JsonLacks(String, String),
 }
 
 /// Selects a part of a response body. Regular expressions are case-sensitive.
@@ -158,6 +164,8 @@ impl Transaction {
             attempts: if check.retries > 0 { check.retries } else { script.attempts },
             verify_tls: check.parameter("verify_tls") != "no",
             ca: check.parameter("ca").to_owned(),
+            client_certificate: check.parameter("client_certificate").to_owned(),
+            allows_basic: check.parameter("auth_scheme") != "digest",
         })
     }
 }
@@ -192,8 +200,8 @@ fn single_step(check: &Check, url: &str) -> Result<Step, String> {
 fn add_headers_and_auth(check: &Check, steps: &mut [Step]) -> Result<(), String> {
     let headers = header::parse_all(check.parameter("headers")).map_err(|why| format!("headers: {why}"))?;
     let password = check.parameter("password").to_owned();
-    let basic = optional(check, "user").map(|user| Auth::Basic { user: user.to_owned(), password });
-    let auth = optional(check, "bearer_token").map(|token| Auth::Bearer(token.to_owned())).or(basic);
+    let login = optional(check, "user").map(|user| Auth::Password { user: user.to_owned(), password });
+    let auth = optional(check, "bearer_token").map(|token| Auth::Bearer(token.to_owned())).or(login);
     let first = Address::parse(steps.first().map_or("", |step| &step.url))?;
     for step in steps {
         if Address::parse(&step.url)?.has_same_origin(&first) {
@@ -220,13 +228,25 @@ fn add_tests(check: &Check, steps: &mut [Step]) -> Result<(), String> {
         (Some(path), None) => Some(Assertion::JsonExists(path)),
         (None, expect) => expect.map(Assertion::Contains),
     });
-    last.assertions.extend(text("reject").map(Assertion::Lacks));
+    last.assertions.extend(text("reject").map(|reject| match text("json_path") {
+        Some(path) => Assertion::JsonLacks(path, reject),
+        None => Assertion::Lacks(reject),
+    }));
     last.assertions.extend(text("regex").map(Assertion::Matches));
     if !has_value {
         let group = text("regex").map(|regex| Extraction::Group(format!("(?i){regex}")));
         last.value = text("json_path").map(Extraction::Json).or(group);
     }
     Ok(())
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction")
+            .field("steps", &self.steps)
+            .field("proxy", &self.proxy)
+            .finish_non_exhaustive()
+    }
 }
 
 impl fmt::Debug for Proxy {
@@ -244,7 +264,7 @@ impl fmt::Debug for Step {
 impl fmt::Debug for Auth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Auth::Basic { .. } => "Basic",
+            Auth::Password { .. } => "Password",
             Auth::Bearer(_) => "Bearer",
         })
     }

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
 
 const NGINX: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools/nginx/usr/sbin/nginx");
 
 /// Returns a private authority as PEM, and its certificate for `shop.test`.
-pub(super) fn certificates() -> (String, CertifiedIssuer<'static, KeyPair>) {
+fn certificates() -> (String, CertifiedIssuer<'static, KeyPair>) {
     let mut authority = CertificateParams::default();
     authority.distinguished_name.push(DnType::CommonName, "Test CA");
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -20,11 +21,29 @@ pub(super) fn certificates() -> (String, CertifiedIssuer<'static, KeyPair>) {
     (authority.pem(), CertifiedIssuer::signed_by(server, KeyPair::generate().unwrap(), &authority).unwrap())
 }
 
+/// Returns the parts of a TLS server that offers these protocols, and its URL with the settings that it needs.
+pub(super) async fn tls_listener(protocols: &[&str]) -> (TcpListener, TlsAcceptor, String) {
+    let (_, certificate) = certificates();
+    let key = certificate.key().serialize_der().try_into().unwrap();
+    let mut config = rustls::ServerConfig::builder_with_provider(elpis_tls::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.der().clone()], key)
+        .unwrap();
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}/ verify_tls no", listener.local_addr().unwrap());
+    (listener, Arc::new(config).into(), url)
+}
+
 pub(super) struct Nginx {
     pub(super) http: String,
     /// Needs the target 127.0.0.1, because its host name does not resolve.
     pub(super) https: String,
     pub(super) ca: String,
+    /// A certificate and key that the server accepts from a client.
+    pub(super) identity: String,
     process: Child,
     _directory: tempfile::TempDir,
 }
@@ -37,7 +56,9 @@ impl Nginx {
             .map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap())
             .map(|listener| listener.local_addr().unwrap().port());
         let ([plain, secure], (ca, certificate)) = (ports, certificates());
-        write("server.pem", &(certificate.pem() + &certificate.key().serialize_pem()));
+        let identity = certificate.pem() + &certificate.key().serialize_pem();
+        write("server.pem", &identity);
+        write("ca.pem", &ca);
         write("users", "ada:{PLAIN}hunter22\n");
         write("private", "members only");
         write("large", &format!("start{}end", "é".repeat(1_500_000)));
@@ -49,8 +70,12 @@ impl Nginx {
                 client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp;
                 uwsgi_temp_path tmp; scgi_temp_path tmp;
                 server {{
-                    listen 127.0.0.1:{plain}; listen 127.0.0.1:{secure} ssl;
+                    listen 127.0.0.1:{plain}; listen 127.0.0.1:{secure} ssl http2;
                     ssl_certificate server.pem; ssl_certificate_key server.pem; ssl_protocols TLSv1.2 TLSv1.3;
+                    ssl_client_certificate ca.pem; ssl_verify_client optional;
+                    location = /client {{ return 200 $ssl_client_verify; }}
+                    location = /elsewhere {{ return 302 https://127.0.0.1:{secure}/client; }}
+                    location = /version {{ return 200 "$server_protocol $host"; }}
                     location = / {{ return 200 "Add to cart: 17 items ($host/$ssl_server_name/$http_accept_encoding)\n"; }}
                     location = /json {{ return 200 '{{"status":"UP","ready":true,"load":1e-7,"queue":[4]}}'; }}
                     location = /moved {{ return 301 /private; }}
@@ -65,7 +90,7 @@ impl Nginx {
             .spawn()
             .unwrap_or_else(|why| panic!("cannot start {NGINX}: {why}; run scripts/setup"));
         let (http, https) = (format!("http://127.0.0.1:{plain}"), format!("https://shop.test:{secure}"));
-        let mut nginx = Nginx { http, https, ca, process, _directory: directory };
+        let mut nginx = Nginx { http, https, ca, identity, process, _directory: directory };
         let deadline = Instant::now() + Duration::from_secs(30);
         while TcpStream::connect(("127.0.0.1", secure)).await.is_err() {
             assert!(
