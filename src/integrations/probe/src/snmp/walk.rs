@@ -145,9 +145,10 @@ impl Listing {
             // Some devices return rows out of order, so only a repetition proves a loop.
             let (is_repeated, is_end) =
                 (self.column.contains_key(index), binding.value == Value::EndOfMibView);
+            let is_missing = matches!(binding.value, Value::NoSuchObject | Value::NoSuchInstance);
             let text = match value::decode(&binding) {
                 // Not every device uses `endOfMibView` for the end.
-                Content::Absent if binding.oid == self.last && (is_end || !is_bulk) => {
+                Content::Absent if binding.oid == self.last && (is_end || (is_missing && !is_bulk)) => {
                     return Ok(Progress::Complete);
                 }
                 Content::Absent if is_bulk && (is_end || index.is_empty()) => return Ok(Progress::Irregular),
