@@ -12,7 +12,16 @@ pub fn convert(value: f64, from: &str, to: &str) -> Option<f64> {
     (from_base == to_base).then_some(value * from_size / to_size)
 }
 
-fn base_and_size(unit: &str) -> Option<(&str, f64)> {
+fn symbol(name: &str) -> &str {
+    match name {
+        "byte" | "bytes" | "Byte" | "Bytes" => "B",
+        "sec" | "secs" | "seconds" => "s",
+        _ => name,
+    }
+}
+
+pub(crate) fn base_and_size(unit: &str) -> Option<(&str, f64)> {
+    let unit = symbol(unit);
     match unit {
         "min" => return Some(("s", 60.0)),
         "h" => return Some(("s", 3600.0)),
@@ -24,7 +33,11 @@ fn base_and_size(unit: &str) -> Option<(&str, f64)> {
     let power = match rest.next()? {
         'n' => -3,
         'u' | 'µ' | 'μ' => -2,
+        // There is no fraction of a bit or byte.
+        'm' if rest.as_str().starts_with(['b', 'B']) => 2,
         'm' => -1,
+        'g' if rest.as_str().starts_with(['b', 'B']) => 3,
+        't' if rest.as_str().starts_with(['b', 'B']) => 4,
         'k' | 'K' => 1,
         'M' => 2,
         'G' => 3,
@@ -33,9 +46,8 @@ fn base_and_size(unit: &str) -> Option<(&str, f64)> {
         'E' => 6,
         _ => return None,
     };
-    let base = rest.as_str();
-    // There is no fraction of a bit, so `mb` is a misspelling of an unknown unit.
-    if DECIMAL_UNITS.contains(&base) && (power > 0 || !base.starts_with('b')) {
+    let base = symbol(rest.as_str());
+    if DECIMAL_UNITS.contains(&base) {
         return Some((base, 1000_f64.powi(power)));
     }
     let base = match base.strip_prefix('i').unwrap_or(base) {
@@ -59,11 +71,14 @@ mod tests {
             (1.5, "s", "ms", 1500.0),
             (90.0, "min", "h", 1.5),
             (800.0, "Kbps", "Mbps", 0.8),
+            (600.0, "mb", "gb", 0.6),
+            (512.0, "Bytes", "KByte", 0.5),
+            (1.5, "sec", "msec", 1500.0),
             (1.25, "kW", "W", 1250.0),
         ] {
             assert_eq!(convert(value, from, to), Some(expected), "{value} {from}");
         }
-        for (from, to) in [("MB", "%"), ("MB", "Mb"), ("MB", "MB/s"), ("", "B"), ("mb", "kb"), ("m", "K")] {
+        for (from, to) in [("MB", "%"), ("MB", "Mb"), ("MB", "MB/s"), ("", "B"), ("g", "t"), ("m", "K")] {
             assert_eq!(convert(1.0, from, to), None, "{from} to {to}");
         }
     }
