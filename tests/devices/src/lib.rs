@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "only tests use this crate")]
 
 mod chromedriver;
+mod daemon;
 mod desktop;
 mod disk;
 mod listener;
@@ -19,6 +20,7 @@ mod time_series;
 mod vnc;
 
 pub use chromedriver::Chromedriver;
+pub use daemon::Daemon;
 pub use desktop::Desktop;
 pub use disk::disk_tempdir;
 pub use ports::free_address;

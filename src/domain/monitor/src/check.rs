@@ -4,6 +4,7 @@
 pub mod certificate;
 mod common;
 pub mod definition;
+pub mod device_outage;
 pub mod dns;
 pub mod http;
 mod icmp;

@@ -1,10 +1,9 @@
 name: DNS server
-description: Whether a name server resolves a name, and how quickly.
+description: Whether a name server responds, and how quickly. Set the variable query to test that it resolves a name.
 variables:
   - name: query
     description: >-
-      Name whose IPv4 address is looked up. Most resolvers know localhost; for an authoritative server, enter a name
-      from one of its zones
+      Name that must have an IPv4 address. With localhost, which many servers do not know, any response counts
     default: localhost
   - {name: port, description: UDP and TCP port of the server, type: number, default: 53}
 match:
@@ -12,7 +11,7 @@ match:
 checks:
   - name: DNS
     check: dns {{query}} server {{address}}:{{port}}
-    description: Whether the server returns an address for {{query}}
+    description: Whether the server answers a query for {{query}}
     interval: 1m
   - name: DNS response time
     check: dns-time {{query}} server {{address}}:{{port}}

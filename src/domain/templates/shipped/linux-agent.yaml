@@ -31,10 +31,10 @@ modules:
     reason: A failed service stays stopped until someone restarts it, but not every service is essential.
   # The modules of the Pandora FMS agent.
   - name: CPU Load
-    warning: 90..
-    critical: 98..
+    warning: 70..
+    critical: 91..
     consecutive_samples: 3
-    reason: Short peaks are normal. If the processors stay this busy for three samples, work has to wait.
+    reason: The agent counts only user time, so saturated processors show less than 100 %. These are its own thresholds.
   - name: Memory_Used
     warning: 90..
     critical: 95..

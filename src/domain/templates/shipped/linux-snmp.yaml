@@ -26,6 +26,7 @@ checks:
 tables:
   # Versions of Net-SNMP differ in these objects. As a table, they are monitored only where they exist.
   - name: Processors and memory
+    optional: false
     columns:
       idle: 1.3.6.1.4.1.2021.11.11 # ssCpuIdle
       available: 1.3.6.1.4.1.2021.4.27 # memSysAvail

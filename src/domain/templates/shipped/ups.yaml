@@ -63,6 +63,20 @@ tables:
       temperature: 1.3.6.1.2.1.33.1.2.7 # upsBatteryTemperature
     add_when: {temperature: above 0}
     checks:
+      # Contrary to the MIB, some models report tenths.
+      - name: Battery temperature
+        check: snmp {{address}} 1.3.6.1.2.1.33.1.2.7
+        where: {temperature: above 150}
+        multiply_by: 0.1
+        description: Temperature at or near the battery
+        unit: °C
+        interval: 5m
+        warning: 45..
+        critical: 55..
+        consecutive_samples: 2
+        reason: >-
+          The sensor is often inside the case, where up to 40 °C is usual. Above that, lead-acid batteries age quickly
+          and can overheat.
       - name: Battery temperature
         check: snmp {{address}} 1.3.6.1.2.1.33.1.2.7
         description: Temperature at or near the battery
@@ -80,6 +94,14 @@ tables:
     add_when: {voltage: above 0}
     checks:
       # It has no threshold, because the nominal voltage differs between countries.
+      # Contrary to the MIB, some models report tenths.
+      - name: Input {{index}} voltage
+        check: snmp {{address}} 1.3.6.1.2.1.33.1.3.3.1.3
+        where: {voltage: above 900}
+        multiply_by: 0.1
+        description: Voltage of the mains
+        unit: V
+        interval: 1m
       - name: Input {{index}} voltage
         check: snmp {{address}} 1.3.6.1.2.1.33.1.3.3.1.3
         description: Voltage of the mains

@@ -22,6 +22,7 @@ checks:
     interval: 5m
 tables:
   - name: Processors
+    optional: false
     columns:
       load: 1.3.6.1.2.1.25.3.3.1.2 # hrProcessorLoad
     checks:

@@ -12,6 +12,8 @@ use std::collections::HashSet;
 
 /// Maximum number of checks that policies give one agent.
 const MAX_CHECKS: usize = 5000;
+const LOST_ROWS: &str =
+    "the device no longer returns any rows; it may be starting, or its SNMP view was restricted";
 
 /// The stored result of walking a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,9 +32,7 @@ impl Walk {
         let had_rows = self.rows.as_ref().is_some_and(|rows| !rows.is_empty());
         match result {
             Ok(rows) if !rows.is_empty() || !had_rows => Walk { rows: Some(rows), error: String::new() },
-            Ok(_) => {
-                Walk { rows: self.rows.clone(), error: "the device no longer returns any rows".to_owned() }
-            }
+            Ok(_) => Walk { rows: self.rows.clone(), error: LOST_ROWS.to_owned() },
             Err(error) => Walk { rows: self.rows.clone(), error },
         }
     }
@@ -215,6 +215,9 @@ impl<'a> Demand<'a> {
             self.pending_tables += 1;
             return Ok(false);
         };
+        if !table.is_optional && walk.error.is_empty() && walk.rows.as_ref().is_some_and(Vec::is_empty) {
+            return Err(table.describe_emptiness());
+        }
         let monitored = state
             .items
             .iter()

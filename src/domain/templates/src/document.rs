@@ -2,6 +2,7 @@
 
 use crate::variables::replace_placeholders;
 use crate::{CheckItem, DeviceMatch, ModuleItem, RuleItem, Table, Template, Values, Variable};
+use elpis_monitor::alert::name_list::pattern_for;
 use elpis_monitor::setting::compat::released_key;
 use elpis_yaml::{Limits, Yaml};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
@@ -38,6 +39,7 @@ struct TableEntry {
     #[serde(rename = "where")]
     filter: Option<Values>,
     add_when: Option<Values>,
+    optional: Option<bool>,
     checks: Vec<Entry>,
 }
 
@@ -137,7 +139,11 @@ fn parse_oid(input: &mut String) -> Result<(), String> {
 }
 
 impl TableEntry {
-    fn into_table(self) -> Result<Table, String> {
+    fn into_table(self, is_only_table: bool) -> Result<Table, String> {
+        let checks: Vec<CheckItem> = self.checks.into_iter().map(Entry::into_check).collect();
+        // A table without names usually serves to add checks only where a vendor's objects exist.
+        let is_essential =
+            self.name_column.is_some() || (is_only_table && checks.iter().any(CheckItem::is_named_by_row));
         let mut table = Table {
             name: self.name.trim().to_owned(),
             name_columns: self.name_column.map_or_else(Vec::new, |list| list.0),
@@ -145,7 +151,8 @@ impl TableEntry {
             columns: self.columns.unwrap_or_default(),
             filter: self.filter.unwrap_or_default(),
             add_when: self.add_when.unwrap_or_default(),
-            checks: self.checks.into_iter().map(Entry::into_check).collect(),
+            is_optional: self.optional.unwrap_or(!is_essential),
+            checks,
         };
         let parsed = table.name_columns.iter_mut().chain(table.columns.values_mut()).try_for_each(parse_oid);
         parsed.map_err(|why| format!("table {}: {why}", table.name))?;
@@ -157,8 +164,12 @@ impl TableEntry {
 fn module_patterns(template: &Template) -> Result<String, String> {
     let checks = template.checks.iter().chain(template.tables.iter().flat_map(|table| &table.checks));
     let mut patterns = Vec::new();
-    for name in checks.map(|item| &item.name).chain(template.modules.iter().map(|item| &item.name)) {
-        let pattern = replace_placeholders(name, |_, _, _| Ok("*".to_owned()))?.replace(',', "*");
+    // In the name of a check, an asterisk is an ordinary character.
+    const WILDCARD: &str = "\0";
+    let modules = template.modules.iter().map(|item| item.name.replace(['*', ','], WILDCARD));
+    for name in checks.map(|item| item.name.clone()).chain(modules) {
+        let name = replace_placeholders(&name, |_, _, _| Ok(WILDCARD.to_owned()))?;
+        let pattern = pattern_for(&Vec::from_iter(name.split(WILDCARD)));
         if !patterns.contains(&pattern) {
             patterns.push(pattern);
         }
@@ -188,7 +199,10 @@ impl Template {
                 yaml.len()
             ));
         }
-        let source = yaml.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let source = yaml.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+        if source.lines().map(str::trim).all(|line| matches!(line, "" | "---") || line.starts_with('#')) {
+            return Err("the template is empty; it needs at least a line such as `name: Web shop`".to_owned());
+        }
         let document: Document = Yaml::new(&source, LIMITS)
             .map_err(|error| error.to_string())?
             .read()
@@ -206,6 +220,7 @@ impl Template {
             name: entry.name,
             settings: entry.settings,
         };
+        let has_one_table = document.tables.as_ref().is_some_and(|tables| tables.len() == 1);
         let mut template = Template {
             name: document.name.trim().to_owned(),
             description: document.description.unwrap_or_default().trim().to_owned(),
@@ -217,7 +232,7 @@ impl Template {
                 .tables
                 .into_iter()
                 .flatten()
-                .map(TableEntry::into_table)
+                .map(|table| table.into_table(has_one_table))
                 .collect::<Result<_, _>>()?,
             rules: entries(document.rules)?.into_iter().map(to_rule).collect(),
             source,

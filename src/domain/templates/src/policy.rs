@@ -4,7 +4,7 @@ use crate::merge::with_defaults;
 use crate::{Template, Values};
 use elpis_monitor::alert::Scope;
 use elpis_monitor::self_monitoring::is_built_in;
-use elpis_monitor::{Agent, AgentId, Module, ModuleId};
+use elpis_monitor::{Agent, AgentId, AgentMode, Module, ModuleId, SERVICES_AGENT_PREFIX};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,18 +67,26 @@ pub struct Policy {
     pub removals: BTreeMap<String, Removal>,
 }
 
+/// Returns whether an agent is neither the cluster's own, nor one that was created to hold a group's services.
+fn is_host(agent: &Agent) -> bool {
+    let holds_services = agent.name.starts_with(SERVICES_AGENT_PREFIX)
+        && agent.address.is_empty()
+        && agent.mode == AgentMode::Normal;
+    !holds_services && !is_built_in(&agent.name)
+}
+
 impl Policy {
     /// Returns whether the policy may change an agent.
     pub fn reaches(&self, agent: &Agent) -> bool {
         self.reach.as_ref().is_none_or(|groups| groups.contains(&agent.group.0))
     }
 
-    /// Returns whether the policy applies to an agent. The cluster's own agents must be listed explicitly.
+    /// Returns whether the policy applies to an agent. An agent that is not a host must be listed explicitly.
     pub fn selects(&self, agent: &Agent) -> bool {
         let is_matched = || {
             (self.groups.is_some() || !self.agent_patterns.is_empty())
                 && self.groups.as_ref().is_none_or(|groups| groups.contains(&agent.group.0))
-                && !is_built_in(&agent.name)
+                && is_host(agent)
                 && Scope { agents: self.agent_patterns.clone(), ..Scope::default() }.covers(agent, "")
         };
         self.reaches(agent) && (self.members.contains_key(&agent.id) || is_matched())

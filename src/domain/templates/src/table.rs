@@ -29,6 +29,8 @@ pub struct Table {
     pub filter: Values,
     /// The conditions that a row must meet when it is added.
     pub add_when: Values,
+    /// Whether a device may have no rows. Otherwise an empty table is reported.
+    pub is_optional: bool,
     /// The checks of each row.
     pub checks: Vec<CheckItem>,
 }
@@ -59,6 +61,15 @@ impl Table {
             .filter(|oid| seen.insert(*oid))
             .cloned()
             .collect()
+    }
+
+    /// Explains why a device that responds has no rows, and what to do.
+    pub(crate) fn describe_emptiness(&self) -> String {
+        format!(
+            "the table is empty, so its checks are missing; the device's SNMP view probably hides {} (in Net-SNMP's \
+             snmpd.conf, remove `-V systemonly`). If the device has no such table, exclude it for this agent",
+            self.oids().first().map_or("it", String::as_str)
+        )
     }
 
     /// If a column is only tested for presence or with `above`, returns a number from which on all values are equivalent.

@@ -46,7 +46,7 @@ pub(crate) const SNMP_VARIABLES: [(&str, VariableKind, &str, &str, &str); 9] = {
 
 /// The type of a variable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(try_from = "String")]
 pub enum VariableKind {
     /// One line of text.
     #[default]
@@ -55,6 +55,17 @@ pub enum VariableKind {
     Number,
     /// The name of a credential.
     Credential,
+}
+
+impl TryFrom<String> for VariableKind {
+    type Error = String;
+
+    fn try_from(input: String) -> Result<VariableKind, String> {
+        [VariableKind::Text, VariableKind::Number, VariableKind::Credential]
+            .into_iter()
+            .find(|kind| kind.name().eq_ignore_ascii_case(input.trim()))
+            .ok_or_else(|| format!("{input:?} is not a type of variable; write text, number or credential"))
+    }
 }
 
 impl VariableKind {

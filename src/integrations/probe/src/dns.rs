@@ -61,6 +61,10 @@ async fn look_up(
     let port = if job.check.port == 0 { DEFAULT_PORT } else { job.check.port };
     let timeout = job.timeout(DEFAULT_TIMEOUT) / u32::try_from(addresses.len()).unwrap_or(1).max(1);
     let use_tcp = job.check.parameter("transport") == "tcp";
+    // Name servers need not know `localhost` (RFC 6761), and healthy ones respond with NXDOMAIN, REFUSED or SERVFAIL.
+    let accepts_any_response = job.check.parameter("query") == "localhost"
+        && job.check.expect.is_empty()
+        && job.kind.kind() != ValueKind::Text;
     // Only a query that actually left this node says anything about the server.
     let (mut reasons, mut left_node) = (Vec::new(), false);
     for address in (0..job.attempts(DEFAULT_ATTEMPTS)).flat_map(|_| addresses) {
@@ -70,6 +74,9 @@ async fn look_up(
         left_node |= !matches!(result, Err(Error::Local(_)));
         let reason = match result {
             Ok(Answer::Records(records)) => return Ok(Ok((records, start.elapsed()))),
+            Ok(Answer::Negative(_) | Answer::Failed(_)) if accepts_any_response => {
+                return Ok(Ok((Vec::new(), start.elapsed())));
+            }
             Ok(Answer::Negative(reason)) => return Ok(Err(format!("{server} {reason}"))),
             Ok(Answer::Failed(reason)) => format!("{server} {reason}"),
             Ok(Answer::FormatError) => format!("{server} does not understand the query (FORMERR)"),

@@ -71,9 +71,27 @@ impl<'a> Yaml<'a> {
             seed.deserialize(parser)
         })
         .map_err(|error| Error {
-            message: error.without_snippet().to_string(),
+            message: error.without_snippet().to_string() + &self.advice(),
             line: error.location().and_then(|at| usize::try_from(at.line()).ok()),
         })
+    }
+
+    /// Returns a text to append to an error if the document has an invisible likely cause: a no-break space or a similar
+    /// character where YAML needs a space, as text from a web page often does.
+    pub fn advice(&self) -> String {
+        let is_false_space = |c: char| (c.is_whitespace() && !c.is_ascii()) || c == '\u{200b}';
+        let find = |(index, line): (usize, &str)| {
+            let rest = line.trim_start_matches([' ', '-']);
+            let (key, value) = rest.split_once(':').unwrap_or((rest, ""));
+            let edges = [key.chars().next(), key.chars().next_back(), value.chars().next()];
+            let found = edges.into_iter().flatten().find(|c| is_false_space(*c) && !rest.starts_with('#'))?;
+            Some(format!(
+                "; line {} has a no-break or other special space (U+{:04X}); replace it with an ordinary space",
+                index + 1,
+                u32::from(found)
+            ))
+        };
+        self.text.lines().enumerate().find_map(find).unwrap_or_default()
     }
 }
 

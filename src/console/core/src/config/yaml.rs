@@ -135,7 +135,9 @@ pub fn read(text: &str) -> Result<Value, String> {
     }
     let shape: Shape = yaml.read().map_err(invalid)?;
     let mut document = yaml.read_with(&shape).map_err(invalid)?;
-    let version = document["version"].as_str().ok_or("the file must contain `version: 1`")?;
+    let version = document["version"]
+        .as_str()
+        .ok_or_else(|| format!("the file must contain `version: 1`{}", yaml.advice()))?;
     if let Ok(number) = version.parse::<u64>() {
         document["version"] = number.into();
     }

@@ -222,3 +222,27 @@ async fn the_examples_in_the_manual_can_be_applied() {
     let member = json!({ "name": "legacy-1", "variables": { "port": "8443" }, "excluded": ["Latency"] });
     assert_eq!(ok(&world, "GET", "policies/Web%20servers", Value::Null).await["agents"], json!([member]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_policy_skips_the_agents_of_services_and_reports_an_empty_table() {
+    let world = World::start().await;
+    ok(&world, "POST", "checks", json!({ "check": "ping services-1" })).await;
+    let service = json!({ "name": "Shop", "members": ["services-1"], "group": "Servers" });
+    ok(&world, "POST", "services", service).await;
+    let policy = json!({ "name": "Web", "templates": [{ "name": "Switch or router" }], "agent_patterns": "services-*" });
+    ok(&world, "POST", "policies", policy).await;
+    let (store, writer) = (world.db.store().await.unwrap(), Writer::for_job(POLICIES_JOB, 1));
+    store.register(&writer).await.unwrap();
+    let mut reconciler = Reconciler::new(store, writer);
+    while reconciler.step(world.now()).await.unwrap() {}
+    let walks = reconciler.start_walks(10, world.now()).await.unwrap();
+    assert_eq!(Vec::from_iter(walks.iter().map(|walk| walk.check.target.as_str())), ["services-1"; 3]);
+    let results = walks.iter().map(|walk| (walk.id, Ok(Vec::new()))).collect();
+    reconciler.finish_walks(results, world.now()).await.unwrap();
+    while reconciler.step(world.now()).await.unwrap() {}
+    let policy = ok(&world, "GET", "policies/Web", Value::Null).await.to_string();
+    for text in [policy, WebClient::signed_in(&world).await.get("/policies/Web").await.text] {
+        assert!(text.contains("incomplete") && text.contains("SNMP view probably hides"), "{text}");
+        assert!(!text.contains("Cisco processors"), "{text}");
+    }
+}

@@ -318,3 +318,29 @@ async fn a_failing_url_is_one_problem() {
     assert!(problems_with([0, 3, 3], 0).await.is_empty(), "the companions have not run again yet");
     assert_eq!(problems_with([0, 3, 3], 3600).await.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreachable_device_is_one_problem() {
+    let world = World::start().await;
+    let checks = ["ping sw", "snmp-bool sw 1.3.9.1", "snmp-bool sw 1.3.9.2", "snmp-rate sw 1.3.9.3"];
+    for check in checks {
+        crate::downtimes::ok(&world, "POST", "checks", json!({ "check": check })).await;
+    }
+    let now = world.now();
+    // Sets the status of the ping and the error of the failing SNMP checks, and returns the modules that are problems.
+    let problems_with = async |ping: u8, error: &str, age_s: i64| {
+        let update = format!(
+            "UPDATE tmodule_state s JOIN tagent_module m USING (id_agent_module) SET s.last_status_change={now}-{age_s}, \
+             s.status=CASE m.id_type_module WHEN 6 THEN {ping} WHEN 18 THEN 1 ELSE 3 END, s.last_error='{error}'"
+        );
+        world.db.execute(&update).await.unwrap();
+        let problems = crate::downtimes::ok(&world, "GET", "problems", Value::Null).await;
+        let names = problems.as_array().unwrap().iter().map(|one| one["module"].as_str().unwrap().to_owned());
+        names.collect::<Vec<_>>()
+    };
+    let silence = "no value for 1.3.9.1 from 192.0.2.1:161: no response within 8 s";
+    assert_eq!(problems_with(1, silence, 0).await, [checks[0]]);
+    assert!(problems_with(0, silence, 0).await.is_empty(), "the SNMP checks have not run again yet");
+    assert_eq!(problems_with(0, silence, 3600).await, [checks[1]]);
+    assert_eq!(problems_with(0, "no such object", 0).await.len(), 3);
+}

@@ -217,8 +217,14 @@ mod tests {
         let agent = Agent { alias: "db-2".into(), address: "10.0.0.2".into(), ..Agent::default() };
         let module = Module::with_defaults(AgentId(1), "disk /", ModuleType::GENERIC_DATA);
         let state = ModuleState { data: "95.50000".into(), ..ModuleState::default() };
-        let subject =
-            Subject { agent: &agent, id: ModuleId(7), module: &module, state: &state, outage: None };
+        let subject = Subject {
+            agent: &agent,
+            id: ModuleId(7),
+            module: &module,
+            state: &state,
+            outage: None,
+            siblings: None,
+        };
         let mut rule =
             Rule { description: "Free some space".into(), text: "_field2_!".into(), ..Rule::default() };
         rule.template.fields.fired = vec!["storage".into(), "_module_ is at _data_".into()];

@@ -71,7 +71,7 @@ impl Inventory {
     pub(super) fn subject(&self, index: usize) -> Subject<'_> {
         let (module, state) = &self.modules[index];
         let agent = self.agents.iter().find(|agent| agent.id == module.agent).unwrap();
-        Subject { agent, id: module.id, module, state, outage: None }
+        Subject { agent, id: module.id, module, state, outage: None, siblings: None }
     }
 
     fn modules_of(&self, agent: AgentId) -> impl Iterator<Item = &(Module, ModuleState)> {

@@ -25,8 +25,8 @@
         where: {row: "not matches {{ignore_status}}"}
         description: "{{alias}}"
         interval: 1m
-      # The 64-bit counter is used unless it is missing, or stays at 0 while the 32-bit one counts. The 32-bit counter wraps
-      # sooner, so it is read more often.
+      # The 64-bit counter is used unless it is missing, or stays at 0 while the 32-bit one counts. The 32-bit counter is read
+      # more often, because it must not count more than 2^32 between two readings.
       - name: "{{row}} traffic in"
         check: snmp-rate {{address}} 1.3.6.1.2.1.31.1.1.1.6
         where: {hc_in: above 0}

@@ -30,6 +30,11 @@ fn invalid_documents_are_refused_with_the_reason() {
         ("modules: [{name: a, port: 1}]", "does not apply"),
         ("variables: [{name: address}]", "built-in placeholder"),
         ("variables: [{name: n, type: number, default: many}]", "enter a number"),
+        ("variables: [{name: n, type: NUMBER, default: many}]", "enter a number"),
+        ("variables: [{name: n, type: integer}]", "write text, number or credential"),
+        ("description:\u{a0}hush", "line 2 has a no-break"),
+        ("description\u{202f}: a", "(U+202F)"),
+        ("checks:\n\u{a0} - {name: a, check: ping a}", "line 3 has a no-break"),
         ("variables: [{name: snmp_community}]", "must be credential"),
         ("match: {sys_descr: '('}", "match: sys_descr"),
         ("match: [{oids: [ifName]}]", "not a numeric OID"),
@@ -43,6 +48,9 @@ fn invalid_documents_are_refused_with_the_reason() {
     ] {
         let error = parse(body).unwrap_err();
         assert!(error.contains(part) && !error.contains("hush"), "{part}: {error}");
+    }
+    for text in ["", " \n", "---\n# To do\n"] {
+        assert!(Template::parse(text).unwrap_err().starts_with("the template is empty"));
     }
 }
 

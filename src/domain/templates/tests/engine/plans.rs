@@ -152,6 +152,19 @@ fn rows_are_added_retired_and_revived_without_losing_their_modules() {
 }
 
 #[test]
+fn an_empty_table_is_reported_unless_it_is_optional_or_excluded() {
+    let mut world = World::new(vec![policy(1, SWITCH)]);
+    assert_eq!(world.walk(Ok(&[])), ["P1 Ports failed"]);
+    assert!(world.state.items.iter().any(|item| item.detail.contains("SNMP view probably hides 1.3.9.1")));
+    world.policies[0].members.entry(AgentId(1)).or_default().excluded.push("Ports".into());
+    assert_eq!(world.apply(), ["P1 Latency active"]);
+    world.policies[0] = policy(1, &format!("{SWITCH}    optional: true\n"));
+    assert_eq!(world.apply(), ["P1 Latency active"]);
+    world.policies[0] = policy(1, SWITCH);
+    assert_eq!(world.walk(Ok(&[(1, "lo", 1, 5)])), [""; 0], "a table with only filtered rows is not empty");
+}
+
+#[test]
 fn imported_overrides_wait_for_their_checks() {
     let mut world = World::new(vec![policy(1, SWITCH)]);
     world.state.items = vec![

@@ -10,13 +10,14 @@ mod tests;
 
 pub(crate) use aggregates::{AggregateRequests, AggregateResult};
 
-use crate::agent_cache::{AgentCache, ApplicableRules, CachedAgent};
+use crate::agent_cache::{AgentCache, ApplicableRules, CachedAgent, CachedModule};
 use crate::batch::BatchBuilder;
 use crate::context::InitialAlerting;
 use crate::unknown_detection::UnknownFindings;
 use aggregates::AggregateQueue;
 use elpis_availability::recording::changes_for_sample;
 use elpis_monitor::alert::{AlertingConfig, CascadeNode, Cause, Evaluator, Output, Subject};
+use elpis_monitor::check::device_outage::{Sibling, Siblings};
 use elpis_monitor::check::http::outage::{find_outage, is_availability};
 use elpis_monitor::{AgentId, Context, Module, ModuleId, Outcome, reevaluate_thresholds};
 use elpis_store::{AgentUpdate, LoadedAgent, NewNotification, zone};
@@ -25,6 +26,15 @@ use std::num::NonZeroU64;
 
 /// The context of an evaluation, and the cluster time in Unix milliseconds.
 pub(super) type EvalContext<'a> = (&'a Context<'a>, i64);
+
+#[derive(Debug)]
+struct CachedSiblings<'a>(&'a [CachedModule]);
+
+impl Siblings for CachedSiblings<'_> {
+    fn all(&self) -> Box<dyn Iterator<Item = Sibling<'_>> + '_> {
+        Box::new(self.0.iter().map(|one| Sibling { id: one.id, module: &one.settings, state: &one.state }))
+    }
+}
 
 /// The alerting state of one lane.
 #[derive(Debug)]
@@ -248,8 +258,15 @@ impl Alerts {
         let Some(cached) = modules.get(index) else { return };
         let siblings = modules.iter().map(|sibling| (&*sibling.settings, &sibling.state));
         let outage = find_outage(agent, (&*cached.settings, &cached.state), siblings, ctx.now);
-        let subject =
-            Subject { agent, id: cached.id, module: &cached.settings, state: &cached.state, outage };
+        let siblings = CachedSiblings(modules);
+        let subject = Subject {
+            agent,
+            id: cached.id,
+            module: &cached.settings,
+            state: &cached.state,
+            outage,
+            siblings: Some(&siblings),
+        };
         self.evaluator.evaluate(
             alerts,
             (&subject, &cached.applicable_rules.rules),

@@ -2,7 +2,7 @@
 
 use super::catalog::from_json;
 use crate::admin::credentials::{self, CredentialSet};
-use crate::admin::plugins::{self, Plugin};
+use crate::admin::plugins::{self, ProgramInfo};
 use crate::db::agent_overrides;
 use crate::db::columns::{self, Reader, module_columns};
 use crate::db::command::json_ids;
@@ -29,8 +29,8 @@ macro_rules! ids {
 pub(super) use ids;
 
 statements! {
-    ALL_AGENTS = "SELECT id_agent, name, alias, address, id_group, disabled FROM tagent";
-    AGENTS = concat!("SELECT a.id_agent, a.name, a.alias, a.address, a.id_group, a.disabled FROM ", ids!(),
+    ALL_AGENTS = "SELECT id_agent, name, alias, address, id_group, disabled, mode FROM tagent";
+    AGENTS = concat!("SELECT a.id_agent, a.name, a.alias, a.address, a.id_group, a.disabled, a.mode FROM ", ids!(),
         "tagent a ON a.id_agent=v.id");
     MODULES = concat!("SELECT ", module_columns!(), " FROM ", ids!(), "tagent_module m ON m.id_agent=v.id WHERE m.delete_pending=0");
     ITEMS = concat!("SELECT i.id_agent, i.position, i.item FROM ", ids!(), "tpolicy_item i ON i.id_agent=v.id");
@@ -43,14 +43,27 @@ statements! {
         WHERE m.id_agent_module=? AND m.delete_pending=0 AND ", in_scope!("a.id_group"));
 }
 
-/// Agents with only their names, address, group and `disabled`.
+/// Agents with only their names, address, group, mode and `disabled`.
 pub(super) type AgentDirectory = BTreeMap<AgentId, Agent>;
 
-fn to_directory(rows: Vec<(u32, String, String, String, u32, u8)>) -> AgentDirectory {
-    let entry = |(id, name, alias, address, group, disabled): (u32, String, String, String, u32, u8)| {
-        let (id, group, disabled) = (AgentId(id), GroupId(group), disabled != 0);
-        (id, Agent { id, name, alias, address, group, disabled, ..Agent::default() })
-    };
+fn to_directory(rows: Vec<(u32, String, String, String, u32, u8, u8)>) -> AgentDirectory {
+    let entry =
+        |(id, name, alias, address, group, disabled, mode): (u32, String, String, String, u32, u8, u8)| {
+            let (id, group, disabled) = (AgentId(id), GroupId(group), disabled != 0);
+            (
+                id,
+                Agent {
+                    id,
+                    name,
+                    alias,
+                    address,
+                    group,
+                    disabled,
+                    mode: columns::agent_mode(mode),
+                    ..Agent::default()
+                },
+            )
+        };
     rows.into_iter().map(entry).collect()
 }
 
@@ -121,7 +134,7 @@ impl PlannedAgent {
 struct Batch {
     agents: BTreeMap<AgentId, PlannedAgent>,
     credentials: CredentialSet,
-    plugins: Vec<Plugin>,
+    plugins: Vec<ProgramInfo>,
 }
 
 async fn read_batch(

@@ -16,7 +16,9 @@ use async_trait::async_trait;
 use elpis_derived::{Definition, Definitions, Formula, Input, InputName, Kind, MAX_DEPTH, Snapshot};
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{apply_changes, module_settings};
-use elpis_monitor::{Agent, AgentId, Module, ModuleId, ModuleType, SettingValues, Status};
+use elpis_monitor::{
+    Agent, AgentId, Module, ModuleId, ModuleType, SERVICES_AGENT_PREFIX, SettingValues, Status,
+};
 use sqlx::mysql::MySqlConnection;
 
 /// The settings of the module itself that can be given together with a definition.
@@ -41,7 +43,7 @@ statements! {
 }
 
 /// Locks and returns all definitions.
-async fn lock(c: &mut MySqlConnection) -> Result<Definitions, TxAbort> {
+pub(super) async fn lock(c: &mut MySqlConnection) -> Result<Definitions, TxAbort> {
     require_table(sqlx::query(LOCK).execute(&mut *c).await)?;
     Ok(inputs::definitions(c).await?)
 }
@@ -212,7 +214,8 @@ impl SaveDerived {
             (name, _) => writable_group(c, name).await?.0,
         };
         let group_name = snapshot.groups.name(group).unwrap_or_default();
-        let name = format!("services-{}", group_name.trim().to_lowercase().replace([' ', '/'], "-"));
+        let name =
+            format!("{SERVICES_AGENT_PREFIX}{}", group_name.trim().to_lowercase().replace([' ', '/'], "-"));
         let alias = format!("Services ({group_name})");
         let values = [("group", group_name), ("alias", &alias), ("mode", "fixed")];
         let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).into();

@@ -175,8 +175,14 @@ impl Command for ForceAlert {
         let Target { rule, agent, row, mode, times_fired } = &target;
         // A rule for more groups than the caller's may notify the channels of others.
         CommandScope::current().require_write(limiting_group(&rule.scope))?;
-        let subject =
-            Subject { agent, id: self.module, module: &row.module, state: &row.state, outage: None };
+        let subject = Subject {
+            agent,
+            id: self.module,
+            module: &row.module,
+            state: &row.state,
+            outage: None,
+            siblings: None,
+        };
         let (notifications, event) =
             force(rule, &subject, (*mode == AlertMode::Standby, *times_fired), self.now_ms);
         if notifications.is_empty() {

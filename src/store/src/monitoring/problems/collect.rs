@@ -3,6 +3,7 @@
 use super::*;
 use crate::db::schema_state::or_default_before_migration;
 use elpis_monitor::alert::PRIORITIES;
+use elpis_monitor::check::device_outage::{MAX_RECOVERY_S, Relation, Sibling, is_effect};
 use elpis_monitor::check::http::outage::{find_outage, is_availability, is_dependent};
 use elpis_monitor::{ModuleType, safe_mode};
 use sqlx::mysql::MySqlRow;
@@ -10,7 +11,7 @@ use sqlx::mysql::MySqlRow;
 macro_rules! problem_columns {
     () => {
         "m.id_agent_module, m.name, m.quiet, CAST(COALESCE(s.status, 4) AS SIGNED), COALESCE(s.last_status_change, 0), \
-         LEFT(COALESCE(s.last_error, ''), 30), a.id_agent, a.name, a.alias, a.id_group, a.`interval`, a.last_contact, a.quiet, \
+         COALESCE(s.last_error, ''), a.id_agent, a.name, a.alias, a.id_group, a.`interval`, a.last_contact, a.quiet, \
          CAST(m.id_type_module AS SIGNED)"
     };
 }
@@ -20,7 +21,7 @@ statements! {
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=s.id_agent_module AND m.disabled=0 AND m.delete_pending=0 WHERE s.status IN (1, 2, 3) \
         AND ", in_scope!("a.id_group"));
     /// Alerts that have fired, or that will fire when their downtime ends.
-    FIRED_ALERTS = concat!("SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, w.standby \
+    FIRED_ALERTS = concat!("SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, w.standby, w.firings>0 \
         FROM talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
         WHERE w.internal_counter>0 AND (w.firings>0 OR w.internal_counter>t.min_alerts) AND w.disabled=0 AND ",
         agent_in_scope!("w.id_agent"));
@@ -32,11 +33,14 @@ statements! {
     /// The availability checks of agents, and their response-time and certificate checks that are critical or unknown.
     URL_CHECKS = concat!(module_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=m.id_agent \
         WHERE m.delete_pending=0 AND (m.id_type_module=31 OR (m.id_type_module IN (30, 60) AND s.status IN (1, 3)))");
+    /// The ICMP and SNMP checks of agents that are critical or unknown, or whose status has changed after a time.
+    DEVICE_CHECKS = concat!(module_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=m.id_agent \
+        WHERE m.delete_pending=0 AND m.id_type_module IN (6, 7, 15, 16, 17, 18) AND (s.status IN (1, 3) OR s.last_status_change>?)");
     ACKNOWLEDGEMENTS = "SELECT id_agent_module, id_user, note, utimestamp, until FROM tproblem WHERE until=0 OR until>?";
 }
 
 /// The columns of `FIRED_ALERTS`.
-type AlertRow = (u32, String, u8, String, i64, u8);
+type AlertRow = (u32, String, u8, String, i64, u8, bool);
 
 /// Collects modules into problems.
 #[derive(Default)]
@@ -50,6 +54,10 @@ pub(super) struct Collector {
     by_agent: HashMap<AgentId, usize>,
     /// The agents with a problem that may be caused by the outage of a URL.
     with_url_problems: BTreeSet<u32>,
+    /// The agents with a problem that may be caused by the outage of a device.
+    with_device_problems: BTreeSet<u32>,
+    /// The modules with an alert that has fired, and is not merely due.
+    fired: HashSet<ModuleId>,
 }
 
 impl Collector {
@@ -69,7 +77,11 @@ impl Collector {
             quiet: r.flag()?,
             ..Agent::default()
         };
-        if u16::try_from(r.take::<i64>()?).ok().and_then(ModuleType::from_id).is_some_and(is_dependent) {
+        let module_type = u16::try_from(r.take::<i64>()?).ok().and_then(ModuleType::from_id);
+        if module_type.is_some_and(|module_type| is_effect(module_type, status, &remark)) {
+            self.with_device_problems.insert(agent.id.0);
+        }
+        if module_type.is_some_and(is_dependent) {
             self.with_url_problems.insert(agent.id.0);
         }
         let agent = self.agents.entry(agent.id).or_insert(agent);
@@ -100,7 +112,15 @@ impl Collector {
         Ok(())
     }
 
-    fn add_alert(&mut self, (module, rule, priority, condition, since, standby): AlertRow) {
+    /// Removes the problems of single modules that another problem explains.
+    fn remove(&mut self, is_explained: impl Fn(&Problem) -> bool) {
+        self.problems.retain(|one| one.module.is_empty() || !is_explained(one));
+        let remaining: HashSet<AgentId> = self.problems.iter().map(|one| one.agent).collect();
+        self.agents.retain(|id, _| remaining.contains(id));
+    }
+
+    fn add_alert(&mut self, (module, rule, priority, condition, since, standby, has_fired): AlertRow) {
+        self.fired.extend(has_fired.then_some(ModuleId(module)));
         let index = self.by_module.get(&ModuleId(module)).copied().flatten();
         let Some(problem) = index.and_then(|index| self.problems.get_mut(index)) else { return };
         let priority =
@@ -135,11 +155,35 @@ async fn remove_url_dependents(c: &mut MySqlConnection, collector: &mut Collecto
             explained.insert(row.module.id);
         }
     }
-    collector
-        .problems
-        .retain(|one| one.module.is_empty() || !one.alerts.is_empty() || !explained.contains(&one.id()));
-    let remaining: HashSet<AgentId> = collector.problems.iter().map(|one| one.agent).collect();
-    collector.agents.retain(|id, _| remaining.contains(id));
+    collector.remove(|one| one.alerts.is_empty() && explained.contains(&one.id()));
+    Ok(())
+}
+
+/// Removes the problems that the outage of a device explains, except those whose alert has fired.
+async fn remove_device_dependents(
+    c: &mut MySqlConnection,
+    collector: &mut Collector,
+) -> Result<(), StoreError> {
+    let (ids, now) = (serde_json::json!(collector.with_device_problems).to_string(), collector.now);
+    let found = sqlx::query(DEVICE_CHECKS).bind(ids).bind(now - MAX_RECOVERY_S).fetch_all(c).await?;
+    let checks: Vec<ModuleRow> = found.iter().map(rows::module).collect::<Result<_, _>>()?;
+    let mut by_agent: HashMap<AgentId, Vec<Sibling<'_>>> = HashMap::new();
+    for ModuleRow { module, state, .. } in &checks {
+        by_agent.entry(module.agent).or_default().push(Sibling { id: module.id, module, state });
+    }
+    let has_fired = |id: ModuleId| collector.fired.contains(&id);
+    let mut explained = HashSet::new();
+    for (agent, siblings) in &by_agent {
+        let Some(agent) = collector.agents.get(agent) else { continue };
+        for own in siblings.iter().filter(|one| one.is_affected() && !has_fired(one.id)) {
+            let mut relations =
+                siblings.iter().filter_map(|other| own.relation(agent, other, has_fired, now));
+            if relations.any(|relation| !matches!(relation, Relation::Awaited(_))) {
+                explained.insert(own.id);
+            }
+        }
+    }
+    collector.remove(|one| explained.contains(&one.id()));
     Ok(())
 }
 
@@ -168,6 +212,9 @@ pub(super) async fn collect(
     }
     if !collector.with_url_problems.is_empty() {
         Box::pin(remove_url_dependents(c, &mut collector)).await?;
+    }
+    if !collector.with_device_problems.is_empty() {
+        Box::pin(remove_device_dependents(c, &mut collector)).await?;
     }
     let acks: Vec<(u32, String, String, i64, i64)> =
         or_default_before_migration(sqlx::query_as(ACKNOWLEDGEMENTS).bind(now).fetch_all(&mut *c).await)?;

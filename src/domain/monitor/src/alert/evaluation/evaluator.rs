@@ -233,7 +233,15 @@ impl Evaluator {
 
         let before = before.cloned().unwrap_or_default();
         let begins_no_data = !was_met && verdict == Verdict::Met && subject.is_agent_not_reporting(ctx.now);
-        let suppression = self.suppressions.find(&self.alerting, index, subject, ctx.now);
+        let suppression = self.suppressions.find(&self.alerting, index, subject, ctx.now).or_else(|| {
+            self.suppressions.find_device_outage(
+                (&self.alerting, &self.indexes),
+                rule,
+                subject,
+                alerts,
+                ctx.now,
+            )
+        });
         let inputs = Inputs {
             rule,
             subject,

@@ -1,6 +1,7 @@
 //! Evaluates a rule's condition for a module, and estimates how many consecutive samples have met it.
 
 use crate::alert::{Condition, Sample};
+use crate::check::device_outage::Siblings;
 use crate::check::http::outage::UrlOutage;
 use crate::safe_mode::is_paused;
 use crate::{Agent, Context, Module, ModuleId, ModuleState, ModuleType, Outcome, Status, effective_interval};
@@ -19,6 +20,8 @@ pub struct Subject<'a> {
     pub state: &'a ModuleState,
     /// The failure of a URL that explains the module's status.
     pub outage: Option<UrlOutage<'a>>,
+    /// The agent's modules, of which one may report the same outage of a device.
+    pub siblings: Option<&'a (dyn Siblings + Sync)>,
 }
 
 /// The reason for an evaluation.

@@ -1,7 +1,8 @@
-//! Reasons for suppressing a notification: a rule's active hours, downtimes, cascade protection and URL outages.
+//! Reasons for suppressing a notification: a rule's active hours, downtimes, cascade protection and outages.
 
-use super::{AlertingConfig, Subject};
-use crate::alert::{CascadeNode, find_suppressing_ancestor};
+use super::{AgentAlerts, AlertingConfig, Subject};
+use crate::alert::{CascadeNode, Rule, find_suppressing_ancestor};
+use crate::check::device_outage::{Relation, Sibling};
 use crate::{AgentId, Context, ModuleType, Status};
 use jiff::tz::TimeZone;
 use std::collections::HashMap;
@@ -10,6 +11,8 @@ use std::collections::HashMap;
 const HISTORY_S: i64 = 3_600;
 /// Maximum number of earlier cascade states.
 const MAX_HISTORY: usize = 4;
+/// Maximum seconds between two evaluations of an alert that another check of its device suppresses.
+const DEVICE_RECHECK_S: i64 = 60;
 
 /// The reason why a trigger is suppressed. It is sent when the suppression ends, if the condition is still
 /// met.
@@ -40,6 +43,13 @@ pub enum Suppression {
         /// If the URL has recovered: when the suppression ends, in Unix seconds.
         until: Option<i64>,
     },
+    /// The module's device does not respond, which another of its checks reports.
+    DeviceOutage {
+        /// The name of that check.
+        name: String,
+        /// When to evaluate the module again, in Unix seconds.
+        until: i64,
+    },
 }
 
 impl std::fmt::Display for Suppression {
@@ -51,6 +61,9 @@ impl std::fmt::Display for Suppression {
             Suppression::Parent { name, .. } => write!(f, "the parent agent '{name}' is down"),
             Suppression::SyncRemote { name, .. } => write!(f, "the sync remote '{name}' is failing"),
             Suppression::UrlOutage { name, .. } => write!(f, "the web check '{name}' reports this failure"),
+            Suppression::DeviceOutage { name, .. } => {
+                write!(f, "it depends on the check '{name}' of the same device")
+            }
         }
     }
 }
@@ -100,6 +113,39 @@ impl Suppressions {
             self.history.insert(0, (now, before));
         }
         true
+    }
+
+    /// Returns the suppression by another check of an unresponsive device. That check must have an alert for the same
+    /// channels, so that nobody misses the outage. `indexes` has the index of each rule.
+    pub(super) fn find_device_outage(
+        &self,
+        (alerting, indexes): (&AlertingConfig, &HashMap<u32, usize>),
+        rule: &Rule,
+        subject: &Subject<'_>,
+        alerts: &AgentAlerts,
+        now: i64,
+    ) -> Option<Suppression> {
+        let own = Sibling { id: subject.id, module: subject.module, state: subject.state };
+        let siblings = subject.siblings.filter(|_| own.is_affected())?;
+        let has_fired = |id| alerts.states_of(id).any(|(_, state)| state.is_open());
+        let notifies = |Sibling { id, module, state }| {
+            let other = Subject { id, module, state, outage: None, ..*subject };
+            let counting =
+                alerts.states_of(id).filter(|(_, alert)| alert.counters.matches > 0 && !alert.standby);
+            counting.filter_map(|((_, rule), _)| indexes.get(rule)).any(|index| {
+                let has_channels = |its: &Rule| rule.channels.iter().all(|one| its.channels.contains(one));
+                alerting.rules.get(*index).is_some_and(has_channels)
+                    && self.find(alerting, *index, &other, now).is_none()
+            })
+        };
+        let recheck_at = now + subject.interval_s().min(DEVICE_RECHECK_S);
+        siblings.all().find_map(|other| {
+            let until = match own.relation(subject.agent, &other, has_fired, now)? {
+                Relation::Reports => notifies(other).then_some(recheck_at)?,
+                Relation::Recovered(until) | Relation::Awaited(until) => until.min(recheck_at),
+            };
+            Some(Suppression::DeviceOutage { name: other.module.name.clone(), until })
+        })
     }
 
     /// Returns the suppression, if any, that applies to a module and the rule with this index.

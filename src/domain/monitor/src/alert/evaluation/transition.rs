@@ -79,8 +79,8 @@ impl Inputs<'_> {
     }
 
     /// Returns whether the counters are frozen, which is the case outside the rule's active hours and while a
-    /// parent is down. They keep counting during a downtime, because cascade protection uses them to detect
-    /// that the agent is down.
+    /// parent is down. They keep counting during a downtime and a device's outage, because cascade protection uses
+    /// them to detect that the agent is down.
     fn freezes_counters(&self) -> bool {
         matches!(
             self.suppression,
@@ -163,7 +163,8 @@ impl Transition {
         if let Some(
             Suppression::Parent { until: Some(until), .. }
             | Suppression::SyncRemote { until: Some(until), .. }
-            | Suppression::UrlOutage { until: Some(until), .. },
+            | Suppression::UrlOutage { until: Some(until), .. }
+            | Suppression::DeviceOutage { until, .. },
         ) = inputs.suppression
         {
             self.wake(*until);

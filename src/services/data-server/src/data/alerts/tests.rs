@@ -2,6 +2,7 @@
 //! and failovers. It uses the real alerting code with a simulated database and clock. Set
 //! `ELPIS_ALERT_SEEDS=N` to run more seeds.
 
+mod device_outage;
 mod invariants;
 mod scenarios;
 mod world;

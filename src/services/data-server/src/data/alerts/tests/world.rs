@@ -184,6 +184,31 @@ impl World {
         agent.modules[position].state.last_slot = self.now;
     }
 
+    /// Records the run of a check for a slot: its value, if it has one, and its error.
+    pub(super) fn run_check(&mut self, index: usize, slot: i64, value: Option<i64>, error: &str) {
+        let (ctx, module) = (context(self.now, &self.settings), &self.db.modules[index].0);
+        let agent = self.cache.get_mut(module.agent).unwrap();
+        let position = agent.module_index(module.id).unwrap();
+        let state = &agent.modules[position].state;
+        let mut outcome = match value {
+            Some(value) => {
+                let reading = Reading { time: slot, raw: value.to_string(), given_status: None };
+                process(&agent.agent, module, state, &reading, &ctx)
+            }
+            None => process_error(&agent.agent, module, state, slot, error, &ctx),
+        };
+        if !error.is_empty() {
+            outcome.state.last_error = error.to_owned();
+        }
+        self.alerts.apply_outcome(
+            agent,
+            (position, module),
+            outcome,
+            (&ctx, self.now * 1000),
+            &mut self.builder,
+        );
+    }
+
     /// Runs the work that a lane does every second, apart from processing samples.
     pub(super) fn run_second(&mut self, reads_changes: bool) {
         let World { db, cache, alerts, builder, .. } = self;
