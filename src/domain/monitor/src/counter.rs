@@ -20,6 +20,8 @@ const JUMP_FACTOR: f64 = 10.0;
 const SIMILAR_FACTOR: f64 = 1.5;
 /// The share of the peak that remains after each reading.
 const PEAK_DECAY: f64 = 0.9;
+/// The same for the long-term peak, which halves in about 700 readings.
+const LONG_PEAK_DECAY: f64 = 0.999;
 /// The bytes per second of a 1.6 Tbit/s port. A single interval with a higher rate is a change of counter, not a burst.
 const MAX_BURST_RATE: f64 = 2e11;
 
@@ -86,10 +88,14 @@ impl Step {
         self.increase <= SMALL_INCREASE || self.rate() <= factor * peak
     }
 
+    fn is_small_decrease(self) -> bool {
+        self.is_wrap && self.increase > RANGE_32 - MARGIN_32
+    }
+
     /// Returns whether both steps show the same rate. Two small decreases look like wraps, but do not count.
     fn agrees_with(self, other: Step) -> bool {
-        let is_small_decrease = self.is_wrap && self.increase > RANGE_32 - MARGIN_32;
-        !is_small_decrease && self.rate().max(other.rate()) <= SIMILAR_FACTOR * self.rate().min(other.rate())
+        !self.is_small_decrease()
+            && self.rate().max(other.rate()) <= SIMILAR_FACTOR * self.rate().min(other.rate())
     }
 }
 
@@ -112,6 +118,7 @@ pub struct PolledCounter {
     /// The last rate; `None` = there was none yet.
     rate: Option<f64>,
     peak: f64,
+    long_peak: f64,
     /// The held reading, and the step to it from the reading before.
     held: Option<(Point, Option<Step>)>,
     /// While the counter is 0: the value that it had before.
@@ -121,7 +128,8 @@ pub struct PolledCounter {
 impl PolledCounter {
     /// Starts from a reading, and from the rate that led to it.
     pub(crate) fn new(base: Point, rate: Option<f64>) -> PolledCounter {
-        PolledCounter { base, rate, peak: rate.unwrap_or(0.0), held: None, before_zero: None }
+        let peak = rate.unwrap_or(0.0);
+        PolledCounter { base, rate, peak, long_peak: peak, held: None, before_zero: None }
     }
 
     /// Returns the value and the time of the last accepted reading.
@@ -146,6 +154,8 @@ impl PolledCounter {
         let distance = |step: Step| (step.rate() - self.rate.unwrap_or(0.0)).abs();
         let step = if is_steady {
             arrival
+        } else if let Some(step) = self.burst_with_wrap(held, onward).filter(|_| !next.is_placeholder()) {
+            Some(step)
         } else if held.value > self.base.value && !onward.is_wrap {
             self.base.step_to(held).filter(|jump| jump.fits(onward.rate()) || self.is_burst(held, *jump))
         } else if skipping.is_some_and(|step| distance(step) <= distance(onward))
@@ -180,6 +190,15 @@ impl PolledCounter {
         verdict
     }
 
+    /// Returns the step to `held` if it or the next one wraps, and the counter has reached such rates before. Bursts across a
+    /// wrap are then far more common than restarts.
+    fn burst_with_wrap(&self, held: Point, onward: Step) -> Option<Step> {
+        let is_usual =
+            |step: Step| !step.is_small_decrease() && step.rate() <= SIMILAR_FACTOR * self.long_peak;
+        let step = self.base.step_to(held).filter(|step| step.is_wrap || onward.is_wrap)?;
+        (!held.is_placeholder() && is_usual(step) && is_usual(onward)).then_some(step)
+    }
+
     /// Returns whether a jump that lasted one interval was counted. Otherwise the base was wrong.
     fn is_burst(&self, to: Point, jump: Step) -> bool {
         let has_returned = self.before_zero.is_some_and(|before| (before..2.0 * before).contains(&to.value));
@@ -191,6 +210,7 @@ impl PolledCounter {
         (self.base, self.held) = (point, None);
         if let Some(step) = step {
             (self.rate, self.peak) = (Some(step.rate()), step.rate().max(self.peak * PEAK_DECAY));
+            self.long_peak = step.rate().max(self.long_peak * LONG_PEAK_DECAY);
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::counter::{Point, PolledCounter, Step};
 use crate::{Module, ModuleState, Reading, ValueKind};
 pub use elpis_text::number::parse as parse_number;
+use elpis_text::{number::with_unit, unit};
 
 /// A value that is ready for evaluation, or the reason why there is none.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +84,26 @@ fn quote_excerpt(raw: &str) -> String {
     format!("{excerpt:?}")
 }
 
+/// Parses a reading. That of an SNMP check may have a unit, which can change from `1.2 GB` to `600 MB`.
+pub(crate) fn read_number(module: &Module, raw: &str) -> Result<f64, String> {
+    if let Some(number) = parse_number(raw) {
+        return Ok(number);
+    }
+    let is_snmp = module.module_type.name().starts_with("remote_snmp");
+    let Some((number, from)) = with_unit(raw).filter(|_| is_snmp) else {
+        return Err(format!("{} is not a number; send a plain decimal number", quote_excerpt(raw)));
+    };
+    // With a multiplier, the module's unit is that of the product.
+    let converted = unit::convert(number, from, &module.unit).filter(|_| multiplier(module) == 1.0);
+    let is_unscaled = unit::base(from).is_some_and(|base| unit::convert(1.0, from, base) == Some(1.0));
+    converted.or(is_unscaled.then_some(number)).ok_or_else(|| {
+        format!(
+            "the unit of {} may change with the value; set the check's unit, for example to {from}, and use no multiplier",
+            quote_excerpt(raw)
+        )
+    })
+}
+
 /// Normalises one reading taken at `time`.
 pub(crate) fn normalize_reading(
     module: &Module,
@@ -98,15 +119,10 @@ pub(crate) fn normalize_reading(
             false => Normalized::Value { text: reading.raw.clone(), number: None, base: None },
         };
     }
-    let number = match (kind, parse_number(&reading.raw)) {
-        (_, Some(number)) => number,
-        (ValueKind::Log, None) => log_severity(&reading.raw),
-        (_, None) => {
-            return reject(format!(
-                "{} is not a number; send a plain decimal number",
-                quote_excerpt(&reading.raw)
-            ));
-        }
+    let number = match (kind, read_number(module, &reading.raw)) {
+        (_, Ok(number)) => number,
+        (ValueKind::Log, Err(_)) => log_severity(&reading.raw),
+        (_, Err(reason)) => return reject(reason),
     };
     let (value, base) = match kind {
         ValueKind::Rate | ValueKind::Difference => match increment(kind, state.increment, number, time) {
@@ -193,6 +209,24 @@ fn increment(kind: ValueKind, base: Option<(f64, i64)>, number: f64, time: i64) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_snmp_value_is_converted_to_the_unit_of_its_module() {
+        for (type_name, raw, unit, post_process, expected) in [
+            ("remote_snmp", "887W", "", 0.0, Some(887.0)),
+            ("remote_snmp", "887W", "kW", 0.001, Some(887.0)),
+            ("remote_snmp", "1.5 GB", "GB", 0.0, Some(1.5)),
+            ("remote_snmp", "512 MB", "GB", 0.0, Some(0.5)),
+            ("remote_snmp", "512 MB", "", 0.0, None),
+            ("remote_snmp", "512 MB", "GB", 0.001, None),
+            ("generic_data", "512 MB", "GB", 0.0, None),
+        ] {
+            let module_type = crate::ModuleType::from_name(type_name).unwrap();
+            let defaults = Module::with_defaults(crate::AgentId(1), "Free", module_type);
+            let module = Module { unit: unit.into(), post_process, ..defaults };
+            assert_eq!(read_number(&module, raw).ok(), expected, "{raw} in {unit}");
+        }
+    }
 
     #[test]
     fn fast_rounding_matches_general_rounding() {

@@ -3,8 +3,7 @@
 
 use crate::counter::{Point, PolledCounter, Verdict};
 use crate::event::status_change_event;
-use crate::normalize::{Normalized, normalize_reading, normalize_step, polled_counter};
-use crate::parse_number;
+use crate::normalize::{Normalized, normalize_reading, normalize_step, polled_counter, read_number};
 use crate::{
     Agent, Context, Event, Module, ModuleState, Reading, Status, Value, ValueKind, cron, flip_flop, threshold,
 };
@@ -146,7 +145,7 @@ pub fn process_polled(
     if let Some(outcome) = out_of_order(module, state, reading, time, ctx) {
         return (None, outcome);
     }
-    let point = || Some(Point::new(&reading.raw, parse_number(&reading.raw)?, time));
+    let point = || Some(Point::new(&reading.raw, read_number(module, &reading.raw).ok()?, time));
     let counter = polled_counter(module, state).filter(|counter| time > counter.last_time());
     let Some((mut counter, point)) = counter.and_then(|counter| Some((counter, point()?))) else {
         let mut outcome = process(agent, module, state, reading, ctx);

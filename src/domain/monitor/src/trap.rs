@@ -22,6 +22,7 @@ macro_rules! setting {
 mod alerts;
 mod condition;
 mod filter;
+mod hexadecimal;
 mod receiver;
 mod relay;
 mod rule;

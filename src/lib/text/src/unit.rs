@@ -15,17 +15,22 @@ pub fn convert(value: f64, from: &str, to: &str) -> Option<f64> {
 fn symbol(name: &str) -> &str {
     match name {
         "byte" | "bytes" | "Byte" | "Bytes" => "B",
-        "sec" | "secs" | "seconds" => "s",
+        "sec" | "secs" | "second" | "seconds" => "s",
         _ => name,
     }
+}
+
+/// Returns the unit without its prefix, such as `W` for `kW`, or `None` if it cannot be converted.
+pub fn base(unit: &str) -> Option<&str> {
+    base_and_size(unit).map(|(base, _)| base)
 }
 
 pub(crate) fn base_and_size(unit: &str) -> Option<(&str, f64)> {
     let unit = symbol(unit);
     match unit {
-        "min" => return Some(("s", 60.0)),
-        "h" => return Some(("s", 3600.0)),
-        "d" => return Some(("s", 86_400.0)),
+        "min" | "minute" | "minutes" => return Some(("s", 60.0)),
+        "h" | "hour" | "hours" => return Some(("s", 3600.0)),
+        "d" | "day" | "days" => return Some(("s", 86_400.0)),
         _ if DECIMAL_UNITS.contains(&unit) || BINARY_UNITS.contains(&unit) => return Some((unit, 1.0)),
         _ => {}
     }
@@ -74,6 +79,8 @@ mod tests {
             (600.0, "mb", "gb", 0.6),
             (512.0, "Bytes", "KByte", 0.5),
             (1.5, "sec", "msec", 1500.0),
+            (512.0, "MBytes", "GB", 0.5),
+            (2.0, "hours", "min", 120.0),
             (1.25, "kW", "W", 1250.0),
         ] {
             assert_eq!(convert(value, from, to), Some(expected), "{value} {from}");

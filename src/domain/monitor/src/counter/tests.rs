@@ -108,3 +108,15 @@ fn a_restart_or_bad_reading_causes_no_spike_even_if_the_owner_changes() {
         }
     }
 }
+
+#[test]
+fn bursts_across_wraps_are_counted() {
+    let (mut below, mut readings) = (random(3), vec![G]);
+    let steps: Vec<i128> =
+        (0..5000).map(|_| if below(10) == 0 { G + below(2 * G) } else { below(G / 100) }).collect();
+    for (at, step) in steps.iter().enumerate() {
+        readings.push((readings[at] + step) % (1 << 32));
+    }
+    let wrong = increases(&readings, 0).iter().zip(&steps).filter(|(found, real)| found != real).count();
+    assert!(wrong <= 5, "{wrong}");
+}

@@ -1,5 +1,6 @@
 //! The conditions of trap rules: patterns for the OID, the source and the variables.
 
+use super::hexadecimal::{FORMS, is_hexadecimal};
 use super::{OidNames, Trap, TrapVariable, short_name};
 use crate::Pattern;
 use crate::setting::parse_line;
@@ -234,26 +235,8 @@ impl VariableCondition {
         })
     }
 
-    /// Compares a pattern that has three hexadecimal bytes in a row with the bytes of a text. Version 0.3.0 showed padded
-    /// and Windows-1252 texts that way, and an address may look like text by chance.
     fn matches_bytes(&self, variable: &TrapVariable) -> bool {
-        let is_hex = |part: &[u8]| {
-            part.iter()
-                .enumerate()
-                .all(|(at, c)| if at % 3 == 2 { *c == b' ' } else { c.is_ascii_hexdigit() })
-        };
-        if variable.value_type != "STRING" || !self.pattern.as_str().as_bytes().windows(8).any(is_hex) {
-            return false;
-        }
-        let encode = |c: char| {
-            u8::try_from(c)
-                .ok()
-                .or_else(|| (0x80..0xa0).find(|byte| elpis_text::decode(&[*byte]).starts_with(c)))
-        };
-        let pairs: Option<Vec<String>> =
-            variable.value.chars().map(|c| Some(format!("{:02X}", encode(c)?))).collect();
-        let Some(hex) = pairs.map(|pairs| pairs.join(" ")) else { return false };
-        // The text has lost its final NUL bytes.
-        (0..=4).any(|nuls| is_found(&self.pattern, &format!("{hex}{}", " 00".repeat(nuls))))
+        let mut forms = (0..FORMS).filter_map(|form| variable.in_hexadecimal(form));
+        is_hexadecimal(&self.pattern) && forms.any(|form| is_found(&self.pattern, &form.value))
     }
 }

@@ -2,8 +2,10 @@
 
 use super::Trap;
 use super::condition::validated;
+use super::hexadecimal::{FORMS, is_hexadecimal};
 use crate::Pattern;
 use crate::setting::{FieldType, Setting, format_bool, parse_bool, parse_line};
+use std::cell::LazyCell;
 
 /// Discards the traps whose [line](Trap::line) contains a pattern.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -77,7 +79,16 @@ pub fn is_filtered(filters: &[TrapFilter], trap: &Trap) -> bool {
         return false;
     }
     let line = trap.line();
-    let matches = |filter: &TrapFilter| filter.pattern.is_match(&line) == Some(true);
+    let hexadecimal_line = |form: usize| {
+        let variables =
+            trap.variables.iter().map(|one| one.in_hexadecimal(form).unwrap_or_else(|| one.clone()));
+        Trap { variables: variables.collect(), ..trap.clone() }.line()
+    };
+    let hexadecimal_lines = LazyCell::new(|| (0..FORMS).map(hexadecimal_line).collect::<Vec<_>>());
+    let matches = |filter: &TrapFilter| {
+        let is_in = |text: &String| filter.pattern.is_match(text) == Some(true);
+        is_in(&line) || (is_hexadecimal(&filter.pattern) && hexadecimal_lines.iter().any(is_in))
+    };
     let in_set = |set: &str| -> Vec<&TrapFilter> {
         filters.iter().filter(|filter| filter.set.eq_ignore_ascii_case(set)).collect()
     };

@@ -221,6 +221,32 @@ fn a_hexadecimal_condition_matches_the_bytes_of_a_text() {
     }
 }
 
+#[test]
+fn hexadecimal_filters_and_conditions_match_decoded_values() {
+    for (value_type, value, pattern, matches) in [
+        ("STRING", "31 °C", "B0 43", true),
+        ("STRING", "Fan", "46 61 6E 00 00", true),
+        ("STRING", "31 °C", "33 31", false),
+        ("STRING", "Fan", "interface 12|46", false),
+        ("STRING", "on 10 20 30", "^(?!.*10 20 30)", false),
+        ("Opaque", "23.5", "9F 78 04 41 BC 00 00$", true),
+        ("Opaque", "-5", "9F 7A 01 FB$", true),
+        ("Opaque", "128", "9F 76 02 00 80$", true),
+        ("Opaque", "24.5", "9F 78 04 41 BC", false),
+    ] {
+        let variable =
+            TrapVariable { oid: "1.3.9".into(), value_type: value_type.into(), value: value.into() };
+        let trap = Trap::from_v1("1.3", ENTERPRISE_SPECIFIC, 1, vec![variable]);
+        let conditions = VariableCondition::parse_list(&format!("1 {pattern}")).unwrap();
+        assert_eq!(conditions[0].matches(&trap, &()), matches, "{pattern}");
+        let filter = TrapFilter {
+            pattern: crate::Pattern::case_insensitive(pattern.to_owned()),
+            ..TrapFilter::default()
+        };
+        assert_eq!(is_filtered(&[filter], &trap), matches, "{pattern}");
+    }
+}
+
 fn naming(device: &str, mut trap: Trap) -> Trap {
     let oid = "1.3.6.1.6.3.18.1.3.0".to_owned();
     trap.variables.push(TrapVariable { oid, value_type: "IpAddress".into(), value: device.into() });

@@ -88,11 +88,12 @@ fn percentage(part: &str, total: &str, is_storage: bool) -> Result<GetResult, Fa
     else {
         return none("the value or the total is not numeric");
     };
+    let converted =
+        if unit == total_unit { Some(part) } else { elpis_text::unit::convert(part, unit, total_unit) };
+    let Some(part) = converted else { return none("the value and the total have different units") };
     // Some agents let the size of a large disk overflow into a negative 32-bit number.
     let [used, size] = [part, total].map(|n| if n < 0.0 { n + 2_f64.powi(32) } else { n });
-    if unit != total_unit {
-        none("the value and the total have different units")
-    } else if UNKNOWN_AMOUNTS.contains(&part) || UNKNOWN_AMOUNTS.contains(&total) {
+    if UNKNOWN_AMOUNTS.contains(&part) || UNKNOWN_AMOUNTS.contains(&total) {
         none(&format!("the device reports {part} of {total}, which means that it does not know the amount"))
     } else if size <= 0.0 {
         none(&format!("the device reports a total of {total}"))
@@ -120,7 +121,8 @@ mod tests {
             ("-1688085691", "581602966", false, "overflow"),
             ("-3", "-2", false, "does not know"),
             ("50", "-2", false, "does not know"),
-            ("600 MB", "2 GB", false, "different units"),
+            ("512 MB", "2 GB", false, "25.000"),
+            ("600 MB", "2 W", false, "different units"),
             ("1", "0", false, "total of 0"),
             ("full", "8", false, "not numeric"),
         ] {

@@ -58,6 +58,8 @@ pub(crate) fn to_module_value(
         (GetResult::Value(text) | GetResult::Binary(text), ValueKind::Text) => Ok(text.into()),
         (GetResult::Binary(hex), _) => Err(not_numeric(&hex)),
         (GetResult::Value(text), _) => match number::with_unit(&text) {
+            // Only the module knows the unit to convert to.
+            Some((_, unit)) if elpis_text::unit::base(unit).is_some() => Ok(text.trim().to_owned().into()),
             // The digits are passed on as they are, because a float would round a large counter.
             Some((_, unit)) => Ok(text.trim().strip_suffix(unit).unwrap_or(&text).trim().to_owned().into()),
             None => Err(not_numeric(&text)),

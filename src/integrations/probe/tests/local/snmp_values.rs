@@ -113,7 +113,7 @@ async fn values_agree_with_snmpget_or_differ_as_documented() {
 #[tokio::test]
 async fn values_are_converted_to_the_type_of_the_check_without_disclosing_the_community() {
     for (keyword, value, expected) in [
-        ("snmp", "4|887W", Ok("887")),
+        ("snmp", "4|887W", Ok("887W")),
         ("snmp", "4|\"23,5\"", Ok("23,5")),
         ("snmp", "4x|2d3520b0430000", Ok("-5")),
         ("snmp", "4x|10", Ok("16")),
