@@ -2,6 +2,7 @@
 
 use crate::collection::policies::{self, Catalog};
 use crate::db::command::{CommandScope, GroupTargets, name_unavailable, top_group, writable_group};
+use crate::db::keep_alive::compute;
 use crate::db::named_object::{Audited, explain_duplicate, invalid};
 use crate::db::pool::read;
 use crate::db::scoped::scoped_reads;
@@ -15,9 +16,11 @@ use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::apply_changes;
+use elpis_regex::Budget;
 use elpis_templates::{Template, shipped};
 use sqlx::mysql::MySqlConnection;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Maximum number of custom templates.
 pub const MAX_TEMPLATES: usize = 500;
@@ -95,7 +98,13 @@ impl Audited for AuditedTemplate<'_> {
 /// Reads all templates, sorted by name. A custom template replaces one of the same name that a later version ships.
 pub(crate) async fn load(c: &mut MySqlConnection) -> Result<Vec<StoredTemplate>, sqlx::Error> {
     let rows: Vec<(u32, String, u32, String, i64)> =
-        crate::db::schema_state::or_default_before_migration(sqlx::query_as(ALL).fetch_all(c).await)?;
+        crate::db::schema_state::or_default_before_migration(sqlx::query_as(ALL).fetch_all(&mut *c).await)?;
+    // The first use parses all shipped templates, which on a busy node takes longer than a transaction may be idle.
+    static ARE_PARSED: AtomicBool = AtomicBool::new(false);
+    if !ARE_PARSED.load(Ordering::Relaxed) {
+        compute(c, shipped).await?;
+        ARE_PARSED.store(true, Ordering::Relaxed);
+    }
     let built_in = shipped().iter().map(|one| (0, one.name.clone(), 0, one.source.clone(), 0));
     let to_template =
         |(id, name, group, source, updated_at)| StoredTemplate { id, name, group, source, updated_at };
@@ -178,7 +187,9 @@ impl Command for SaveTemplate {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<u32>, TxAbort> {
-        let Template { name, source, .. } = parse(&self.source)?;
+        let text = self.source.clone();
+        let Template { name, source, .. } =
+            compute(c, move || Budget::default().run(|| parse(&text))).await??;
         let mut catalog = Catalog::lock(c).await?;
         let before = catalog.template(&name).cloned();
         match &before {

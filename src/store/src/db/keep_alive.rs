@@ -32,6 +32,22 @@ impl KeepAlive {
     }
 }
 
+/// Runs a computation that cannot be divided on another thread, and pings the database meanwhile.
+///
+/// That thread has neither the command's scope nor the task's budget for regular expressions.
+pub(crate) async fn compute<T: Send + 'static>(
+    c: &mut MySqlConnection,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, sqlx::Error> {
+    let mut task = tokio::task::spawn_blocking(work);
+    loop {
+        match tokio::time::timeout(PING_INTERVAL, &mut task).await {
+            Ok(result) => return result.map_err(|error| sqlx::Error::Io(std::io::Error::from(error))),
+            Err(_) => c.ping().await?,
+        }
+    }
+}
+
 #[cfg(all(test, feature = "testdb"))]
 mod tests {
     use super::*;
@@ -48,11 +64,12 @@ mod tests {
         stalled.execute(BEGIN).await.unwrap();
         busy.execute(BEGIN).await.unwrap();
         let mut keep_alive = KeepAlive::start();
-        for _ in 0..150 {
+        for _ in 0..75 {
             // This takes the place of a computation.
             std::thread::sleep(Duration::from_millis(20));
             keep_alive.tick(busy).await.unwrap();
         }
+        compute(busy, || std::thread::sleep(Duration::from_millis(1500))).await.unwrap();
         busy.execute(COMMIT).await.unwrap();
         assert!(stalled.execute(COMMIT).await.is_err());
     }
