@@ -13,6 +13,8 @@ const HISTORY_S: i64 = 3_600;
 const MAX_HISTORY: usize = 4;
 /// Maximum seconds between two evaluations of an alert that another check of its device suppresses.
 const DEVICE_RECHECK_S: i64 = 60;
+/// Maximum seconds by which the rule of that other check may take longer to fire.
+const MAX_EXTRA_DELAY_S: i64 = 120;
 
 /// The reason why a trigger is suppressed. It is sent when the suppression ends, if the condition is still
 /// met.
@@ -116,7 +118,7 @@ impl Suppressions {
     }
 
     /// Returns the suppression by another check of an unresponsive device. That check must have an alert for the same
-    /// channels, so that nobody misses the outage. `indexes` has the index of each rule.
+    /// channels that has fired or soon will, so that nobody misses the outage. `indexes` has the index of each rule.
     pub(super) fn find_device_outage(
         &self,
         (alerting, indexes): (&AlertingConfig, &HashMap<u32, usize>),
@@ -128,13 +130,18 @@ impl Suppressions {
         let own = Sibling { id: subject.id, module: subject.module, state: subject.state };
         let siblings = subject.siblings.filter(|_| own.is_affected())?;
         let has_fired = |id| alerts.states_of(id).any(|(_, state)| state.is_open());
+        let delay_s = |rule: &Rule, subject: &Subject<'_>| {
+            i64::from(rule.template.limits.min_alerts).saturating_mul(subject.interval_s())
+        };
         let notifies = |Sibling { id, module, state }| {
             let other = Subject { id, module, state, outage: None, ..*subject };
-            let counting =
+            let mut counting =
                 alerts.states_of(id).filter(|(_, alert)| alert.counters.matches > 0 && !alert.standby);
-            counting.filter_map(|((_, rule), _)| indexes.get(rule)).any(|index| {
-                let has_channels = |its: &Rule| rule.channels.iter().all(|one| its.channels.contains(one));
-                alerting.rules.get(*index).is_some_and(has_channels)
+            counting.any(|((_, rule_id), alert)| {
+                let Some(index) = indexes.get(rule_id) else { return false };
+                let Some(its) = alerting.rules.get(*index) else { return false };
+                rule.channels.iter().all(|one| its.channels.contains(one))
+                    && (alert.is_open() || delay_s(its, &other) - delay_s(rule, subject) <= MAX_EXTRA_DELAY_S)
                     && self.find(alerting, *index, &other, now).is_none()
             })
         };

@@ -126,3 +126,15 @@ fn a_rule_for_the_ports_notifies_its_own_channel_once() {
         switch.world.db.alerts.iter().filter(|((_, rule), state)| *rule == 3 && state.counters.matches > 1);
     assert_eq!(due.count(), 8, "cascade protection can depend on any port");
 }
+
+#[test]
+fn a_slow_rule_for_the_ping_does_not_delay_a_fast_one_for_the_ports() {
+    let mut switch = Switch::new(1, 30);
+    let rules = &mut switch.world.db.alerting.rules;
+    let mut ports = rules[0].clone();
+    (ports.id, ports.scope.modules, ports.template.limits.min_alerts) = (3, "status*".to_owned(), 1);
+    rules[1] = ports;
+    switch.world.fail_over();
+    let sent = switch.run(Device::Off, 300);
+    assert!(matches!(&sent[..], [(name, Fired)] if name.starts_with("status")), "{sent:?}");
+}
