@@ -102,7 +102,7 @@ pub(crate) async fn load(c: &mut MySqlConnection) -> Result<Vec<StoredTemplate>,
     // The first use parses all shipped templates, which on a busy node takes longer than a transaction may be idle.
     static ARE_PARSED: AtomicBool = AtomicBool::new(false);
     if !ARE_PARSED.load(Ordering::Relaxed) {
-        compute(c, shipped).await?;
+        compute(c, || _ = shipped()).await?;
         ARE_PARSED.store(true, Ordering::Relaxed);
     }
     let built_in = shipped().iter().map(|one| (0, one.name.clone(), 0, one.source.clone(), 0));
