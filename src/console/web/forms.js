@@ -99,11 +99,12 @@
   };
   /** @param {HTMLInputElement} input */
   const openSuggestions = async (input) => {
-    // A pattern needs no completion, and the list could cover the form's buttons.
-    if (input.closest("[data-multiple]") && splitEntries(input).typed.includes("*")) return closeSuggestions(input);
+    // A pattern or a quoted name needs no completion, and the list could cover the form's buttons.
+    if (input.closest("[data-multiple]") && /[*"]/.test(splitEntries(input).typed)) return closeSuggestions(input);
     suggestionRequest?.abort();
     const request = (suggestionRequest = new AbortController());
     const params = new URLSearchParams({ picker: input.dataset.picker ?? "", q: splitEntries(input).typed });
+    if (input.closest("[data-patterns]")) params.set("quote", "true");
     /** @type {Suggestion[]} */
     let suggestions = [];
     let notice = "No matches";

@@ -26,6 +26,7 @@ pub(crate) mod owner;
 pub(crate) mod pool;
 pub mod record;
 pub(crate) mod reference;
+pub(crate) mod renames;
 pub(crate) mod revision;
 pub(crate) mod schema_state;
 pub(crate) mod scoped;
@@ -46,7 +47,7 @@ pub(crate) const ENTITY: Entity = Entity {
         Worker: fence::STATEMENTS, revision::STATEMENTS, owner::CHANNEL_OWNERS, events::EVENTS,
             states::write::STATES, states::write::COUNTS;
         Console: command::agent_scope::STATEMENTS, owner::STATEMENTS, command::lookup::STATEMENTS,
-            audit::STATEMENTS, audit::erase::STATEMENTS, audit::values::STATEMENTS,
+            audit::STATEMENTS, audit::erase::STATEMENTS, audit::values::STATEMENTS, renames::STATEMENTS,
             changes::write::RESCHEDULE, fence::STATEMENTS, revision::STATEMENTS, agent_overrides::STATEMENTS,
             changes::STATEMENTS, agent_overrides::operator_statements(), events::EVENTS,
             states::write::STATES, states::write::COUNTS, schema_state::STATEMENTS, group_limit::STATEMENTS;

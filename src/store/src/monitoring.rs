@@ -57,7 +57,7 @@ const CORE: Entity = Entity {
             queries::STATEMENTS, agents::list::STATEMENTS, modules::list::STATEMENTS,
             modules::names::STATEMENTS, suggestions::STATEMENTS, scoped::STATEMENTS,
             self_monitoring::OTHER_MODULES, notifications::log::STATEMENTS, agents::create::sql_texts(),
-            events::sql_texts(), modules::commands::UPDATE;
+            events::sql_texts(), modules::commands::UPDATE, modules::renames::STATEMENTS;
     },
     ..Entity::EMPTY
 };

@@ -2,6 +2,7 @@
 
 pub mod dashboards;
 pub mod maps;
+mod renames;
 pub mod report_schedules;
 pub mod reports;
 pub mod share_links;
@@ -9,5 +10,11 @@ pub mod widgets;
 
 use crate::db::entity::Entity;
 
-pub(crate) const ENTITIES: &[Entity] =
-    &[dashboards::ENTITY, maps::ENTITY, report_schedules::ENTITY, reports::ENTITY, share_links::ENTITY];
+pub(crate) const ENTITIES: &[Entity] = &[
+    dashboards::ENTITY,
+    maps::ENTITY,
+    report_schedules::ENTITY,
+    reports::ENTITY,
+    share_links::ENTITY,
+    renames::ENTITY,
+];

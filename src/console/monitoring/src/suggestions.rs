@@ -11,6 +11,7 @@ use elpis_console_core::http::operation::Operation;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::http::routing::get;
 use elpis_console_core::ui::form::Picker;
+use elpis_monitor::alert::name_list::entry_for;
 use elpis_monitor::format::natural_cmp;
 use elpis_reports::labels::group_label;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,9 @@ struct SuggestionQuery {
     picker: Picker,
     #[serde(default)]
     q: String,
+    /// Whether the values are for a list of patterns.
+    #[serde(default)]
+    quote: bool,
 }
 
 #[derive(Serialize)]
@@ -64,6 +68,9 @@ async fn suggest(
             .then_with(|| natural_cmp(&a.detail, &b.detail))
     });
     suggestions.truncate(MAX_SUGGESTIONS);
+    if query.quote {
+        suggestions.iter_mut().for_each(|one| one.value = entry_for(&one.value));
+    }
     Ok(json_response(&suggestions))
 }
 

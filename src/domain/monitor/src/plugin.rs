@@ -1,7 +1,8 @@
 //! Plugins: external programs that the plugin server runs for checks (docs/how-to/plugins.md).
 //!
 //! Each console mirrors the uploaded plugins into its node's plugin directory, where the plugin server reads them:
-//! [`definition_file_name`] holds a [`PluginDefinition`] as JSON, and [`content_file_name`] the program.
+//! [`definition_file_name`] holds a [`PluginDefinition`] as JSON, and [`content_file_name`] the program. Uploaded alert
+//! commands have the same format, in a directory of their own.
 
 pub mod arguments;
 pub mod output;
@@ -12,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name of the plugin directory in a node's data directory.
 pub const DIRECTORY: &str = "plugins";
+/// The name of the directory of uploaded alert commands in a node's data directory.
+pub const COMMAND_DIRECTORY: &str = "uploaded-commands";
 /// The directory of the Monitoring Plugins.
 pub const BUILTIN_DIRECTORY: &str = "/usr/lib/nagios/plugins";
 /// Maximum length of a plugin's name.
@@ -54,6 +57,15 @@ const BUILTIN_NAMES: &[&str] = &[
     "check_udp",
     "check_ups",
 ];
+
+/// The description with which the modules for a check's performance data are created.
+pub const METRIC_DESCRIPTION: &str = "Performance data of a plugin";
+
+/// Returns the name of the module for a label in a check's performance data.
+pub fn metric_module_name(check: &str, label: &str) -> String {
+    const MAX_PREFIX_CHARS: usize = 400;
+    format!("{}: {label}", crate::format::ellipsize(check, MAX_PREFIX_CHARS))
+}
 
 /// How a plugin reports its result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +123,7 @@ pub fn validate_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a plugin's name must have 1 to {MAX_NAME_LEN} letters, digits, dots, hyphens or underscores, and start with \
+        "a program's name must have 1 to {MAX_NAME_LEN} letters, digits, dots, hyphens or underscores, and start with \
          a letter or digit"
     ))
 }

@@ -75,7 +75,7 @@ pub struct ChangedObject {
     /// Settings that became overrides, which the agent's reports no longer change.
     #[serde(rename = "kept", skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<String>,
-    /// How the object's times and schedules were interpreted.
+    /// How the object's times and schedules were interpreted, or what did and did not follow its new name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub summary: String,
     /// The settings of a created or deleted object, each as name and value. Only in the audit log.

@@ -8,10 +8,10 @@ use elpis_monitor::{AgentId, GlobalSettings, ModuleId};
 use elpis_node_api::ClusterMap;
 use elpis_store::{LoadedAgent, MAX_AGGREGATE_MODULES};
 use jiff::tz::TimeZone;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +22,8 @@ const MAX_SHARDS_PER_READ: usize = 256;
 const MODULES_PER_READ: usize = 5_000;
 /// Number of agents reloaded with one query per table.
 const AGENTS_PER_READ: usize = 500;
+/// How many reloads in a row may wait for newer rules, so that constant rule changes cannot hold up the agents.
+const MAX_POSTPONEMENTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The result of a background read.
@@ -30,13 +32,12 @@ pub(crate) enum LoadResult {
     /// The state of these (shard, epoch) pairs, with all their agents.
     Shards { shards: Vec<(u16, u64)>, agents: Vec<LoadedAgent> },
     /// The current state of the requested agents. A requested agent that is missing has been deleted.
-    Agents { requested: Vec<AgentId>, agents: Vec<LoadedAgent> },
-    /// The (shard, agent) pairs that operators have changed.
-    Changed(Vec<(u16, AgentId)>),
+    /// Changed rules and downtimes must be applied at the same moment.
+    Agents { requested: Vec<AgentId>, agents: Vec<LoadedAgent>, alerting: Option<Box<AlertingConfig>> },
+    /// The (shard, agent) pairs that operators have changed, and the rules and downtimes if those have changed.
+    Changed(Vec<(u16, AgentId)>, Option<Box<AlertingConfig>>),
     /// Cluster-wide settings.
     Settings(Box<GlobalSettings>),
-    /// Alert rules and downtimes, after a change.
-    Alerting(Box<AlertingConfig>),
     /// The state of the agent dependencies, for agents whose parent is down.
     Cascade(HashMap<AgentId, CascadeNode>),
     /// The modules of compound alerts, and whether each alert has fired. `None` if one of its input modules
@@ -51,15 +52,38 @@ fn shards_per_read(shards: usize, modules: usize) -> usize {
     (shards * MODULES_PER_READ / modules.max(1)).clamp(1, MAX_SHARDS_PER_READ)
 }
 
+/// The changes that a lane has not been given yet.
+#[derive(Debug, Default)]
+struct PendingChanges {
+    agents: BTreeSet<AgentId>,
+    alerting: Option<Box<AlertingConfig>>,
+    /// The revision of the newest rules that the change feed has sent.
+    revision: u64,
+    postponements: u32,
+}
+
 /// Spawns background reads, all of which end with the session.
 #[derive(Clone, Debug)]
 pub(crate) struct Loader {
     pub(crate) server: Arc<ServerContext>,
     pub(crate) results_tx: mpsc::Sender<LoadResult>,
     pub(crate) session: CancellationToken,
+    /// The lock is fair, so it also keeps reloads in order.
+    pending: Arc<Mutex<PendingChanges>>,
 }
 
 impl Loader {
+    /// `revision` is that of the rules with which the lane starts.
+    pub(crate) fn new(
+        server: Arc<ServerContext>,
+        results_tx: mpsc::Sender<LoadResult>,
+        session: CancellationToken,
+        revision: u64,
+    ) -> Loader {
+        let pending = Arc::new(Mutex::new(PendingChanges { revision, ..PendingChanges::default() }));
+        Loader { server, results_tx, session, pending }
+    }
+
     fn spawn(&self, work: impl Future<Output = ()> + 'static) {
         tokio::task::spawn_local(run_in_session(self.session.clone(), work));
     }
@@ -97,27 +121,53 @@ impl Loader {
 
     /// Reloads these agents.
     pub(crate) fn reload_agents(&self, ids: Vec<AgentId>) {
+        self.load_changes(ids, None);
+    }
+
+    /// Reloads agents, and delivers them together with the rules of the same time. A rename changes both, and either
+    /// one alone would resolve the module's alerts or end its downtime.
+    pub(crate) fn load_changes(&self, ids: Vec<AgentId>, alerting: Option<Box<AlertingConfig>>) {
         let this = self.clone();
         self.spawn(async move {
-            for chunk in ids.chunks(AGENTS_PER_READ) {
-                let agents = loop {
-                    match this.server.store.load_agents(chunk).await {
-                        Ok(agents) => break agents,
-                        Err(error) => this.server.health.failed("reload", &error),
-                    }
-                    sleep(RETRY_DELAY).await;
-                };
-                this.server.health.succeeded("reload");
-                if this
-                    .results_tx
-                    .send(LoadResult::Agents { requested: chunk.to_vec(), agents })
-                    .await
-                    .is_err()
+            let mut pending = this.pending.lock().await;
+            pending.agents.extend(ids);
+            if let Some(alerting) = alerting {
+                pending.revision = alerting.revision;
+                pending.alerting = Some(alerting);
+            }
+            while !pending.agents.is_empty() || pending.alerting.is_some() {
+                let requested: Vec<AgentId> = pending.agents.iter().take(AGENTS_PER_READ).copied().collect();
+                let agents =
+                    if requested.is_empty() { Vec::new() } else { this.read_agents(&requested).await };
+                // The change feed will send the newer rules, or report that they cannot be read.
+                if !agents.is_empty()
+                    && pending.postponements < MAX_POSTPONEMENTS
+                    && let Ok(Some(_)) = this.server.store.alerting(Some(pending.revision)).await
                 {
+                    pending.postponements += 1;
+                    return;
+                }
+                pending.agents.retain(|id| Some(id) > requested.last());
+                let loaded = LoadResult::Agents { requested, agents, alerting: pending.alerting.take() };
+                if this.results_tx.send(loaded).await.is_err() {
                     return;
                 }
             }
+            pending.postponements = 0;
         });
+    }
+
+    async fn read_agents(&self, ids: &[AgentId]) -> Vec<LoadedAgent> {
+        loop {
+            match self.server.store.load_agents(ids).await {
+                Ok(agents) => {
+                    self.server.health.succeeded("reload");
+                    return agents;
+                }
+                Err(error) => self.server.health.failed("reload", &error),
+            }
+            sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Reads aggregates over periods that end at `now`.

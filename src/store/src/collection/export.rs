@@ -7,6 +7,7 @@ pub(crate) mod commands;
 mod limits;
 mod pack;
 mod queue;
+mod renames;
 mod selection;
 mod target;
 
@@ -35,7 +36,7 @@ pub(crate) const ENTITY: Entity = Entity {
     statements: by_role! {
         Data: selection::STATEMENTS, limits::STATEMENTS, pack::INSERT_ROWS;
         Worker: target::STATEMENTS, queue::STATEMENTS, limits::STATEMENTS;
-        Console: target::STATEMENTS, commands::STATEMENTS;
+        Console: target::STATEMENTS, commands::STATEMENTS, renames::STATEMENTS;
     },
     group_references: Some(|c, group| Box::pin(target::names_in_group(c, group))),
     rewinds: &[Rewind::State(
@@ -43,5 +44,6 @@ pub(crate) const ENTITY: Entity = Entity {
         "UPDATE texport_state SET measured_at=0, drop_event_at=0, updated_at=LEAST(updated_at, ?), last_sent=LEAST(last_sent, ?), \
              failing_since=LEAST(failing_since, ?) WHERE GREATEST(measured_at, drop_event_at, updated_at, last_sent, failing_since)>?+60",
     )],
+    cascade: Some(|c, change| Box::pin(renames::cascade(c, change))),
     ..Entity::EMPTY
 };

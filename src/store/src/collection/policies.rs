@@ -16,6 +16,7 @@ mod overrides;
 mod preview;
 mod read;
 mod reconciler;
+mod renames;
 mod rules;
 mod state;
 mod status;
@@ -136,7 +137,7 @@ pub(crate) const ENTITY: Entity = Entity {
             crate::db::changes::write::CHANGES, crate::db::changes::write::SCHEDULE,
             crate::db::agent_overrides::operator_statements();
         Console: by_agent::STATEMENTS, item_commands::STATEMENTS, overrides::STATEMENTS, read::STATEMENTS,
-            crate::collection::templates::STATEMENTS, apply::DELETE_ITEMS;
+            crate::collection::templates::STATEMENTS, apply::DELETE_ITEMS, renames::STATEMENTS;
     },
     group_references: Some(|c, group| Box::pin(catalog::names_in_group(c, group.0))),
     cascade: Some(|c, change| Box::pin(cascade(c, change))),
@@ -144,6 +145,9 @@ pub(crate) const ENTITY: Entity = Entity {
 };
 
 async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
+    if let Cascade::Renamed(renamed) = change {
+        renames::follow(c, renamed).await?;
+    }
     if let Cascade::CredentialDeleted(name) = change {
         let policies = catalog::names_using_credential(c, name).await?;
         if !policies.is_empty() {

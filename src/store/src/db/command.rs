@@ -135,11 +135,12 @@ pub struct AuditChange {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "kept")]
     pub overrides: Vec<String>,
-    /// Human-readable description of how the object's times and schedules were interpreted; empty = it has
-    /// none.
+    /// Human-readable description of how the object's times and schedules were interpreted, or of the
+    /// consequences of its new name; empty = there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub summary: String,
-    /// The settings of a created or deleted object: name and value.
+    /// The settings of a created or deleted object, or what its new name has affected: name and value. Only for the
+    /// audit log, because they can name other groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<(String, String)>,
 }

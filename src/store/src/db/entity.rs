@@ -2,6 +2,7 @@
 
 use super::clock::Rewind;
 use super::grants::Grants;
+use super::renames::Renames;
 use super::schema_state::or_default_before_migration;
 use super::statements::{ByRole, by_role};
 use super::transaction::TxAbort;
@@ -54,6 +55,8 @@ pub(crate) enum Cascade<'a> {
         name: &'a str,
         now: i64,
     },
+    /// Agents have new aliases, or modules new names.
+    Renamed(&'a Renames),
     GroupDeleted(GroupId),
     /// A group has a new parent.
     GroupMoved,
@@ -61,6 +64,7 @@ pub(crate) enum Cascade<'a> {
     UserRevoked(&'a str),
     /// All users of the sign-in provider with this name have lost their access.
     ProviderRevoked(&'a str),
+    AlertCommandDeleted(&'a str),
     CredentialDeleted(&'a str),
     /// The credential with this ID has a new secret or user, or fewer targets.
     CredentialWithdrawn(u32),

@@ -62,7 +62,7 @@ pub(crate) const CORE_TABLES: Grants = &[
     ("tmessage", &[(Data, "I"), (Worker, "SIUD"), (Console, "SIU")]),
     ("tmodule_state", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SD"), (Console, "SIUD")]),
     ("ton_call_override", &[(Worker, "S"), (Console, "SID")]),
-    ("tplanned_downtime", &[(Data, "S"), (Worker, "SD"), (Console, "SID")]),
+    ("tplanned_downtime", &[(Data, "S"), (Worker, "SD"), (Console, "SIUD")]),
     ("tproblem", &[(Data, "SD"), (Worker, "SD"), (Console, "SIUD")]),
     ("treport_crash", &[(Data, "SID")]),
     ("treport_done", &[(Data, "SID"), (Worker, "SD")]),

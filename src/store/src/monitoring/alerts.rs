@@ -11,6 +11,7 @@ pub(crate) mod compound;
 pub(crate) mod create_only;
 pub(crate) mod delivery;
 pub(crate) mod outbox;
+mod renames;
 pub(crate) mod resolves;
 pub(crate) mod rules;
 pub(crate) mod scope_coverage;
@@ -43,16 +44,20 @@ pub(crate) const ENTITY: Entity = Entity {
         Console: compound::commands::STATEMENTS, delivery::STATEMENTS, rules::commands::STATEMENTS,
             channels::STATEMENTS, rules::STATEMENTS, compound::STATEMENTS, rules::BUMP_REVISION,
             outbox::CHANNELS, outbox::CHANNEL_LIMITS, cascade::STATEMENTS, scope_coverage::STATEMENTS,
-            state::for_operators(), compound::commands::INSERT_ELEMENTS, channel_types::STATEMENTS;
+            state::for_operators(), compound::commands::INSERT_ELEMENTS, channel_types::STATEMENTS,
+            renames::STATEMENTS;
     },
     cascade: Some(|c, change| Box::pin(cascade(c, change))),
     ..Entity::EMPTY
 };
 
 async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
-    // Rules and downtimes for a group also apply to its subgroups.
-    if let Cascade::GroupMoved = change {
-        bump_revision(c).await?;
+    match change {
+        Cascade::AlertCommandDeleted(name) => channels::require_unused_command(c, name).await?,
+        // Rules and downtimes for a group also apply to its subgroups.
+        Cascade::GroupMoved => bump_revision(c).await?,
+        Cascade::Renamed(renamed) => renames::follow(c, renamed).await?,
+        _ => {}
     }
     Ok(())
 }

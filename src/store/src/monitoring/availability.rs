@@ -22,7 +22,7 @@ use crate::db::statements::by_role;
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[
         ("tdisabled_period", &[(Worker, "SD"), (Console, "SIUD")]),
-        ("tdowntime_version", &[(Worker, "SD"), (Console, "SI")]),
+        ("tdowntime_version", &[(Worker, "SD"), (Console, "SIU")]),
         ("tmonitoring_outage", &[(Worker, "SID"), (Console, "S")]),
         ("tstatus_change", &[(Data, "SID"), (Worker, "SID"), (Console, "S")]),
         ("tstatus_late", &[(Data, "SIU"), (Worker, "SD"), (Console, "S")]),

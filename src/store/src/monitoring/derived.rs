@@ -4,6 +4,7 @@
 mod command;
 mod inputs;
 mod names;
+mod renames;
 mod scope;
 mod view;
 
@@ -29,6 +30,7 @@ pub(crate) const ENTITY: Entity = Entity {
         Worker: inputs::STATEMENTS;
         Console: inputs::STATEMENTS, names::STATEMENTS, command::STATEMENTS;
     },
+    cascade: Some(|c, change| Box::pin(renames::cascade(c, change))),
     ..Entity::EMPTY
 };
 

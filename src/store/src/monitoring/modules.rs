@@ -3,3 +3,4 @@
 pub(crate) mod commands;
 pub(crate) mod list;
 pub(crate) mod names;
+pub(crate) mod renames;

@@ -3,7 +3,7 @@
 
 mod command;
 mod inventory;
-mod items;
+pub(super) mod items;
 
 pub use crate::monitoring::notifications::period::PeriodNotifications;
 pub use command::{DeleteReport, SaveReport};

@@ -31,10 +31,8 @@ statements! {
 /// For each pattern that matched anything, the IDs of the groups in which it did.
 pub type PatternGroups = BTreeMap<String, BTreeSet<u32>>;
 
-/// Returns the patterns of a comma-separated list.
-pub fn split_patterns(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|pattern| !pattern.is_empty())
-}
+/// Maximum length of a list of patterns, in characters.
+pub const MAX_NAMES_CHARS: usize = 500;
 
 /// What a widget shows, as stored. An empty condition matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

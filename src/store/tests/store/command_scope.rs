@@ -905,3 +905,33 @@ async fn traps_stay_with_the_group_that_had_their_address_first() {
         [own.to_string()]
     );
 }
+
+#[tokio::test]
+async fn a_rename_changes_and_reveals_nothing_of_other_groups() {
+    let f = Fixture::new().await;
+    for name in ["own", "secret"] {
+        f.admin(&rule(name, &[("modules", "port")])).await;
+    }
+    f.admin(&rule("global", &[("modules", "port, secret"), ("tell", "secret")])).await;
+    f.admin(&AddDowntime { modules: "port, secret".into(), reason: "secret".into(), ..downtime("") }).await;
+    let board = r#"INSERT INTO tdashboard VALUES (1, 'secret', GROUP, 60, 1, '[{"id":1,"source":{"agent":"own","module":"port"}}]')"#;
+    f.db.execute(&board.replace("GROUP", &f.secret.group.to_string())).await.unwrap();
+
+    let rename = set_module(f.own.module, &[("name", "till")]);
+    let result = Box::pin(f.scoped.execute(&f.writer, &context(), &rename, NOW)).await.unwrap();
+    assert_no_secret(&result.summary());
+    for part in
+        ["no longer selected by a downtime (", "alert rule \"global\" (", "new name: alert rule \"own\"."]
+    {
+        assert!(result.summary().contains(part), "{}", result.summary());
+    }
+    let rules =
+        f.db.rows("SELECT modules FROM talert_templates WHERE modules<>'' ORDER BY name").await.unwrap();
+    assert_eq!(rules, ["port, secret", r#"port, exact:"till" on "own""#, "port"]);
+    assert_eq!(f.db.rows("SELECT modules FROM tplanned_downtime").await.unwrap(), ["port, secret"]);
+    let audited = f.store.audit_detail(result.audit_id.unwrap()).await.unwrap().remove(0).values;
+    assert!(
+        audited.contains(&("dashboard \"secret\"".into(), "no longer selects till".into())),
+        "{audited:?}"
+    );
+}

@@ -40,8 +40,8 @@ const MESSAGES: [(&str, &str); 16] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Flash {
     /// A change to `objects` objects that the audit record `id` can undo. The signature proves that it was
-    /// made in this session.
-    Changed { id: u64, objects: u32, signature: u64 },
+    /// made in this session. A `remark` states its consequences.
+    Changed { id: u64, objects: u32, signature: u64, remark: Option<Box<Flash>> },
     /// A confirmation with custom text. The signature prevents a crafted link from injecting text into a
     /// page.
     Text { text: String, signature: u64 },
@@ -51,18 +51,22 @@ pub(crate) enum Flash {
 
 impl Flash {
     /// Parses the flash message in a query string: `done=saved`, `done=12.3.SIGNATURE` or
-    /// `done=SIGNATURE-HEX`.
+    /// `done=SIGNATURE-HEX`. The third form may also follow the second, after a dot.
     pub(super) fn from_query(query: &str) -> Option<Flash> {
-        let value = query.split('&').find_map(|part| part.strip_prefix("done="))?;
+        Flash::parse(query.split('&').find_map(|part| part.strip_prefix("done="))?)
+    }
+
+    fn parse(value: &str) -> Option<Flash> {
         if let Some((Ok(signature), text)) =
             value.split_once('-').map(|(signature, text)| (signature.parse(), text))
         {
             let text = String::from_utf8(hex::decode(text).ok()?).ok()?;
             return Some(Flash::Text { text, signature });
         }
-        if let [id, objects, signature] = value.split('.').collect::<Vec<_>>()[..] {
+        if let [id, objects, signature, ref rest @ ..] = value.split('.').collect::<Vec<_>>()[..] {
             let (id, objects, signature) = (id.parse().ok()?, objects.parse().ok()?, signature.parse().ok()?);
-            return Some(Flash::Changed { id, objects, signature });
+            let remark = rest.first().and_then(|text| Flash::parse(text)).map(Box::new);
+            return Some(Flash::Changed { id, objects, signature, remark });
         }
         MESSAGES.iter().position(|(name, _)| *name == value).map(Flash::Predefined)
     }
@@ -70,12 +74,12 @@ impl Flash {
     pub(super) fn render(&self, view: &View) -> Markup {
         match *self {
             Flash::Text { ref text, signature } => html! {
-                @if signature == sign_text(view, text) { p.note.info role="status" { (text) } }
+                @if signature == sign_text(view, text) { p.note.info[!text.starts_with("Warning:")] role="status" { (text) } }
             },
             Flash::Predefined(at) => {
                 html! { p.note.info role="status" { (MESSAGES.get(at).map_or("", |(_, text)| text)) } }
             }
-            Flash::Changed { id, objects, signature } => html! {
+            Flash::Changed { id, objects, signature, ref remark } => html! {
                 form.note.info.tools method="post" action="/undo" role="status" {
                     span { "Saved" @if objects > 1 { ", " (objects) " items updated" } "." }
                     @if view.caller.access().has(Permission::EditChecks) && signature == view.person.token.sign(id) {
@@ -85,6 +89,7 @@ impl Flash {
                         button.button data-undo { "Undo" }
                     }
                 }
+                @if let Some(remark) = remark { (remark.render(view)) }
             },
         }
     }
@@ -92,8 +97,13 @@ impl Flash {
 
 /// Redirects to a page, which confirms a settings change and offers to undo it if possible.
 pub fn redirect_with_undo<T>(view: &View, page: &str, result: &CommandResult<T>) -> Response {
+    let remark = match result.summary() {
+        "" => String::new(),
+        summary => format!(".{}", encode_text(view, summary)),
+    };
     let value = match result.undo_id() {
-        Some(id) => format!("{id}.{}.{}", result.affected.len(), view.person.token.sign(id)),
+        Some(id) => format!("{id}.{}.{}{remark}", result.affected.len(), view.person.token.sign(id)),
+        _ if !remark.is_empty() => encode_text(view, &format!("Saved. {}", result.summary())),
         _ if !result.affected.is_empty() => "saved".to_owned(),
         _ => "same".to_owned(),
     };
@@ -108,8 +118,12 @@ pub fn redirect_with(page: &str, value: &str) -> Response {
 
 /// Redirects to a page, which shows `text` as a confirmation.
 pub fn redirect_with_text(view: &View, page: &str, text: &str) -> Response {
+    redirect_with(page, &encode_text(view, text))
+}
+
+fn encode_text(view: &View, text: &str) -> String {
     let text = ellipsize(text, MAX_TEXT_LEN);
-    redirect_with(page, &format!("{}-{}", sign_text(view, &text), hex::encode(&text)))
+    format!("{}-{}", sign_text(view, &text), hex::encode(&text))
 }
 
 /// Redirects to a page, which confirms that settings were saved and states the `summary` of their schedule, if any.

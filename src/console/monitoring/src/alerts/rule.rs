@@ -208,8 +208,8 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
         section.pad {
             h2 { "When" }
             div.sentence {
-                span.phrase { "a module named" (form.field("modules", "Modules").placeholder("any name").inline().list_picker(Picker::ModuleName)) }
-                span.phrase { "on" (form.field("agents", "Agents").placeholder("any agent").inline().list_picker(Picker::Agent)) }
+                span.phrase { "a module named" (form.field("modules", "Modules").placeholder("any name").inline().pattern_picker(Picker::ModuleName)) }
+                span.phrase { "on" (form.field("agents", "Agents").placeholder("any agent").inline().pattern_picker(Picker::Agent)) }
                 span.phrase { "in" (form.field("group", "Group").placeholder(any_group).inline().picker(Picker::Group)) }
             }
             div.sentence {

@@ -127,8 +127,8 @@ fn render_form(form: &FormState) -> Markup {
     html! {
         section.panel.availability-form { form.pad method="get" action="/availability" {
             div.fields {
-                (form.field("agent", "Agents").placeholder("All").hint("Use * as a wildcard.").list_picker(Picker::Agent))
-                (form.field("module", "Modules").placeholder("All").list_picker(Picker::ModuleName))
+                (form.field("agent", "Agents").placeholder("All").hint("Use * as a wildcard.").pattern_picker(Picker::Agent))
+                (form.field("module", "Modules").placeholder("All").pattern_picker(Picker::ModuleName))
                 (form.field("group", "Group").placeholder("All").picker(Picker::Group))
                 (period_field(form))
                 (form.field("target", "Target (%)").hint("Such as 99.9").text())

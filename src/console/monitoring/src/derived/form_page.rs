@@ -200,6 +200,9 @@ async fn submit(
     let command =
         SaveDerived { kind, id, values: submitted_values(&form, kind), expected_version: form.version() };
     Ok(match view.caller.execute(app, &command).await {
+        Ok(result) if !result.summary().is_empty() => {
+            flash::redirect_with_undo(view, &path(kind, result.output), &result)
+        }
         Ok(result) => flash::redirect_after_save(&path(kind, result.output), &result),
         Err(error) => (error.status, render(view, kind, id, &form.with_errors(&error))).into_response(),
     })

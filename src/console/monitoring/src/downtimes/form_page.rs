@@ -309,9 +309,9 @@ impl<'a> Editor<'a> {
         let zone_hint =
             format!("Repeats in the cluster's time zone, {}, from the start onwards.", zone_name(&self.zone));
         let fields = html! {
-            (form.field("agent", "Agents").placeholder("All agents").hint("Separate several names with commas. * matches any text.").list_picker(Picker::Agent))
+            (form.field("agent", "Agents").placeholder("All agents").hint("Separate several names with commas. * matches any text.").pattern_picker(Picker::Agent))
             div.field-pair {
-                (form.field("module", "Modules").placeholder("All modules").list_picker(Picker::ModuleName))
+                (form.field("module", "Modules").placeholder("All modules").pattern_picker(Picker::ModuleName))
                 (form.field("group", "Group, with its subgroups").select([("", any_group)].into_iter().chain(groups)))
             }
             div.sentence {

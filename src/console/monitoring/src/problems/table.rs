@@ -7,6 +7,7 @@ use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
 use elpis_console_core::ui::{badge, ellipsize, labelled_badge, url_encode};
+use elpis_monitor::alert::name_list::entry_for;
 use elpis_monitor::format::natural_cmp;
 use elpis_reports::labels::group_label;
 use elpis_reports::value::reformat_value;
@@ -192,7 +193,7 @@ fn acknowledgement_cell(view: &View, problem: &Problem) -> Markup {
                     @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) disabled[!view.writable] { (label) } }
                     @if view.may_in(&downtimes::ADD, problem.group_id) {
                         hr;
-                        a href={"/downtimes/new?agent=" (url_encode(&problem.agent_name)) "&module=" (url_encode(&problem.module))} data-dialog { "Schedule downtime…" }
+                        a href={"/downtimes/new?agent=" (url_encode(&entry_for(&problem.agent_name))) "&module=" (url_encode(&entry_for(&problem.module)))} data-dialog { "Schedule downtime…" }
                     }
                 } }
             } }

@@ -51,8 +51,8 @@ pub(crate) async fn source_fields(
     Ok(html! {
         (for_setting("graph", &form.field("graph", "Saved graph").select(graphs)))
         (for_setting("group", &form.field("group", "Group").hint("Includes its subgroups.").select(options("All groups", groups, form.get("group")))))
-        (for_setting("agent", &form.field("agent", "Agents").placeholder("All agents").hint(pattern_hint).list_picker(Picker::Agent)))
-        (for_setting("module", &form.field("module", "Modules").hint(pattern_hint).list_picker(Picker::ModuleName)))
+        (for_setting("agent", &form.field("agent", "Agents").placeholder("All agents").hint(pattern_hint).pattern_picker(Picker::Agent)))
+        (for_setting("module", &form.field("module", "Modules").hint(pattern_hint).pattern_picker(Picker::ModuleName)))
     })
 }
 

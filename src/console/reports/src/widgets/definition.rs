@@ -1,15 +1,16 @@
 //! The types of widgets and their settings. Forms, the API and configuration files share this parser.
 
 use elpis_availability::Percent;
+use elpis_monitor::alert::name_list;
 use elpis_monitor::setting::{FieldType, check_length, parse_line};
 use elpis_monitor::{SettingValues, parse_number};
+use elpis_store::widgets::MAX_NAMES_CHARS;
 use elpis_store::widgets::SourceNames;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 const MAX_TITLE_CHARS: usize = 100;
 const MAX_TEXT_CHARS: usize = 2000;
-const MAX_NAMES_CHARS: usize = 500;
 const MAX_PATTERNS: usize = 10;
 const MAX_ROWS: usize = 50;
 const DEFAULT_ROWS: usize = 10;
@@ -265,7 +266,7 @@ pub fn parse_text(text: &str) -> Result<String, String> {
 }
 
 fn parse_patterns(text: &str) -> Result<String, String> {
-    if text.split(',').count() > MAX_PATTERNS {
+    if name_list::entries(text).count() > MAX_PATTERNS {
         return Err(format!("at most {MAX_PATTERNS} names can be listed; use * as a wildcard"));
     }
     // A list picker leaves a comma after the last name.

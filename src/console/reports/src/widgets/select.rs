@@ -1,11 +1,11 @@
 //! Decides which agents, modules and problems each widget shows.
 
 use super::definition::{Kind, Tiles};
-use elpis_monitor::alert::{Scope, matches_wildcard};
+use elpis_monitor::alert::{Scope, name_list};
 use elpis_monitor::format::{count_of, natural_cmp};
 use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
 use elpis_store::saved_graphs::{self, SavedGraph};
-use elpis_store::widgets::{ModuleNames, WidgetSource, split_patterns};
+use elpis_store::widgets::{ModuleNames, WidgetSource};
 use elpis_store::{AgentSummary, Attention, Group, Problem};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -66,12 +66,8 @@ pub(crate) fn is_monitored(row: &AgentSummary) -> bool {
 
 /// Returns a note for each pattern in `list` that matches none of the names.
 fn unmatched_notes(noun: &str, list: &str, names: &[&str]) -> Vec<String> {
-    let matches = |pattern: &str| names.iter().any(|name| matches_wildcard(pattern, name));
-    // A name may contain commas.
-    if list.contains(',') && matches(list) {
-        return Vec::new();
-    }
-    let unmatched = split_patterns(list).filter(|pattern| !matches(pattern));
+    let unmatched =
+        name_list::unmatched(list, |entry| names.iter().any(|name| entry.matches(name, ""))).into_iter();
     unmatched.map(|pattern| format!("No {noun} matches “{pattern}”.")).collect()
 }
 

@@ -1,11 +1,11 @@
 //! Selects modules by name, agent and group. New modules that match are included automatically.
 
+use super::name_list;
 use crate::{Agent, GroupId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// A selection of modules. Names are comma-separated and case-insensitive, and `*` is a wildcard. An empty
-/// field matches everything.
+/// A selection of modules by [lists of names](name_list). An empty field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
     /// Module name patterns.
@@ -22,31 +22,19 @@ pub struct Scope {
 impl Scope {
     /// Returns whether the scope includes this module of the agent.
     pub fn covers(&self, agent: &Agent, module: &str) -> bool {
-        // A name may itself contain commas, so the list is also tried as a single pattern.
-        let is_listed =
-            |list: &str, name: &str| list.split(',').any(|pattern| matches_wildcard(pattern.trim(), name));
-        let matches_list =
-            |list: &str, name: &str| list.is_empty() || matches_wildcard(list, name) || is_listed(list, name);
+        self.covers_agent(agent, &agent.alias) && name_list::matches(&self.modules, module, &agent.name)
+    }
+
+    /// Returns whether the scope includes the agent if it has this alias.
+    pub(super) fn covers_agent(&self, agent: &Agent, alias: &str) -> bool {
         (self.groups.is_empty() || self.groups.contains(&agent.group))
-            && matches_list(&self.modules, module)
             && match &self.policy_agents {
                 Some(names) => names.contains(&agent.name),
-                None => matches_list(&self.agents, &agent.name) || matches_list(&self.agents, &agent.alias),
+                None => [agent.name.as_str(), alias]
+                    .into_iter()
+                    .any(|name| name_list::matches(&self.agents, name, "")),
             }
     }
-}
-
-/// Returns whether a name matches a pattern in which `*` stands for any text, ignoring case.
-pub fn matches_wildcard(pattern: &str, name: &str) -> bool {
-    let (pattern, name) = (pattern.to_lowercase(), name.to_lowercase());
-    let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
-    let Some(mut remaining) = name.strip_prefix(first) else { return false };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    for part in middle.split('*') {
-        let Some((_, after)) = remaining.split_once(part) else { return false };
-        remaining = after;
-    }
-    remaining.ends_with(last)
 }
 
 #[cfg(test)]

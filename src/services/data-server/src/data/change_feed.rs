@@ -3,18 +3,28 @@
 use crate::context::ServerContext;
 use crate::loader::LoadResult;
 use elpis_monitor::AgentId;
+use elpis_monitor::alert::AlertingConfig;
 use elpis_store::StoreError;
 use elpis_tasks::Next;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Polling interval for changed agents. It is short because a forced check must complete within two seconds.
 const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SETTINGS_POLL_INTERVAL: Duration = Duration::from_millis(1500);
+
+/// What the lanes have been sent.
+struct Position {
+    seq: u64,
+    /// The changes after `seq` that were sent too.
+    delivered: Vec<u64>,
+    /// The revision of the alert rules.
+    revision: u64,
+}
 
 pub(super) struct ChangeFeed {
     pub(super) server: Arc<ServerContext>,
@@ -24,7 +34,8 @@ pub(super) struct ChangeFeed {
 impl ChangeFeed {
     /// Follows the agents' changes after `seq`, and the alert rules after `revision`, until it is dropped.
     pub(super) async fn run(self, seq: u64, revision: u64, has_cascade: bool) {
-        tokio::join!(self.follow_agents(seq), self.follow_settings(revision, has_cascade));
+        let position = Mutex::new(Position { seq, delivered: Vec::new(), revision });
+        tokio::join!(self.follow_agents(&position), self.follow_settings(&position, has_cascade));
     }
 
     async fn send(&self, result: impl Fn() -> LoadResult) {
@@ -33,37 +44,51 @@ impl ChangeFeed {
     }
 
     /// A failure makes the data server unhealthy, so that an idle node without a database loses its shards.
-    async fn follow_agents(&self, mut seq: u64) {
-        let (server, mut delivered) = (&self.server, Vec::new());
+    async fn follow_agents(&self, position: &Mutex<Position>) {
         let mut ticks = interval(AGENT_POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            server.health.begin("changes");
-            let changes = match server.store.changes_after(seq, &delivered).await {
-                Ok(changes) => changes,
-                Err(error) => {
-                    server.health.failed("changes", &error);
-                    continue;
-                }
-            };
-            server.health.succeeded("changes");
-            if changes.has_new_export_target {
-                server.export_target_added.notify_one();
-            }
-            (seq, delivered) = (changes.last_seq.max(seq), changes.delivered);
-            let shards: BTreeMap<AgentId, u16> =
-                changes.agents.into_iter().map(|(shard, agent)| (agent, shard)).collect();
-            if !shards.is_empty() {
-                self.send(|| {
-                    LoadResult::Changed(shards.iter().map(|(agent, shard)| (*shard, *agent)).collect())
-                })
-                .await;
+            self.server.health.begin("changes");
+            match self.send_changes(&mut *position.lock().await, None).await {
+                Ok(()) => self.server.health.succeeded("changes"),
+                Err(error) => self.server.health.failed("changes", &error),
             }
         }
     }
 
-    async fn follow_settings(&self, mut revision: u64, mut had_cascade: bool) {
+    /// Sends the changed agents. Rules are sent with all changes that precede them, because a rename changes both.
+    async fn send_changes(
+        &self,
+        position: &mut Position,
+        mut alerting: Option<AlertingConfig>,
+    ) -> Result<(), StoreError> {
+        let store = &self.server.store;
+        let mut changes = store.changes_after(position.seq, &position.delivered).await?;
+        // If the rules cannot be read, `send_rules` reports that.
+        if alerting.is_none()
+            && !changes.agents.is_empty()
+            && let Ok(Some(newer)) = store.alerting(Some(position.revision)).await
+        {
+            alerting = Some(newer);
+            changes = store.changes_after(position.seq, &position.delivered).await?;
+        }
+        if changes.has_new_export_target {
+            self.server.export_target_added.notify_one();
+        }
+        let revision = alerting.as_ref().map_or(position.revision, |alerting| alerting.revision);
+        *position =
+            Position { seq: changes.last_seq.max(position.seq), delivered: changes.delivered, revision };
+        let shards: BTreeMap<AgentId, u16> =
+            changes.agents.into_iter().map(|(shard, agent)| (agent, shard)).collect();
+        if !shards.is_empty() || alerting.is_some() {
+            let agents = || shards.iter().map(|(agent, shard)| (*shard, *agent)).collect();
+            self.send(|| LoadResult::Changed(agents(), alerting.clone().map(Box::new))).await;
+        }
+        Ok(())
+    }
+
+    async fn follow_settings(&self, position: &Mutex<Position>, mut had_cascade: bool) {
         let task = self.server.tasks.start("read the settings and alert rules", SETTINGS_POLL_INTERVAL);
         // One read that fails must not slow down the others.
         let mut task = task.with_max_backoff(SETTINGS_POLL_INTERVAL);
@@ -72,7 +97,7 @@ impl ChangeFeed {
         loop {
             let results = [
                 self.send_settings().await,
-                self.send_rules(&mut revision).await,
+                self.send_rules(position).await,
                 self.send_cascade(&mut had_cascade).await,
                 self.send_compounds().await,
             ];
@@ -86,10 +111,10 @@ impl ChangeFeed {
         Ok(())
     }
 
-    async fn send_rules(&self, revision: &mut u64) -> Result<(), StoreError> {
-        if let Some(alerting) = self.server.store.alerting(Some(*revision)).await? {
-            *revision = alerting.revision;
-            self.send(|| LoadResult::Alerting(Box::new(alerting.clone()))).await;
+    async fn send_rules(&self, position: &Mutex<Position>) -> Result<(), StoreError> {
+        let mut position = position.lock().await;
+        if let Some(alerting) = self.server.store.alerting(Some(position.revision)).await? {
+            self.send_changes(&mut position, Some(alerting)).await?;
         }
         Ok(())
     }

@@ -160,7 +160,7 @@ impl Lane {
             server, spool, writer, session, settings, poison, from_sources, number, lanes, ..
         } = params;
         let (load_tx, loads) = mpsc::channel(4);
-        let loader = Loader { server: server.clone(), results_tx: load_tx, session: session.clone() };
+        let loader = Loader::new(server.clone(), load_tx, session.clone(), params.alerting.0.revision);
         let (result_tx, write_results) = mpsc::channel(4);
         let (lookup_tx, lookup_rx) = mpsc::channel(1);
         let operation = if number == 0 { "batch 1" } else { "batch 2" };
@@ -611,7 +611,10 @@ impl Lane {
                 self.subscriptions.announce_ownership(&activated);
                 self.subscriptions.send_shard_checks(&activated, &self.cache);
             }
-            LoadResult::Agents { requested, agents } => {
+            LoadResult::Agents { requested, agents, alerting } => {
+                if let Some(alerting) = alerting {
+                    self.apply_alerting(*alerting);
+                }
                 let found: BTreeSet<AgentId> = agents.iter().map(|agent| agent.agent.id).collect();
                 for agent in agents {
                     if self.shards.is_active(agent.agent.shard().number()) {
@@ -622,7 +625,7 @@ impl Lane {
                     self.evict_agent(deleted);
                 }
             }
-            LoadResult::Changed(agents) => {
+            LoadResult::Changed(agents, alerting) => {
                 let (active, other): (Vec<_>, Vec<_>) =
                     agents.into_iter().partition(|(shard, _)| self.shards.is_active(*shard));
                 for (shard, agent) in other {
@@ -630,12 +633,11 @@ impl Lane {
                         self.changed_while_loading.entry(shard).or_default().insert(agent);
                     }
                 }
-                if !active.is_empty() {
-                    self.loader.reload_agents(active.into_iter().map(|(_, agent)| agent).collect());
+                if !active.is_empty() || alerting.is_some() {
+                    self.loader.load_changes(active.into_iter().map(|(_, agent)| agent).collect(), alerting);
                 }
             }
             LoadResult::Settings(settings) => self.apply_settings(*settings),
-            LoadResult::Alerting(alerting) => self.apply_alerting(*alerting),
             LoadResult::Cascade(cascade) => {
                 self.alerts.set_cascade(cascade, self.server.link.cluster_now_ms().div_euclid(1000));
             }

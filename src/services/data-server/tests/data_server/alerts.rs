@@ -345,3 +345,45 @@ async fn after_random_changes_exactly_the_critical_modules_have_an_unresolved_tr
     server.1.cancel();
     server.0.await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renames_neither_resolve_an_alert_nor_interrupt_a_downtime() {
+    let mut fixture = Fixture::new().await;
+    let (store, operator) =
+        (fixture.db.store().await.unwrap(), Writer { name: "n1/console".into(), session: 1, incarnation: 1 });
+    let now = jiff::Timestamp::now().as_second();
+    create_rule(&store, &operator, now).await;
+    let agent = elpis_store::AddAgent { name: "db-1".into(), values: setting_values(&[("alias", "Orders")]) };
+    let (agent, _) = store.run_command(&operator, &agent, now).await.unwrap();
+    let rule = PutRule { name: "All".into(), values: setting_values(&[("agents", "Orders")]) };
+    store.run_command(&operator, &rule, now).await.unwrap();
+    let downtime = AddDowntime {
+        agents: "Orders".into(),
+        modules: "spare".into(),
+        duration_s: 600,
+        ..AddDowntime::default()
+    };
+    store.run_command(&operator, &downtime, now).await.unwrap();
+    let (server, stop) = fixture.start();
+    let modules = ["link", "spare"]
+        .map(|name| format!("<module><name>{name}</name><type>generic_proc</type><data>0</data></module>"));
+    fixture.report("db-1", &modules.concat()).await;
+
+    // The names and the rules change between any two reads of the data server.
+    let (started, mut count) = (Instant::now(), 0);
+    while started.elapsed() < Duration::from_millis(1200) {
+        count += 1;
+        let rename = SettingsUpdate::new(agent, setting_values(&[("alias", &format!("Orders, {count}"))]));
+        store.run_command(&operator, &SetAgents(vec![rename]), now).await.unwrap();
+    }
+    let alias = format!("Orders, {count}");
+    let last =
+        PutRule { name: "Last".into(), values: setting_values(&[("agents", &alias), ("tell", "Kim")]) };
+    store.run_command(&operator, &last, now).await.unwrap();
+    wait_until("the last rule", async || query_number(&fixture.db, COUNT_TRIGGERS).await >= 2).await;
+    let rows = "SELECT n.kind, r.name, m.name FROM tmessage n JOIN talert_templates r ON r.id=n.id_alert_template \
+        JOIN tagent_module m USING (id_agent_module) ORDER BY n.id";
+    assert_eq!(fixture.db.rows(rows).await.unwrap(), ["fired|All|link", "fired|Last|link"]);
+    stop.cancel();
+    server.await.unwrap();
+}

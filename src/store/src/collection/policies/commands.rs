@@ -28,7 +28,7 @@ pub(super) const MAX_MEMBERS: usize = 20_000;
 const MAX_TEMPLATES: usize = 50;
 const MAX_GROUPS: usize = 200;
 const MAX_EXCLUSIONS: usize = 500;
-const MAX_TEXT_CHARS: usize = 1000;
+pub(super) const MAX_TEXT_CHARS: usize = 1000;
 
 /// A policy with the names that the audit log shows.
 struct AuditedPolicy<'a> {

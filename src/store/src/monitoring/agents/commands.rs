@@ -9,6 +9,7 @@ use crate::db::command::{
     Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, agent_scope,
     denied, json_ids,
 };
+use crate::db::renames::Renames;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::{LOCK, insert_agent};
@@ -16,6 +17,7 @@ use crate::monitoring::custom_fields;
 use crate::monitoring::modules::commands::AGENTS;
 use crate::monitoring::traps::EnteredAddresses;
 use async_trait::async_trait;
+use elpis_monitor::alert::Rename;
 use elpis_monitor::setting::{AGENT_SETTINGS, REPORTED_SETTINGS, apply_changes};
 use elpis_monitor::{
     Agent, AgentId, AgentMode, AgentOverrides, AgentSettings, ModuleId, SettingValues, normalize_name,
@@ -162,7 +164,7 @@ pub(crate) async fn update_agents(
         .await?;
     let parents: HashMap<u32, (String, u32)> =
         parents.into_iter().map(|(id, name, group)| (id, (name, group))).collect();
-    let (mut readdressed, mut moved) = (Vec::new(), Vec::new());
+    let (mut readdressed, mut moved, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     let mut overrides = agent_overrides::load_by_ids(c, &ids).await?;
     let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
@@ -268,6 +270,12 @@ pub(crate) async fn update_agents(
             AuditChange::new(AuditAction::Changed, "agent", after.agent.id.0, &before.agent.alias)
                 .with_changes(changed);
         affected.push(AuditChange { overrides: new_overrides, ..audit_change });
+        // An alias that equals the agent's name still matches afterwards.
+        if before.agent.alias != after.agent.alias && before.agent.alias != before.agent.name {
+            let (from, to) = (before.agent.alias.clone(), after.agent.alias.clone());
+            renames
+                .push((after.agent.id.0, Rename { agent: after.agent.clone(), is_module: false, from, to }));
+        }
         agents.push(after.agent);
     }
     crate::admin::credentials::usage::require_usable_by_agents(c, &readdressed).await?;
@@ -288,6 +296,7 @@ pub(crate) async fn update_agents(
         agent_overrides::write(c, &changed_overrides).await?;
         Box::pin(entered.record(c, now)).await?;
         Box::pin(crate::monitoring::availability::record_disabled(c, &toggled, now)).await?;
+        Box::pin(Renames::announce(c, renames, &mut affected)).await?;
         record_change(c, agents.iter()).await?;
     }
     Ok(affected)

@@ -5,6 +5,7 @@ use crate::db::statements::statements;
 use crate::monitoring::modules::list::{deleted_ids, unpack_names};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::Scope;
+use elpis_monitor::alert::name_list::{self, Entry};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{Agent, GroupId};
 use sqlx::mysql::MySqlConnection;
@@ -65,13 +66,6 @@ impl ScopeCoverage {
     }
 }
 
-/// Returns the entries of a comma-separated list that match nothing. A name may itself contain commas, so an entry that
-/// is only a part of one is not reported.
-fn unmatched_entries(list: &str, has_match: impl Fn(&str) -> bool, has_name: bool) -> Vec<String> {
-    let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty() && !has_name);
-    entries.filter(|entry| !has_match(entry)).map(str::to_owned).collect()
-}
-
 /// Counts what `scope` matches among the agents of the groups in `view`.
 pub(crate) async fn read(
     c: &mut MySqlConnection,
@@ -79,8 +73,6 @@ pub(crate) async fn read(
     view: &crate::Scope,
 ) -> Result<ScopeCoverage, sqlx::Error> {
     let rows: Vec<(u32, String, String, u32)> = sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
-    let by_agent =
-        |agents: &str| Scope { agents: agents.to_owned(), groups: scope.groups.clone(), ..Scope::default() };
     let (selection, mut agents) = (Scope { modules: String::new(), ..scope.clone() }, Vec::new());
     for (id, name, alias, group) in rows {
         let agent = Agent { name, alias, group: GroupId(group), ..Agent::default() };
@@ -88,20 +80,19 @@ pub(crate) async fn read(
             agents.push((id, agent));
         }
     }
-    let matches_agent = |entry: &str| {
-        let entry = by_agent(entry);
-        agents.iter().any(|(_, agent)| entry.covers(agent, ""))
+    let matches_agent = |entry: &Entry<'_>| {
+        let mut names = agents.iter().flat_map(|(_, agent)| [&agent.name, &agent.alias]);
+        names.any(|name| scope.policy_agents.is_some() || entry.matches(name, ""))
     };
-    let is_name = scope.policy_agents.is_some() && !agents.is_empty()
-        || agents.iter().any(|(_, agent)| agent.name == scope.agents || agent.alias == scope.agents);
-    let mut unmatched = unmatched_entries(&scope.agents, matches_agent, is_name);
+    let mut unmatched: Vec<String> =
+        name_list::unmatched(&scope.agents, matches_agent).into_iter().map(str::to_owned).collect();
 
     let ids = serde_json::Value::from(agents.iter().map(|(id, _)| *id).collect::<Vec<_>>()).to_string();
     let modules = if scope.modules.is_empty() || agents.is_empty() {
         let count: i64 = sqlx::query_scalar(COUNT_MODULES).bind(&ids).fetch_one(&mut *c).await?;
         usize::try_from(count).unwrap_or(0)
     } else {
-        let matches = match_modules(c, &ids, &scope.modules).await?;
+        let matches = match_modules(c, (&ids, &agents), &scope.modules).await?;
         agents.retain(|(id, _)| matches.agents.contains(id));
         unmatched.extend(matches.unmatched);
         matches.count
@@ -132,34 +123,37 @@ struct ModuleMatches {
     unmatched: Vec<String>,
 }
 
-/// Matches the modules of the agents in a JSON list of IDs. Each distinct name is matched once.
+/// Matches the modules of agents, whose IDs are also given as a JSON list. Each distinct name is matched once.
 async fn match_modules(
     c: &mut MySqlConnection,
-    agent_ids: &str,
+    (agent_ids, agents): (&str, &[(u32, Agent)]),
     list: &str,
 ) -> Result<ModuleMatches, sqlx::Error> {
     let rows: Vec<(u32, String)> = sqlx::query_as(MODULE_NAMES).bind(agent_ids).fetch_all(&mut *c).await?;
     let deleted = deleted_ids(c).await?;
-    let any_agent = Agent::default();
-    let by_module = |modules: &str| Scope { modules: modules.to_owned(), ..Scope::default() };
-    let covers = |scope: &Scope, name: &str| scope.covers(&any_agent, name);
-    let (selection, mut known) = (by_module(list), HashMap::<&str, bool>::new());
+    // The agent makes a difference only if an entry is limited to it.
+    let named: HashSet<String> = name_list::entries(list).filter_map(|entry| entry.agent).collect();
+    let named: HashMap<u32, &str> = agents
+        .iter()
+        .filter(|(_, agent)| named.contains(&agent.name))
+        .map(|(id, agent)| (*id, agent.name.as_str()))
+        .collect();
+    let mut known = HashMap::<(&str, &str), bool>::new();
     let (mut count, mut agents) = (0, HashSet::new());
     for (agent, names) in &rows {
+        let owner = named.get(agent).copied().unwrap_or_default();
         let matches = unpack_names(names)
             .filter(|(id, name)| {
-                !deleted.contains(id) && *known.entry(name).or_insert_with(|| covers(&selection, name))
+                !deleted.contains(id)
+                    && *known.entry((*name, owner)).or_insert_with(|| name_list::matches(list, name, owner))
             })
             .count();
         count += matches;
         agents.extend((matches > 0).then_some(*agent));
     }
     known.retain(|_, is_selected| *is_selected);
-    let has_match = |entry: &str| {
-        let entry = by_module(entry);
-        known.keys().any(|name| covers(&entry, name))
-    };
-    let unmatched = unmatched_entries(list, has_match, known.contains_key(list));
+    let has_match = |entry: &Entry<'_>| known.keys().any(|(name, owner)| entry.matches(name, owner));
+    let unmatched = name_list::unmatched(list, has_match).into_iter().map(str::to_owned).collect();
     Ok(ModuleMatches { count, agents, unmatched })
 }
 

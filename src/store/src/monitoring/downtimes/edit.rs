@@ -20,7 +20,7 @@ use sqlx::mysql::MySqlConnection;
 statements! {
     LOCK_DOWNTIME = "SELECT name, id_user, modules, agents, id_group, date_from, date_to, cron, length \
         FROM tplanned_downtime WHERE id=? FOR UPDATE";
-    /// Needs no UPDATE privilege, which the console's account lacks.
+    /// Needs no UPDATE privilege, which the console's account may lack during a rolling update.
     REPLACE_DOWNTIME = "REPLACE INTO tplanned_downtime (name, id_user, modules, agents, id_group, date_from, date_to, cron, \
         length, id) VALUES (?,?,?,?,?,?,?,?,?,?)";
 }

@@ -1,5 +1,6 @@
 //! The command that changes the settings of one module or of thousands at once.
 
+use super::renames::{ModuleRename, follow_in_overrides, rename_metrics};
 use crate::StoreError;
 use crate::db::agent_overrides;
 use crate::db::audit::values::{HIDDEN_VALUE, displayed};
@@ -13,10 +14,12 @@ use crate::db::command::{
 };
 use crate::db::encryption::modules::{decrypt_modules, encrypt_modules};
 use crate::db::keep_alive::KeepAlive;
+use crate::db::renames::Renames;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::{COUNT_ROWS, module_bytes, run_interval_s};
 use async_trait::async_trait;
+use elpis_monitor::alert::Rename;
 use elpis_monitor::check::http::redirects_url_secret;
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::self_monitoring::is_built_in;
@@ -191,7 +194,7 @@ pub(crate) async fn update_modules(
     }
     let (mut rows, mut affected, mut due) = (Vec::new(), Vec::new(), Vec::new());
     let mut counts: BTreeMap<AgentId, StatusCounts> = BTreeMap::new();
-    let (mut renamed, mut overrides_changed_for) = (HashSet::new(), HashSet::new());
+    let (mut renamed, mut overrides_changed_for) = (Vec::new(), HashSet::new());
     let (mut keep_alive, mut budget) = (KeepAlive::start(), Budget::default());
     for before in &locked.modules {
         keep_alive.tick(c).await?;
@@ -251,18 +254,7 @@ pub(crate) async fn update_modules(
             continue;
         }
         if module.name != before.name {
-            if normalize_name(&agent_overrides.safe_mode) == normalize_name(&before.name) {
-                agent_overrides.safe_mode.clone_from(&module.name);
-                overrides_changed_for.insert(agent.id);
-            }
-            for child in locked.agents.values().filter(|child| child.parent == agent.id) {
-                let agent_overrides = locked.overrides.entry(child.id).or_default();
-                if normalize_name(&agent_overrides.cascade_module) == normalize_name(&before.name) {
-                    agent_overrides.cascade_module.clone_from(&module.name);
-                    overrides_changed_for.insert(child.id);
-                }
-            }
-            renamed.insert(agent.id);
+            renamed.push(ModuleRename::new(before, &module.name));
         }
         if module.disabled != before.disabled
             && let Some(status) = locked.states.get(&module.id)
@@ -281,7 +273,10 @@ pub(crate) async fn update_modules(
         affected.push(AuditChange { overrides: new_overrides, ..audit_change.with_changes(changed) });
         rows.push(module);
     }
-    for agent in renamed {
+    Box::pin(rename_metrics(c, &mut renamed, &mut rows, &locked.overrides)).await?;
+    overrides_changed_for.extend(follow_in_overrides(&renamed, &locked.agents, &mut locked.overrides));
+    let renamed_on: HashSet<AgentId> = renamed.iter().map(|one| one.agent).collect();
+    for agent in renamed_on {
         ensure_unique_names(c, agent, &rows).await?;
     }
     if !counts.is_empty() {
@@ -315,6 +310,11 @@ pub(crate) async fn update_modules(
         .filter_map(|agent| Some((*agent, locked.overrides.remove(agent)?)))
         .collect();
     agent_overrides::write(c, &overrides).await?;
+    let announcement = |ModuleRename { cause, agent, from, to, .. }| {
+        Some((cause.0, Rename { agent: locked.agents.get(&agent)?.clone(), is_module: true, from, to }))
+    };
+    let renames = renamed.into_iter().filter_map(announcement).collect();
+    Box::pin(Renames::announce(c, renames, &mut affected)).await?;
     let changed: HashSet<AgentId> =
         rows.iter().map(|module| module.agent).chain(overrides_changed_for).collect();
     record_change(c, locked.agents.values().filter(|agent| changed.contains(&agent.id))).await?;

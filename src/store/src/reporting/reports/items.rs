@@ -37,7 +37,7 @@ fn decode<T: DeserializeOwned>(json: &str) -> Result<T, sqlx::Error> {
 }
 
 /// Returns the items of all reports in `scope`, or only of the one with this ID, by the ID of their report.
-pub(super) async fn read(
+pub(crate) async fn read(
     c: &mut MySqlConnection,
     scope: &Scope,
     id: Option<u32>,
@@ -67,7 +67,7 @@ pub(super) async fn read(
 }
 
 /// Replaces all items of a report.
-pub(super) async fn replace(
+pub(crate) async fn replace(
     c: &mut MySqlConnection,
     report: u32,
     items: &[Widget],

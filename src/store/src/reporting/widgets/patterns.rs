@@ -1,13 +1,13 @@
 //! Finds the groups in which the patterns of a widget match, when the widget is saved.
 
-use super::{AGENTS, ModuleNames, PatternGroups, WidgetSource, split_patterns};
+use super::{AGENTS, ModuleNames, PatternGroups, WidgetSource};
 use crate::Scope;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::named_object::invalid;
 use crate::db::scoped::BindScope;
 use crate::db::transaction::TxAbort;
 use elpis_monitor::AgentId;
-use elpis_monitor::alert::matches_wildcard;
+use elpis_monitor::alert::name_list::{self, Entry, matches_parts};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeSet, HashMap};
 
@@ -28,16 +28,18 @@ struct Matcher<'a> {
 }
 
 impl Matcher<'_> {
-    async fn groups_of(&mut self, index: &NameIndex, pattern: &str) -> Result<BTreeSet<u32>, sqlx::Error> {
-        let pattern = pattern.to_lowercase();
-        if !pattern.contains('*') {
-            return Ok(index.0.get(&pattern).cloned().unwrap_or_default());
+    async fn groups_of(
+        &mut self,
+        index: &NameIndex,
+        entry: &Entry<'_>,
+    ) -> Result<BTreeSet<u32>, sqlx::Error> {
+        let parts: Vec<String> = entry.parts().into_iter().map(str::to_lowercase).collect();
+        if let [name] = &parts[..] {
+            return Ok(index.0.get(name).cloned().unwrap_or_default());
         }
-        // Searching for the longest literal rules out most names without an allocation.
-        let literal = pattern.split('*').max_by_key(|part| part.len()).unwrap_or_default();
         let mut found = BTreeSet::new();
         for (name, groups) in &index.0 {
-            if name.contains(literal) && !groups.is_subset(&found) && matches_wildcard(&pattern, name) {
+            if matches_parts(parts.iter().map(String::as_str), name) {
                 found.extend(groups);
             }
             self.keep_alive.tick(self.connection).await?;
@@ -53,18 +55,24 @@ impl Matcher<'_> {
         list: &str,
         previous: &PatternGroups,
     ) -> Result<PatternGroups, TxAbort> {
-        // A name may contain commas, so the list is also tried as one pattern.
-        let mut patterns: Vec<&str> = split_patterns(list).collect();
-        patterns.extend(list.contains(',').then_some(list));
+        let entries: Vec<Entry<'_>> = name_list::entries(list).chain(name_list::unsplit(list)).collect();
         let mut matched = PatternGroups::new();
-        for pattern in patterns {
-            let groups = Some(self.groups_of(index, pattern).await?).filter(|groups| !groups.is_empty());
-            if let Some(groups) = groups.or_else(|| previous.get(pattern).cloned()) {
-                matched.insert(pattern.to_owned(), groups);
+        for entry in entries {
+            if entry.agent.is_some() {
+                return Err(invalid(
+                    field,
+                    "a name cannot be limited with `on` here; enter the agent in its own field",
+                )
+                .into());
+            }
+            let groups = Some(self.groups_of(index, &entry).await?).filter(|groups| !groups.is_empty());
+            if let Some(groups) = groups.or_else(|| previous.get(entry.text).cloned()) {
+                matched.insert(entry.text.to_owned(), groups);
             }
         }
-        match split_patterns(list).find(|pattern| !matched.contains_key(*pattern)) {
-            Some(pattern) if self.is_limited && !matched.contains_key(list) => {
+        let unmatched = name_list::unmatched(list, |entry| matched.contains_key(entry.text));
+        match unmatched.first() {
+            Some(pattern) if self.is_limited => {
                 Err(invalid(field, &format!("no {field} in your groups matches {pattern:?}")).into())
             }
             _ => Ok(matched),

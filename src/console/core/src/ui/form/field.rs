@@ -123,6 +123,11 @@ impl<'a> Field<'a> {
         self.wrap(&html! { span.picker data-multiple { (self.input("text", Some(picker))) } })
     }
 
+    /// Renders a picker for a list of patterns, which quotes a chosen name if necessary.
+    pub fn pattern_picker(self, picker: Picker) -> Markup {
+        self.wrap(&html! { span.picker data-multiple data-patterns { (self.input("text", Some(picker))) } })
+    }
+
     /// Renders a drop-down list of values with their labels.
     pub fn select<V: AsRef<str>, L: AsRef<str>>(self, options: impl IntoIterator<Item = (V, L)>) -> Markup {
         self.wrap(&html! {
