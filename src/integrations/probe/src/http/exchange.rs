@@ -14,12 +14,18 @@ use std::io;
 /// What became of a request that did not time out.
 pub(super) struct Reply {
     pub(super) is_http2: bool,
+    /// Whether a response began, which shows that the server has acted on the request.
+    has_head: bool,
     response: io::Result<(Head, Body)>,
 }
 
 enum Incoming {
     Http1(http1::Incoming),
     Http2(http2::Incoming),
+}
+
+pub(super) fn is_http2(connection: &tls::Connection) -> bool {
+    connection.protocol.as_deref() == Some(b"h2".as_slice())
 }
 
 /// Sends the request. `body_use` decides from the head of the response whether its body is needed.
@@ -29,7 +35,7 @@ pub(super) async fn send(
     timer: &mut Timer,
     body_use: impl FnOnce(&Head) -> BodyUse,
 ) -> Result<Reply, Error> {
-    let is_http2 = connection.protocol.is_some_and(|protocol| protocol == b"h2");
+    let is_http2 = is_http2(&connection);
     let stream = connection.stream;
     let sending = async {
         if is_http2 {
@@ -40,11 +46,11 @@ pub(super) async fn send(
     };
     let (head, mut incoming) = match timer.measure(Phase::Wait, sending).await? {
         Ok(response) => response,
-        Err(error) => return Ok(Reply { is_http2, response: Err(error) }),
+        Err(error) => return Ok(Reply { is_http2, has_head: false, response: Err(error) }),
     };
     let mut body = Body::new(&head, body_use(&head));
     if !body.is_needed() {
-        return Ok(Reply { is_http2, response: Ok((head, body)) });
+        return Ok(Reply { is_http2, has_head: true, response: Ok((head, body)) });
     }
     let reading = async {
         match &mut incoming {
@@ -59,7 +65,7 @@ pub(super) async fn send(
         }
         read => read?,
     };
-    Ok(Reply { is_http2, response: read.map(|()| (head, body)) })
+    Ok(Reply { is_http2, has_head: true, response: read.map(|()| (head, body)) })
 }
 
 impl Reply {
@@ -70,7 +76,7 @@ impl Reply {
                 head.status,
                 StatusCode::MISDIRECTED_REQUEST | StatusCode::HTTP_VERSION_NOT_SUPPORTED
             ),
-            Err(error) => method.is_idempotent() || http2::is_declined(error),
+            Err(_) => method.is_idempotent() || self.is_declined(),
         }
     }
 
@@ -84,7 +90,7 @@ impl Reply {
     }
 
     pub(super) fn is_declined(&self) -> bool {
-        self.response.as_ref().is_err_and(http2::is_declined)
+        !self.has_head && self.response.as_ref().is_err_and(http2::is_declined)
     }
 
     pub(super) fn into_response(self) -> Result<(Head, Body), Error> {

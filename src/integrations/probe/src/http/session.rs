@@ -11,7 +11,7 @@ use super::head::{Head, describe_status};
 use super::request::{Message, Request, Variables, host_name, is_https, normalize_host};
 use super::timing::Timer;
 use super::{Measurement, redirect};
-use crate::{ProbeJob, credentials::Secrets, pattern::Exchange};
+use crate::{ProbeJob, concurrency::TargetPermit, credentials::Secrets, pattern::Exchange, tls};
 use elpis_monitor::check::http::{Step, Transaction};
 use http::StatusCode;
 use std::sync::Arc;
@@ -203,13 +203,23 @@ impl<'a> Session<'a> {
         message: &Message,
         body_use: impl Fn(&Head) -> BodyUse + Copy,
     ) -> Result<(Head, Body), Error> {
-        let first = self.exchange(route, message, body_use).await?;
+        let opened = connection::open(self.job.prober, self.transaction, route, &mut self.timer).await?;
+        let first = self.exchange(opened, message, body_use).await?;
         let has_other_version = is_https(route.url) && first.is_http2 == route.offers_http2;
         if !has_other_version || !first.suggests_other_version(&message.method) {
             return first.into_response();
         }
         let route = Route { offers_http2: !route.offers_http2, ..route };
-        match self.exchange(route, message, body_use).await {
+        let reopened = connection::open(self.job.prober, self.transaction, route, &mut self.timer).await;
+        // If the server has no other version, a mere repetition would hide the failure.
+        if reopened.as_ref().is_ok_and(|(connection, _)| exchange::is_http2(connection) == first.is_http2) {
+            return first.into_response();
+        }
+        let second = match reopened {
+            Ok(opened) => self.exchange(opened, message, body_use).await,
+            Err(error) => Err(error),
+        };
+        match second {
             Ok(second) => first.or(second).into_response(),
             Err(Error::Target(_)) if !first.is_declined() => first.into_response(),
             Err(error) => Err(error),
@@ -219,14 +229,11 @@ impl<'a> Session<'a> {
     /// Sends a message on a new connection.
     async fn exchange(
         &mut self,
-        route: Route<'_>,
+        (connection, _permit): (tls::Connection, TargetPermit),
         message: &Message,
         body_use: impl Fn(&Head) -> BodyUse,
     ) -> Result<Reply, Error> {
-        let prober = self.job.prober;
-        let (connection, _permit) =
-            connection::open(prober, self.transaction, route, &mut self.timer).await?;
-        prober.guard.ensure_valid()?;
+        self.job.prober.guard.ensure_valid()?;
         self.is_repeatable &= message.method.is_idempotent();
         exchange::send(connection, message, &mut self.timer, body_use).await
     }

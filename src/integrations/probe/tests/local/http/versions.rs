@@ -3,7 +3,7 @@
 use super::servers::{Nginx, read_request, tls_listener};
 use super::{OK, assert_starts, run};
 use h2::Reason;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Starts a server that echoes the body of HTTP/2 requests, or resets them.
 async fn start(protocols: &'static [&str], reset: Option<Reason>) -> String {
@@ -77,4 +77,42 @@ async fn falls_back_to_http1_only_if_the_request_is_safe_to_repeat() {
     assert_starts(&run(&format!("http {failing} method POST"), &[]).await, "down: response: HTTP/2 failed: ");
     let broken = start(&["h2"], Some(Reason::INTERNAL_ERROR)).await;
     assert_starts(&run(&format!("http {broken}"), &[]).await, "down: response: HTTP/2 failed: ");
+}
+
+/// Starts a server that sends `first` after the first request's body "sent", and answers later requests in HTTP/1.1.
+async fn start_failing_once(protocols: &[&str], first: &'static [u8]) -> String {
+    let (listener, acceptor, url) = tls_listener(protocols).await;
+    tokio::spawn(async move {
+        let mut failing = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
+        let mut request: Vec<u8> = Vec::new();
+        while !request.ends_with(b"sent") {
+            request.push(failing.read_u8().await.unwrap());
+        }
+        failing.write_all(first).await.unwrap();
+        failing.flush().await.unwrap();
+        while let Ok(mut stream) = acceptor.accept(listener.accept().await.unwrap().0).await {
+            if read_request(&mut stream).await.is_some() {
+                stream.write_all(OK.as_bytes()).await.unwrap();
+                stream.flush().await.unwrap();
+            }
+        }
+    });
+    url
+}
+
+#[tokio::test]
+async fn does_not_repeat_a_request_in_the_same_version() {
+    let url = start_failing_once(&["http/1.1"], b"HTTP/1.1 505 No\r\n\r\n").await;
+    assert_eq!(run(&format!("http-status {url} method POST body sent"), &[]).await, "HTTP/1.1 505 No");
+}
+
+#[tokio::test]
+async fn does_not_repeat_a_post_whose_response_has_begun() {
+    // SETTINGS, HEADERS with the status 200, and RST_STREAM with HTTP_1_1_REQUIRED.
+    let frames = b"\0\0\0\x04\0\0\0\0\0\
+        \0\0\x01\x01\x04\0\0\0\x01\x88\
+        \0\0\x04\x03\0\0\0\0\x01\0\0\0\x0d";
+    let url = start_failing_once(&["h2", "http/1.1"], frames).await;
+    let result = run(&format!("http {url} method POST body sent"), &[]).await;
+    assert_starts(&result, "down: response: HTTP/2 failed: ");
 }
