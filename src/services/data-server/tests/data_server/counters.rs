@@ -7,6 +7,8 @@ use elpis_monitor::plugin::output::{CheckDetails, Metric};
 use elpis_monitor::{Agent, Check, Module, ModuleType};
 use elpis_source_api::{CheckResult, Reading};
 use elpis_store::Writer;
+use std::time::Duration;
+use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn checks_and_performance_data_survive_wraps_bad_readings_and_restarts_across_shard_moves() {
@@ -44,9 +46,10 @@ async fn checks_and_performance_data_survive_wraps_bad_readings_and_restarts_acr
             let result = CheckResult { module, shard, slot, forced: false, found, note: String::new() };
             let metrics = vec![Metric { label: "in".into(), value, unit: String::new(), is_counter: true }];
             source.push(Reading::DetailedCheck(result, Box::new(CheckDetails { status: None, metrics })));
+            source.send();
             slot += 100;
             while source.backlog() > 0 {
-                source.next_event().await;
+                timeout(Duration::from_secs(60), source.next_event()).await.unwrap();
             }
         }
         fixture.node.move_shard_away(shard).await;
