@@ -19,7 +19,7 @@ pub struct DirSpec {
 }
 
 /// All managed directories, parents before their children.
-pub const DIRECTORIES: [DirSpec; 19] = [
+pub const DIRECTORIES: [DirSpec; 20] = [
     private_dir("", "elpis", "elpis-node"),
     // node.sock: accessible to all services.
     DirSpec { path: "run", user: "elpis", group: "elpis-servers", mode: 0o2750, file_mode: None },
@@ -93,6 +93,14 @@ pub const DIRECTORIES: [DirSpec; 19] = [
         path: "plugins",
         user: "elpis-console",
         group: "elpis-plugin",
+        mode: 0o2750,
+        file_mode: Some(0o640),
+    },
+    // The same for alert commands, which plugins must not read.
+    DirSpec {
+        path: "uploaded-commands",
+        user: "elpis-console",
+        group: "elpis-command",
         mode: 0o2750,
         file_mode: Some(0o640),
     },

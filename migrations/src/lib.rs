@@ -75,6 +75,8 @@ mod tests {
         (51, "977c86194b52d33be24184d7"),
         (52, "6b2eb0c3e640d245fff0fbdf"),
         (53, "4fb252b2c8b1eb19688ce9eb"),
+        (54, "bf3391b62f024972a403e3d0"),
+        (55, "035e4b19ccc9db885cbeb2c2"),
     ];
 
     /// Like `RELEASED`, for the history database.

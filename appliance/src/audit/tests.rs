@@ -32,7 +32,7 @@ fn hardened_snapshot() -> SystemSnapshot {
                     elpis-worker:x:708:708\nelpis-trap-server:x:714:714\n\
                     elpis-db-gate:x:704:704\nelpis-tentacle-server:x:701:701\nelpis-data-server:x:702:702\n"
                 .into(),
-            groups: "elpis:x:700:\nelpis-console:x:705:\nelpis-log-forwarder:x:707:\nelpis-db-gate:x:704:\nelpis-tentacle-server:x:701:\n\
+            groups: "elpis:x:700:\nelpis-command:x:709:\nelpis-console:x:705:\nelpis-log-forwarder:x:707:\nelpis-db-gate:x:704:\nelpis-tentacle-server:x:701:\n\
                      elpis-trap-server:x:714:\nelpis-node:x:710:\nelpis-plugin:x:720:\nelpis-servers:x:711:\nelpis-database:x:712:\n"
                 .into(),
             ownership: [
@@ -57,6 +57,7 @@ fn hardened_snapshot() -> SystemSnapshot {
                 ("certificate", 705, 701, 0o2750),
                 ("certificate/agent-files", 705, 701, 0o2750),
                 ("plugins", 705, 720, 0o2750),
+                ("uploaded-commands", 705, 709, 0o2750),
             ]
             .map(|(path, uid, gid, mode)| (path.to_owned(), uid, gid, mode))
             .into(),

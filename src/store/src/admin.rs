@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod api_tokens;
+pub mod approval;
 pub mod audit_integrity;
 pub(crate) mod certificate;
 pub mod credentials;
@@ -30,6 +31,7 @@ use crate::db::statements::by_role;
 pub(crate) const ENTITIES: &[Entity] = &[
     access::ENTITY,
     api_tokens::ENTITY,
+    approval::ENTITY,
     audit_integrity::ENTITY,
     credentials::ENTITY,
     identity_providers::ENTITY,

@@ -11,7 +11,7 @@ pub use steps::{ApplySteps, ConfigStep};
 
 use crate::admin::credentials::SaveCredential;
 use crate::admin::groups;
-use crate::admin::plugins::SavePlugin;
+use crate::admin::plugins::SaveProgram;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids, lookup};
 use crate::db::entity::Entity;
 use crate::db::keep_alive::KeepAlive;
@@ -48,8 +48,8 @@ pub struct Config {
     pub groups: Vec<ConfigGroup>,
     /// Named credentials, which the checks may refer to.
     pub credentials: Vec<SaveCredential>,
-    /// Plugins, which the checks may run.
-    pub plugins: Vec<SavePlugin>,
+    /// Plugins, which the checks may run, and alert commands.
+    pub plugins: Vec<SaveProgram>,
     /// Agents, with their settings and modules.
     pub agents: Vec<ConfigAgent>,
 }

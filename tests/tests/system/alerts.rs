@@ -333,4 +333,14 @@ fn runs_command_for_problem_and_recovery() {
     dev.run(&["alert", "test", "Phone"]);
     let text = "test: Test notification, This channel is working.";
     assert_eq!(runs()[2], format!("+491701234567|{text}|{text}"));
+
+    // An upload does not replace what root has installed.
+    let file = dev.dir().join("upload.sh");
+    std::fs::write(&file, "#!/bin/sh\necho \"uploaded, with $# arguments\"; exit 64\n").unwrap();
+    let added = dev.run(&["alert", "command", "add", "page", "--file", file.to_str().unwrap()]);
+    assert!(added.contains("commands/page instead"), "{added}");
+    dev.run(&["alert", "test", "Phone"]);
+    std::fs::remove_file(dev.dir().join("commands/page")).unwrap();
+    let (success, output) = dev.try_run(&["alert", "test", "Phone"]);
+    assert!(!success && output.contains("exit code 64; output: uploaded, with 2 arguments"), "{output}");
 }

@@ -266,15 +266,17 @@ fn each_service_has_its_own_user_and_files() {
             assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
             continue;
         }
-        // The command runner executes what root has installed in one directory, and sees none of the node's
-        // files.
+        // The command runner sees only the installed and the uploaded commands.
         if command == "run-command" {
             assert_eq!((user(&text), &group[..]), (Some("elpis-command"), &["elpis-command"][..]));
             assert_eq!(
                 setting_values(&text, "TemporaryFileSystem="),
                 ["/var/lib/elpis:ro", "/var/lib/elpis-data:ro"]
             );
-            assert_eq!(setting_values(&text, "BindReadOnlyPaths="), ["-/var/lib/elpis-data/commands"]);
+            assert_eq!(
+                setting_values(&text, "BindReadOnlyPaths="),
+                ["-/var/lib/elpis-data/commands", "-/var/lib/elpis/uploaded-commands"]
+            );
             assert!(!text.contains("SupplementaryGroups=") && !text.contains("ReadWritePaths="));
             continue;
         }
@@ -326,7 +328,7 @@ fn each_service_has_its_own_user_and_files() {
             "data-server" => &["spool", "run/judge"],
             "worker" => &["run/traps"],
             "db-gate" => &["run/gate", "database/gate", "database/history/gate"],
-            "console" => &["console", "certificate", "plugins"],
+            "console" => &["console", "certificate", "plugins", "uploaded-commands"],
             _ => &[],
         };
         let writes: Vec<String> = writes.iter().map(|path| format!("/var/lib/elpis/{path}")).collect();

@@ -23,6 +23,7 @@ pub mod news;
 mod password_policy;
 pub mod pinning;
 mod plugins;
+pub mod programs;
 pub mod restore;
 mod retention;
 mod roles;
@@ -61,6 +62,7 @@ pub static FEATURES: &[&Feature] = &[
     &password_policy::FEATURE,
     &pinning::FEATURE,
     &plugins::FEATURE,
+    &programs::FEATURE,
     &restore::FEATURE,
     &retention::FEATURE,
     &roles::FEATURE,

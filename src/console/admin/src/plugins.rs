@@ -1,54 +1,67 @@
 //! Plugins: programs that users upload, and that the nodes run for checks.
 
 mod api;
-mod config;
-mod form_page;
 mod list_page;
 mod service;
 
-use axum::extract::DefaultBodyLimit;
-use elpis_access::Permission::{UploadPlugins, View};
-use elpis_api::common::{ChangesWithNotice, Deleted, PageQuery};
+use crate::programs::{self, Programs, UPLOAD_LIMIT, config, form_page, review_page};
+use elpis_access::Permission::{EditChecks, UploadPlugins, View};
+use elpis_api::approval::{ApproveChangeRequest, ChangeReview};
+use elpis_api::collections::CollectionFileQuery;
+use elpis_api::common::{Changes, ChangesWithNotice, Deleted, PageQuery};
 use elpis_api::plugins::{Plugin, PluginContent};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::config::Section;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{
-    Cli, Field, NO_PARAMS, ParamLocation, body, op, operations, path, settings,
-};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
-use elpis_monitor::plugin::MAX_FILE_BYTES;
-use elpis_monitor::setting::FieldType;
-use elpis_store::plugins::{DeletePlugin, PLUGIN_SETTINGS};
+use elpis_store::plugins::ProgramKind;
+use maud::Markup;
 
-/// Maximum size of a request with a file, in bytes. It allows for Base64.
-const MAX_UPLOAD_BYTES: usize = MAX_FILE_BYTES / 2 * 3;
 const PAGE: &str = "/plugins";
-const NAME: Field = path("name", "Name of the plugin");
-const CONTENT: Field = body("content", FieldType::Text, "The script or Linux executable, in Base64");
+
+struct Plugins;
+
+impl Programs for Plugins {
+    const KIND: ProgramKind = ProgramKind::Plugin;
+    const PAGE: &'static str = PAGE;
+    const NAME: Field = path("name", "Name of the plugin");
+
+    async fn used_by(caller: &Caller, app: &App, name: &str) -> Result<Markup, ApiError> {
+        Ok(list_page::check_links(&service::describe(&service::find(caller, app, name).await?), usize::MAX))
+    }
+}
 
 pub(super) static FEATURE: Feature = Feature {
-    config: config::SECTIONS,
+    config: &[Section {
+        key: "plugins",
+        help: "Uploaded plugins that checks run",
+        position: 28,
+        permissions: (View, EditChecks),
+        schema: || config::section_schema(Plugins::KIND),
+        export: |exporter| Box::pin(config::export(Plugins::KIND, exporter)),
+        plan: |plan, value| Box::pin(config::plan(Plugins::KIND, plan, value)),
+    }],
     operations: OPERATIONS,
     pages: &[
         page!("/plugins", &LIST, get(list_page::show)),
-        page!("/plugins/new", &ADD, get(form_page::show_new)),
-        page!("/plugins/{name}/edit", &SET, get(form_page::show_existing)),
-        page!("/plugins/{name}/file", &DOWNLOAD, get(list_page::download)),
+        page!("/plugins/new", &ADD, get(form_page::show_new::<Plugins>)),
+        page!("/plugins/{name}/edit", &SET, get(form_page::show_existing::<Plugins>)),
+        page!("/plugins/{name}/file", &DOWNLOAD, get(form_page::download::<Plugins>)),
+        page!("/plugins/{name}/review", &DIFF, get(review_page::show::<Plugins>)),
         page!("/plugins/{name}/delete", &DELETE, get(list_page::confirm_deletion)),
     ],
     forms: &[
-        page!(
-            "/plugins/new",
-            &ADD,
-            post(form_page::submit_new).layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES))
-        ),
-        page!(
-            "/plugins/{name}/edit",
-            &SET,
-            post(form_page::submit_existing).layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES))
-        ),
-        page!("/plugins/{name}/delete", &DELETE, post(delete_by_form(DeletePlugin, PAGE))),
+        page!("/plugins/new", &ADD, post(form_page::submit_new::<Plugins>).layer(UPLOAD_LIMIT)),
+        page!("/plugins/approval", &programs::SET_APPROVAL, post(review_page::set_approval::<Plugins>)),
+        page!("/plugins/{name}/edit", &SET, post(form_page::submit_existing::<Plugins>).layer(UPLOAD_LIMIT)),
+        page!("/plugins/{name}/approve", &APPROVE, post(review_page::approve::<Plugins>)),
+        page!("/plugins/{name}/reject", &REJECT, post(review_page::reject::<Plugins>)),
+        page!("/plugins/{name}/delete", &DELETE, post(delete_by_form(Plugins::delete, PAGE))),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 27, PAGE, "Plugins")
         .with_summary("scripts and Nagios plugins that the nodes run for checks")],
@@ -56,29 +69,35 @@ pub(super) static FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
-fn with_settings(fields: [Field; 2]) -> Vec<Field> {
-    fields.into_iter().chain(settings(ParamLocation::Body, PLUGIN_SETTINGS)).collect()
-}
-
 operations! {
     LIST = op!("plugin list", GET "/api/v1/plugins", View, api::list, NO_PARAMS,
         "List the uploaded and built-in plugins with the checks that run them")
         .query::<PageQuery>().response::<Vec<Plugin>>()
         .cli(Cli::table(&["name", "origin", "output", "checks", "uploader", "description"], "no plugins"));
-    SHOW = op!("plugin show", GET "/api/v1/plugins/{name}", View, api::show, || vec![NAME],
+    SHOW = op!("plugin show", GET "/api/v1/plugins/{name}", View, api::show, Plugins::name_field,
         "Show a plugin and the checks that run it")
         .response::<Plugin>();
-    ADD = op!("plugin add", POST "/api/v1/plugins", UploadPlugins, api::add,
-        || with_settings([Field { location: ParamLocation::Body, ..NAME }, Field { required: true, ..CONTENT }]),
-        "Upload a plugin to all nodes", false, |route| route.layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
+    ADD = op!("plugin add", POST "/api/v1/plugins", UploadPlugins, programs::api::add::<Plugins>,
+        Plugins::add_fields, "Upload a plugin to all nodes", false, |route| route.layer(UPLOAD_LIMIT))
         .response::<ChangesWithNotice>();
-    SET = op!("plugin set", PATCH "/api/v1/plugins/{name}", UploadPlugins, api::set, || with_settings([NAME, CONTENT]),
-        "Change a plugin's settings or replace its file", false, |route| route.layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
+    SET = op!("plugin set", PATCH "/api/v1/plugins/{name}", UploadPlugins, programs::api::set::<Plugins>,
+        Plugins::set_fields, "Change a plugin's settings or replace its file", false, |route| route.layer(UPLOAD_LIMIT))
         .response::<ChangesWithNotice>();
-    DOWNLOAD = op!("plugin download", GET "/api/v1/plugins/{name}/file", UploadPlugins, api::download, || vec![NAME],
-        "Get the file of an uploaded plugin")
-        .response::<PluginContent>();
-    DELETE = op!("plugin delete", DELETE "/api/v1/plugins/{name}", UploadPlugins, delete_by_api(DeletePlugin), || vec![NAME],
-        "Delete a plugin that no check runs")
+    DOWNLOAD = op!("plugin download", GET "/api/v1/plugins/{name}/file", UploadPlugins,
+        programs::api::download::<Plugins>, Plugins::name_field, "Get the file of an uploaded plugin")
+        .query::<CollectionFileQuery>().response::<PluginContent>();
+    DELETE = op!("plugin delete", DELETE "/api/v1/plugins/{name}", UploadPlugins,
+        delete_by_api(Plugins::delete), Plugins::name_field, "Delete a plugin that no check runs")
         .response::<Deleted>();
+    DIFF = op!("plugin diff", GET "/api/v1/plugins/{name}/diff", UploadPlugins,
+        programs::api::diff::<Plugins>, Plugins::name_field, "Show the change to a plugin that awaits approval")
+        .response::<ChangeReview>();
+    APPROVE = op!("plugin approve", POST "/api/v1/plugins/{name}/approve", UploadPlugins,
+        programs::api::approve::<Plugins>, Plugins::name_field, "Approve another user's change to a plugin")
+        .body::<ApproveChangeRequest>().response::<Changes>()
+        .cli(Cli::message("plugin {name} approved").arguments(&["fingerprint"]));
+    REJECT = op!("plugin reject", POST "/api/v1/plugins/{name}/reject", UploadPlugins,
+        delete_by_api(Plugins::reject), Plugins::name_field, "Discard the change to a plugin that awaits approval")
+        .response::<Deleted>()
+        .cli(Cli::message("the change to plugin {name} was rejected"));
 }

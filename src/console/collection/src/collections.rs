@@ -8,6 +8,7 @@ use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{UploadExecutables, View};
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
 use elpis_api::agent_config::ApproveUploadRequest;
+use elpis_api::approval::ChangeReview;
 use elpis_api::collections::{
     CollectionApproval, CollectionContent, CollectionFile, CollectionFileQuery, DeletedCollectionFile,
     FileUsage, SetApprovalRequest, UploadFileRequest,
@@ -28,6 +29,7 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[
         page!("/collections", &LIST, get(page::show)),
         page!("/collections/{collection}/files/{name}", &UPLOAD, get(page::download)),
+        page!("/collections/{collection}/files/{name}/review", &DIFF, get(page::review)),
         page!("/collections/{collection}/files/{name}/delete", &DELETE, get(page::confirm_deletion)),
     ],
     forms: &[
@@ -66,6 +68,9 @@ operations! {
     DOWNLOAD = op!("agent collection download", GET "/api/v1/collections/{collection}/files/{name}", View, api::download,
         file_in_path, "Get the content of a collection's file")
         .query::<CollectionFileQuery>().response::<CollectionContent>();
+    DIFF = op!("agent collection diff", GET "/api/v1/collections/{collection}/files/{name}/diff", UploadExecutables,
+        api::diff, file_in_path, "Show how a file that awaits approval differs from the active one")
+        .response::<ChangeReview>();
     APPROVE = op!("agent collection approve", POST "/api/v1/collections/{collection}/files/{name}/approve",
         UploadExecutables, api::approve, file_in_path, "Approve a file that another user has uploaded")
         .body::<ApproveUploadRequest>().response::<Changes>();

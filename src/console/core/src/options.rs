@@ -34,6 +34,8 @@ pub struct ConsoleConfig {
     pub custom_cert_dir: PathBuf,
     /// The directory into which uploaded plugins are mirrored for the plugin server.
     pub plugin_dir: PathBuf,
+    /// The directory into which uploaded alert commands are mirrored for the command runner.
+    pub uploaded_commands: PathBuf,
     /// The default URL from which update images are downloaded.
     pub update_url: Option<String>,
     /// Path of the read-only socket for local viewers, in a directory that they can access; `None` disables
@@ -73,6 +75,7 @@ impl ConsoleConfig {
             certificate: None,
             custom_cert_dir: data.join("certificate"),
             plugin_dir: data.join(elpis_monitor::plugin::DIRECTORY),
+            uploaded_commands: data.join(elpis_monitor::plugin::COMMAND_DIRECTORY),
             update_url: None,
             viewer_socket: None,
             has_screen: false,

@@ -10,7 +10,7 @@ mod channel_types;
 mod drill_runs;
 mod encryption;
 mod future_times;
-mod plugin_files;
+mod program_files;
 
 pub(crate) use certificates::report_certificate_expiry;
 pub(crate) use encryption::LevelTracker;
@@ -19,6 +19,7 @@ pub use encryption::ROLLBACK_WINDOW_S;
 use crate::app::App;
 use crate::auth::SystemDb;
 use crate::options::ConsoleConfig;
+use elpis_store::plugins::ProgramKind;
 use std::io;
 
 /// Runs until it is dropped.
@@ -37,7 +38,8 @@ pub(crate) async fn run(app: &App, db: &SystemDb, config: &ConsoleConfig) {
         drill_runs::run(app, &db.store),
         Box::pin(encryption::run(app, db)),
         future_times::run(app, db),
-        plugin_files::run(app, &db.store, &config.plugin_dir),
+        Box::pin(program_files::run(app, &db.store, ProgramKind::Plugin, &config.plugin_dir)),
+        Box::pin(program_files::run(app, &db.store, ProgramKind::AlertCommand, &config.uploaded_commands)),
     );
 }
 

@@ -1,10 +1,12 @@
 //! Components that all server-rendered pages share: layout, menus, forms, lists and formatting.
 
 pub mod agent_tabs;
+pub mod approval;
 pub mod assets;
 pub mod bulk_edit;
 pub mod delay;
 pub mod deletion_dialog;
+pub mod diff;
 pub(crate) mod dismiss;
 pub mod edit;
 pub mod error_page;

@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 mod channel;
+pub(crate) mod commands;
 mod compound;
 pub(crate) mod config;
 mod delete_page;
@@ -13,8 +14,8 @@ pub(crate) mod service;
 
 use elpis_access::Permission::{EditAlerts, ManageCluster, View};
 use elpis_api::alerts::{
-    AlertCommand, AlertSetup, Channel, CompoundAlert, DeliverySettings, QueuedTest, Recipient, Rule,
-    SaveOptions, SavedRule, TestChannelRequest,
+    AlertSetup, Channel, CompoundAlert, DeliverySettings, QueuedTest, Recipient, Rule, SaveOptions,
+    SavedRule, TestChannelRequest,
 };
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_console_core::app::App;
@@ -58,7 +59,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/channel", &SET_CHANNEL, post(channel::submit), actions: [("delete", &DELETE_CHANNEL), ("test", &TEST)]),
     ],
     menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 10, "/settings/alerts", "Rules and channels")
-        .with_keywords(&["alert rules", "SMTP", "email", "webhook", "escalation"])
+        .with_keywords(&["alert rules", "alert commands", "SMTP", "email", "webhook", "escalation"])
         .with_loader(summary)],
     manual: "how-to/alerts#rules",
     ..Feature::EMPTY
@@ -78,9 +79,6 @@ operations! {
     LIST_CHANNELS = op!("alert ways", GET "/api/v1/alerts/channels", View, api::list_channels, NO_PARAMS, "List notification channels")
         .query::<PageQuery>().response::<Vec<Channel>>()
         .response_settings(|| settings(ParamLocation::Body, CHANNEL_SETTINGS).collect());
-    LIST_COMMANDS = op!("alert commands", GET "/api/v1/alerts/commands", View, api::commands, NO_PARAMS,
-        "List the alert commands on the responding node, with the channels that use them")
-        .response::<Vec<AlertCommand>>();
     SET_CHANNEL = op!("alert way set", PUT "/api/v1/alerts/channels/{name}", EditAlerts, api::put_channel,
         || std::iter::once(path("name", "Channel name")).chain(settings(ParamLocation::Body, CHANNEL_SETTINGS)).collect(),
         "Add or change a notification channel")

@@ -29,6 +29,7 @@ pub static FEATURES: &[&Feature] = &[
     &agent_contacts::FEATURE,
     &agents::FEATURE,
     &alerts::FEATURE,
+    &alerts::commands::FEATURE,
     &availability::FEATURE,
     &custom_fields::FEATURE,
     &derived::FEATURE,

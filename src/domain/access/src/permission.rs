@@ -37,7 +37,7 @@ pub enum Permission {
     ManageSecurity,
     /// Change the cluster, its settings, backups and updates, and apply configuration files.
     ManageCluster,
-    /// Upload, change and download the plugins that the nodes run. No preset has it.
+    /// Upload, change, approve and download plugins and alert commands. No preset has it.
     UploadPlugins,
 }
 

@@ -84,7 +84,7 @@ pub(crate) use monitor::{
 };
 pub(crate) use on_call::{OnCall, OnCallOverride};
 pub(crate) use paging::PageOptions;
-pub(crate) use plugins::PluginCommand;
+pub(crate) use plugins::{AlertProgram, PluginCommand, ProgramCommand};
 pub(crate) use policies::{PolicyCommand, PolicyOptions};
 pub(crate) use remote::RemoteOptions;
 pub(crate) use report_schedules::{ReportScheduleCommand, ReportScheduleOptions};

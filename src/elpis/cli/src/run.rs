@@ -173,7 +173,13 @@ pub(crate) fn vip_manager(options: VipManagerOptions) -> ExitCode {
 }
 
 pub(crate) fn worker(options: WorkerOptions) -> ExitCode {
-    let child = |folder| -> Result<Runner> { Ok(Runner::Child(crate::dev::current_executable()?, folder)) };
+    let child = |folder: std::path::PathBuf| -> Result<Runner> {
+        let mut arguments = vec!["run-command".into(), "--folder".into(), folder.into_os_string()];
+        if let Some(uploads) = options.uploaded_commands {
+            arguments.extend(["--uploaded-commands".into(), uploads.into_os_string()]);
+        }
+        Ok(Runner::Child(crate::dev::current_executable()?, arguments))
+    };
     let runner = match options.command_socket.map(Runner::Socket) {
         None => options.commands.map(child).transpose(),
         socket => Ok(socket),
@@ -221,7 +227,12 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
         let stream = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
         Ok(elpis_command_runner::serve(
             stream,
-            &RunPolicy { folder: options.folder, users, time_limit: limit },
+            &RunPolicy {
+                folder: options.folder,
+                uploads: options.uploaded_commands,
+                users,
+                time_limit: limit,
+            },
         )?)
     };
     match run() {
@@ -294,6 +305,9 @@ pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
     }
     if let Some(folder) = options.plugins {
         config.plugin_dir = folder;
+    }
+    if let Some(folder) = options.uploaded_commands {
+        config.uploaded_commands = folder;
     }
     config.plugin_socket = options.plugin_socket;
     config.gateway_socket = options.gateway_socket;

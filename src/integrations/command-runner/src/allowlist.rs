@@ -1,12 +1,44 @@
-//! Decides which programs may run: those in the commands directory that only their owner can write to.
+//! Decides which programs may run: uploaded ones, and those in the commands directory that only their owner can
+//! write to.
 
+use crate::RunPolicy;
+use elpis_monitor::plugin::PluginSource;
+use elpis_programs::{ARRIVAL_TIMEOUT, Executable, read_definition};
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Maximum number of program names listed in an error message.
 const MAX_LISTED_NAMES: usize = 20;
+
+/// Opens a program. An upload never replaces what root has installed, even if that is unusable.
+pub(crate) fn open(policy: &RunPolicy, name: &str, owner: u32) -> Result<Executable, String> {
+    let is_installed = || policy.folder.join(name).symlink_metadata().is_ok_and(|found| !found.is_dir());
+    match (resolve_program(&policy.folder, name, owner), &policy.uploads) {
+        (Err(reason), Some(uploads)) if !is_installed() => {
+            match uploaded_hash(uploads, name, ARRIVAL_TIMEOUT)? {
+                Some(sha256) => Executable::load(uploads, name, &sha256),
+                None => Err(format!(
+                    "this node has no uploaded command {name} (see `elpis alert command list`), and {reason}"
+                )),
+            }
+        }
+        (installed, _) => installed.map(Executable::Installed),
+    }
+}
+
+/// Returns the hash of this node's version of an uploaded command, or `None` if none arrives within `timeout`.
+///
+/// # Errors
+/// If the name is invalid or the command's definition is unreadable.
+pub fn uploaded_hash(uploads: &Path, name: &str, timeout: Duration) -> Result<Option<String>, String> {
+    Ok(read_definition(uploads, name, timeout)?.and_then(|definition| match definition.source {
+        PluginSource::Uploaded { sha256 } => Some(sha256),
+        PluginSource::BuiltIn { .. } => None,
+    }))
+}
 
 /// Returns the path of a program after checking that it is safe to run. `owner` is the user other than root
 /// who may own it.
@@ -14,7 +46,7 @@ const MAX_LISTED_NAMES: usize = 20;
 /// # Errors
 /// If the name is invalid, or the program is missing, not executable, owned by another user or writable by
 /// others. The message includes the remedy.
-pub(crate) fn resolve_program(folder: &Path, name: &str, owner: u32) -> Result<PathBuf, String> {
+fn resolve_program(folder: &Path, name: &str, owner: u32) -> Result<PathBuf, String> {
     let display_path = folder.display();
     // An untrusted name must not escape the directory.
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {

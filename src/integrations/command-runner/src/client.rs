@@ -1,6 +1,7 @@
 //! Client that requests the execution of a program.
 
 use crate::{GO, MAX_MESSAGE_BYTES, Response, RunRequest};
+use std::ffi::OsString;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -26,8 +27,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum Runner {
     /// systemd starts one runner per connection to this socket.
     Socket(PathBuf),
-    /// `PROGRAM run-command --folder FOLDER` is spawned as a child process.
-    Child(PathBuf, PathBuf),
+    /// This program is spawned as a child process, with these arguments.
+    Child(PathBuf, Vec<OsString>),
 }
 
 /// Outcome of running a program. Each string is a readable description, including the end of the program's
@@ -118,13 +119,13 @@ async fn connect(runner: &Runner) -> Result<(UnixStream, Option<Child>), String>
             };
             Ok((stream.map_err(describe)?, None))
         }
-        Runner::Child(program, folder) => {
+        Runner::Child(program, arguments) => {
             let describe = |error: io::Error| format!("cannot start {}: {error}", program.display());
             let (ours, theirs) = UnixStream::pair().map_err(describe)?;
             let theirs = theirs.into_std().map_err(describe)?;
             theirs.set_nonblocking(false).map_err(describe)?;
             let mut command = Command::new(program);
-            command.arg("run-command").arg("--folder").arg(folder).stdin(Stdio::from(OwnedFd::from(theirs)));
+            command.args(arguments).stdin(Stdio::from(OwnedFd::from(theirs)));
             Ok((ours, Some(command.spawn().map_err(describe)?)))
         }
     }

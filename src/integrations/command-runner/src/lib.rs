@@ -1,4 +1,4 @@
-//! Runs programs that root installed in a directory, on behalf of a process that is not allowed to run them
+//! Runs programs that users uploaded or root installed, on behalf of a process that is not allowed to run them
 //! itself.
 //!
 //! ```text
@@ -17,7 +17,7 @@ mod allowlist;
 mod client;
 mod server;
 
-pub use allowlist::{InstalledCommand, installed};
+pub use allowlist::{InstalledCommand, installed, uploaded_hash};
 pub use client::{RunOutcome, Runner, check, run};
 pub use server::{RunPolicy, serve};
 

@@ -1,7 +1,8 @@
 //! Server that runs one program for the peer of a socket.
 
-use crate::allowlist::resolve_program;
+use crate::allowlist;
 use crate::{GO, MAX_MESSAGE_BYTES, Response, RunRequest};
+use elpis_programs::Executable;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
@@ -13,7 +14,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -31,8 +32,10 @@ const OUTPUT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Defines which programs may be run, and for whom.
 #[derive(Clone, Debug)]
 pub struct RunPolicy {
-    /// Directory that contains the programs.
+    /// Directory that contains the programs that root has installed.
     pub folder: PathBuf,
+    /// Directory into which the console mirrors uploaded programs; `None` = they are not run.
+    pub uploads: Option<PathBuf>,
     /// Users who may send requests, in addition to root and the user of this process.
     pub users: Vec<u32>,
     /// Time limit after which a program is killed.
@@ -57,7 +60,7 @@ pub fn serve(mut stream: UnixStream, policy: &RunPolicy) -> io::Result<()> {
     let mut line = String::new();
     reader.read_line(&mut line)?;
     let request: RunRequest = serde_json::from_str(&line)?;
-    let file = match resolve_program(&policy.folder, &request.program, own_uid) {
+    let file = match allowlist::open(policy, &request.program, own_uid) {
         Ok(file) => file,
         Err(reason) => return send_response(&mut stream, &Response::Refused(reason)),
     };
@@ -69,7 +72,7 @@ pub fn serve(mut stream: UnixStream, policy: &RunPolicy) -> io::Result<()> {
         return Ok(());
     }
     let response = run(&file, request, policy.time_limit)
-        .unwrap_or_else(|error| Response::Refused(describe_spawn_error(&file, &error)));
+        .unwrap_or_else(|error| Response::Refused(describe_spawn_error(file.label(), &error)));
     send_response(&mut stream, &response)
 }
 
@@ -99,19 +102,13 @@ fn describe_spawn_error(file: &Path, error: &io::Error) -> String {
 }
 
 /// Runs the program. An error means that it did not start.
-fn run(file: &Path, request: RunRequest, limit: Duration) -> io::Result<Response> {
+fn run(file: &Executable, request: RunRequest, limit: Duration) -> io::Result<Response> {
     let (output, writer) = io::pipe()?;
-    let mut command = Command::new(file);
+    let mut command = file.command();
     command
         .args(request.arguments)
-        .env_clear()
-        .env("PATH", "/usr/local/bin:/usr/bin:/bin")
-        .env("LANG", "C.UTF-8")
-        // Use a home directory that no other user can write to.
-        .env("HOME", "/")
         .env("ELPIS_IDEMPOTENCY_KEY", request.key)
         .env("ELPIS_POSSIBLE_REPEAT", if request.is_repeat { "1" } else { "0" })
-        .current_dir("/")
         .stdin(Stdio::piped())
         .stdout(writer.try_clone()?)
         .stderr(writer)

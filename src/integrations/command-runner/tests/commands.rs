@@ -26,7 +26,7 @@ impl TestNode {
         fs::create_dir(&folder).unwrap();
         mode(&folder, 0o755);
         let listener = UnixListener::bind(&socket).unwrap();
-        let policy = RunPolicy { folder, users: Vec::new(), time_limit: limit };
+        let policy = RunPolicy { folder, uploads: None, users: Vec::new(), time_limit: limit };
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let (stream, policy) = (stream.into_std().unwrap(), policy.clone());

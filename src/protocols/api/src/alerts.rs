@@ -62,7 +62,7 @@ pub struct DeliverySettings {
     pub settings: SettingValues,
 }
 
-/// A command that is installed or that a channel refers to.
+/// A command that is uploaded or installed, or that a channel refers to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AlertCommand {
@@ -70,12 +70,25 @@ pub struct AlertCommand {
     pub name: String,
     /// The node whose command directory was read.
     pub node: String,
-    /// `ready`, `unusable` or `missing`.
+    /// `ready`, `unusable` or `missing`. A new upload is `pending` until it is approved, and any upload is `distributing`
+    /// until this node has it.
     pub status: String,
     /// Why the command cannot be run; empty if it can.
     pub error: String,
     /// Names of the channels that run the command.
     pub channels: Vec<String>,
+    /// What runs on this node: `uploaded`, or `installed` by root, which takes precedence; empty if there is neither.
+    pub origin: String,
+    /// What the uploaded command does.
+    pub description: String,
+    /// SHA-256 of the uploaded file, in hex; empty if there is none.
+    pub sha256: String,
+    /// The uploaded file's size in bytes.
+    pub size: Option<u32>,
+    /// The user who uploaded the file.
+    pub uploader: String,
+    /// When the file was uploaded, in Unix seconds.
+    pub uploaded_at: Option<i64>,
 }
 
 /// The result of the initial alert setup.

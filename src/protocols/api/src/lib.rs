@@ -18,6 +18,7 @@ pub mod agent_inventory;
 pub mod agents;
 pub mod alerts;
 pub mod api_tokens;
+pub mod approval;
 pub mod audit;
 pub mod audit_integrity;
 pub mod availability;

@@ -45,7 +45,7 @@ pub struct PluginUse {
     pub name: String,
 }
 
-/// The file of an uploaded plugin.
+/// The file of an uploaded plugin or alert command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PluginContent {

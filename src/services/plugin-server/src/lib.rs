@@ -15,7 +15,6 @@ pub use listener::listen;
 
 use elpis_monitor::plugin::protocol::{MAX_MESSAGE_BYTES, PluginExit, RunRequest, RunResponse};
 use elpis_monitor::plugin::{PluginSource, arguments, effective_timeout_s};
-use program::Program;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -47,9 +46,9 @@ fn run(request: &RunRequest, directory: &Path, client: &UnixStream) -> RunRespon
     if matches!(definition.source, PluginSource::BuiltIn { .. }) {
         arguments::refuse_option_files(&arguments)?;
     }
-    let program = Program::open(directory, &definition)?;
+    let program = program::open(directory, &definition)?;
     let mut command =
-        program.command(request).map_err(|error| format!("cannot prepare the plugin: {error}"))?;
+        program::command(&program, request).map_err(|error| format!("cannot prepare the plugin: {error}"))?;
     command.args(arguments);
     let time_limit = Duration::from_secs(effective_timeout_s(definition.timeout_s, request.timeout_s).into());
     let exit = supervisor::run(command, time_limit, client)?;

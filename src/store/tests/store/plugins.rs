@@ -2,7 +2,7 @@
 
 use elpis_monitor::check::definition;
 use elpis_monitor::{Module, SettingValues};
-use elpis_store::plugins::{DeletePlugin, Program, SavePlugin, find_plugin};
+use elpis_store::plugins::{DeleteProgram, Program, ProgramKind, SaveProgram, find_plugin};
 use elpis_store::testdb::TestDb;
 use elpis_store::{
     Command, CommitError, DeleteAgent, NewCheck, SaveMode, SetModules, SettingsUpdate, Store, Writer,
@@ -35,15 +35,25 @@ impl Fixture {
         self.store.run_command(&self.writer, command, NOW).await.map(drop)
     }
 
-    /// Saves a script that prints `value`.
     async fn save(&self, name: &str, mode: SaveMode, value: u32) -> Result<(), CommitError> {
+        self.save_as(ProgramKind::Plugin, name, mode, value).await
+    }
+
+    /// Saves a script that prints `value`.
+    async fn save_as(
+        &self,
+        kind: ProgramKind,
+        name: &str,
+        mode: SaveMode,
+        value: u32,
+    ) -> Result<(), CommitError> {
         let program = Program::parse(format!("#!/bin/sh\necho {value}\n").into_bytes()).unwrap();
         let update = SettingsUpdate::new(name.to_owned(), SettingValues::new());
-        self.run(&SavePlugin { update, program: Some(program), uploader: "kim".into(), mode }).await
+        self.run(&SaveProgram { kind, update, program: Some(program), uploader: "kim".into(), mode }).await
     }
 
     async fn delete(&self, name: &str) -> Result<(), CommitError> {
-        self.run(&DeletePlugin(name.into())).await
+        self.run(&DeleteProgram(ProgramKind::Plugin, name.into())).await
     }
 
     async fn add_check(&self, text: &str) -> Result<Module, CommitError> {
@@ -76,12 +86,13 @@ async fn a_file_is_stored_once_and_as_long_as_a_plugin_has_it() {
     }
     assert_eq!(fixture.file_count().await, 2);
     fixture.delete("copy").await.unwrap();
-    let file = fixture.store.uploaded_plugins().await.unwrap().unwrap().remove(0).file.unwrap();
+    let file =
+        fixture.store.uploaded_programs(ProgramKind::Plugin).await.unwrap().unwrap().remove(0).file.unwrap();
     assert_eq!(
         (file.size, file.uploader.as_str(), file.uploaded_at, fixture.file_count().await),
         (17, "kim", NOW, 1)
     );
-    assert_eq!(fixture.store.plugin_content(&file.sha256).await.unwrap(), b"#!/bin/sh\necho 3\n");
+    assert_eq!(fixture.store.program_content(&file.sha256).await.unwrap(), b"#!/bin/sh\necho 3\n");
 }
 
 #[tokio::test]
@@ -110,10 +121,17 @@ async fn a_check_always_has_its_plugin() {
 }
 
 #[tokio::test]
-async fn only_plugins_are_unavailable_before_the_migration() {
+async fn only_programs_are_unavailable_before_their_migrations() {
     let fixture = Fixture::new().await;
+    fixture.db.undo_migration("DROP TABLE tprogram, tprogram_file").await.unwrap();
+    fixture.db.execute("DELETE FROM tcollection_policy WHERE id=2").await.unwrap();
+    let command = fixture.save_as(ProgramKind::AlertCommand, "page", SaveMode::Add, 1).await;
+    assert_refused(command, "until the update has finished");
+    fixture.save("queue", SaveMode::Add, 1).await.unwrap();
+    fixture.delete("queue").await.unwrap();
+
     fixture.db.undo_migration("DROP TABLE tplugin, tplugin_file, tplugin_use").await.unwrap();
-    assert_eq!(fixture.store.uploaded_plugins().await.unwrap(), None);
+    assert_eq!(fixture.store.uploaded_programs(ProgramKind::Plugin).await.unwrap(), None);
     assert_eq!(fixture.check_count("check_ssh").await, 0);
     assert_refused(fixture.save("queue", SaveMode::Add, 1).await, "until the update has finished");
     assert_refused(fixture.add_check("plugin check_ssh").await, "until the update has finished");

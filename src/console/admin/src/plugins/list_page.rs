@@ -1,9 +1,10 @@
-//! The list of plugins, and the download and deletion of one.
+//! The list of plugins, and the deletion of one.
 
-use super::{PAGE, service};
+use super::{PAGE, Plugins, service};
+use crate::programs::service::may_manage;
+use crate::programs::{form_page, review_page};
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use elpis_api::plugins::Plugin;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
@@ -32,12 +33,7 @@ pub(super) fn check_links(plugin: &Plugin, limit: usize) -> Markup {
 }
 
 fn actions(plugin: &Plugin) -> Markup {
-    let (url, subject) = (format!("{PAGE}/{}", plugin.name), html! { span.vh { " " (plugin.name) } });
-    html! { @if plugin.size.is_some() {
-        a.button href={(url) "/edit"} { "Edit" (subject) }
-        a.button href={(url) "/file"} download { "Download" (subject) }
-        a.button href={(url) "/delete"} data-dialog { "Delete…" (subject) }
-    } }
+    html! { @if plugin.size.is_some() { (form_page::actions::<Plugins>(&plugin.name)) } }
 }
 
 fn columns(view: &View) -> Vec<Column<'_, Plugin>> {
@@ -64,7 +60,7 @@ fn columns(view: &View) -> Vec<Column<'_, Plugin>> {
             .class("reason")
             .markup(|one| html! { span.phone-label { "Used by " } (check_links(one, CHECKS_PER_ROW)) }),
     ];
-    if service::may_manage(&view.caller) {
+    if may_manage(&view.caller) {
         columns.push(Column::actions(actions));
     }
     columns
@@ -76,6 +72,7 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let rows = view.caller.store(&app)?.plugins().await?;
+    let (pending, policy) = review_page::panels::<Plugins>(&view, &app).await?;
     let list = List::new("plugin", columns(&view));
     let page = list.paginate(&query, rows.iter().map(service::describe).collect());
     if query.wants_csv() {
@@ -85,23 +82,12 @@ pub(super) async fn show(
         (breadcrumbs())
         div.head {
             h1 { "Plugins" } span.sub { "add a check such as " code { "plugin NAME ARGUMENTS" } " to run one" }
-            @if service::may_manage(&view.caller) { div.tools.end { a.button.main href="/plugins/new" { "Upload plugin" } } }
+            @if may_manage(&view.caller) { div.tools.end { a.button.main href="/plugins/new" { "Upload plugin" } } }
             @else { div.tools.end { a href="/manual/how-to/plugins#upload-a-plugin" { "Uploading needs the permission upload-plugins" } } }
         }
-        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+        div.stack { (pending) section.panel.stacked-list { (list.render(&view, &query, &page)) } (policy) }
     };
     Ok(view.render("Plugins", "Settings", &LiveUpdate::Refresh(0), &body))
-}
-
-pub(super) async fn download(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> Result<Response, ErrorPage> {
-    let (_, content) = service::download(&view.caller, &app, &name).await?;
-    let disposition = format!("attachment; filename=\"{name}\"");
-    let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)];
-    Ok((headers, content).into_response())
 }
 
 pub(super) async fn confirm_deletion(

@@ -9,6 +9,7 @@ use elpis_api::agent_config::{AgentConfig, ConfigUpload, ConfigVersion, SavedCon
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::diff::diff_block;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
@@ -31,19 +32,6 @@ struct Draft {
 
 fn url(row: &AgentRow) -> String {
     format!("/agents/id:{}/config", row.agent.id)
-}
-
-fn diff_block(label: &str, diff: &str) -> Markup {
-    html! {
-        @if diff.is_empty() { p { "No differences." } } @else {
-            pre.mono.scroll.diff tabindex="0" role="group" aria-label=(label) { @for line in diff.lines() {
-                @if let Some(added) = line.strip_prefix('+') { "+" ins { (added) } }
-                @else if let Some(removed) = line.strip_prefix('-') { "-" del { (removed) } }
-                @else { (line) }
-                "\n"
-            } }
-        }
-    }
 }
 
 fn status_panel(view: &View, url: &str, config: &AgentConfig, may_edit: bool) -> Markup {

@@ -9,6 +9,7 @@ use elpis_api::agent_config::{
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::diff::text_diff;
 use elpis_console_core::ui::format::format_elapsed;
 use elpis_monitor::Agent;
 use elpis_store::agent_config::{AgentConfigRow, ConfigState, EnableAgentConfig, Recipient, SaveAgentConfig};
@@ -132,7 +133,7 @@ pub(super) async fn show(caller: &Caller, app: &App, owner: &Agent) -> Result<Ag
         && let Some(file) = store.agent_upload(agent).await?
         && !store.agent_config_versions(agent).await?.iter().any(|version| version.sha256 == file.sha256)
     {
-        let diff = text.as_ref().map(|text| validate::diff(text, &String::from_utf8_lossy(&file.content)));
+        let diff = text.as_ref().map(|text| text_diff(text, &String::from_utf8_lossy(&file.content)));
         upload = Some(ConfigUpload {
             sha256: file.sha256,
             source: file.source,
@@ -203,7 +204,7 @@ pub(super) async fn version(
     if !may_edit(caller, owner) {
         return Ok(ConfigText { version, from, text: None, diff: None });
     }
-    let diff = validate::diff(&base_text(&store, agent, from).await?, &text);
+    let diff = text_diff(&base_text(&store, agent, from).await?, &text);
     Ok(ConfigText { version, from, text: Some(text), diff: Some(diff) })
 }
 
@@ -246,7 +247,7 @@ pub(super) async fn save(
             "remote configuration is switched off for this agent, so it will not use this version".to_owned(),
         );
     }
-    let diff = validate::diff(&current, &text);
+    let diff = text_diff(&current, &text);
     let (agent, author) = (agent.to_owned(), caller.name().to_owned());
     let command = SaveAgentConfig { agent, text, collections, is_stock, base_version, author, comment };
     let (output, affected) = match dry_run {

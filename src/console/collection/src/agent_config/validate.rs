@@ -1,12 +1,8 @@
-//! Validation and comparison of configuration texts.
+//! Validation of configuration texts.
 
 use elpis_agent_config::Severity;
 use elpis_agent_protocol::remote_config::MAX_TEXT_BYTES;
-use similar::TextDiff;
-use std::time::Duration;
 
-/// After this time, the diff is still correct but no longer minimal.
-const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_MESSAGES: usize = 20;
 
 /// What is known about a text before an agent tries it.
@@ -101,9 +97,4 @@ pub(super) fn check(text: &str, stock: Option<&StockAgent<'_>>) -> Findings {
     truncate(&mut findings.errors);
     truncate(&mut findings.warnings);
     Findings { collections: config.runtime.collections, ..findings }
-}
-
-/// Returns the unified diff of two texts; empty = they are equal.
-pub(super) fn diff(old: &str, new: &str) -> String {
-    TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new).unified_diff().to_string()
 }

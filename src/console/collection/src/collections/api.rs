@@ -19,9 +19,9 @@ use elpis_console_core::http::json::{ApiResult, command_changes, json_response, 
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_store::agent_config::{
-    ApprovalPolicy, ApproveCollectionFile, DeleteCollectionFile, SetCollectionApproval, StoredFile,
-    UploadCollectionFile,
+    ApproveCollectionFile, DeleteCollectionFile, StoredFile, UploadCollectionFile,
 };
+use elpis_store::approval::{Approval, ApprovalPolicy, ApprovalSubject, SetApproval};
 use std::sync::Arc;
 
 pub(super) fn state_name(file: &StoredFile) -> &'static str {
@@ -72,6 +72,14 @@ pub(super) async fn download(
     Ok(json_response(&CollectionContent { sha256: sha256_hex(&bytes), content }))
 }
 
+pub(super) async fn diff(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+) -> ApiResult {
+    Ok(json_response(&service::review(&caller, &app, &collection, &name).await?))
+}
+
 pub(super) async fn approve(
     caller: Caller,
     State(app): State<Arc<App>>,
@@ -79,7 +87,8 @@ pub(super) async fn approve(
     body: Bytes,
 ) -> ApiResult {
     let ApproveUploadRequest { sha256 } = parse_body(&body)?;
-    let command = ApproveCollectionFile { collection, name, sha256, approver: caller.name().to_owned() };
+    let approval = Approval { approver: caller.name().to_owned(), fingerprint: sha256 };
+    let command = ApproveCollectionFile { collection, name, approval };
     Ok(json_response(&command_changes(&caller.execute(&app, &command).await?)))
 }
 
@@ -114,11 +123,17 @@ pub(super) async fn reject(
 }
 
 pub(super) async fn approval(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    Ok(json_response(&describe_policy(caller.store(&app)?.collection_policy().await?)))
+    Ok(json_response(&describe_policy(
+        caller.store(&app)?.approval_policy(ApprovalSubject::Collections).await?,
+    )))
 }
 
 pub(super) async fn set_approval(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
     let SetApprovalRequest { required } = parse_body(&body)?;
-    let command = SetCollectionApproval { is_required: required, user: caller.name().to_owned() };
+    let command = SetApproval {
+        subject: ApprovalSubject::Collections,
+        is_required: required,
+        user: caller.name().to_owned(),
+    };
     Ok(json_response(&describe_policy(caller.execute(&app, &command).await?.output)))
 }

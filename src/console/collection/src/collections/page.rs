@@ -14,6 +14,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::{EmptyForm, check_csrf};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::approval::{ReviewPage, policy_panel, submitted_approval, submitted_policy};
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
@@ -22,9 +23,9 @@ use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_enc
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
 use elpis_store::agent_config::{
-    ApprovalPolicy, ApproveCollectionFile, DeleteCollectionFile, SetCollectionApproval, StoredFile,
-    UploadCollectionFile,
+    ApproveCollectionFile, DeleteCollectionFile, StoredFile, UploadCollectionFile,
 };
+use elpis_store::approval::ApprovalSubject::Collections;
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -39,17 +40,13 @@ fn may_manage(view: &View) -> bool {
     view.caller.may_in_all_groups(&UPLOAD)
 }
 
-fn actions(view: &View, file: &StoredFile) -> Markup {
+fn actions(file: &StoredFile) -> Markup {
     let url = file_url(&file.collection, &file.name);
     let subject = html! { span.vh { " " (state_name(file)) " " (file.collection) "/" (file.name) } };
     html! {
         a.button href={(url) @if file.is_pending { "?pending=true" }} download { "Download" (subject) }
         @if file.is_pending {
-            form method="post" action={(url) "/approve"} {
-                (view.csrf()) input type="hidden" name="sha256" value=(file.sha256);
-                button.button disabled[!view.writable] { "Approve" (subject) }
-            }
-            form method="post" action={(url) "/reject"} { (view.csrf()) button.button disabled[!view.writable] { "Reject" (subject) } }
+            a.button href={(url) "/review"} { "Review" (subject) }
         } @else {
             a.button href={(url) "/delete"} data-dialog { "Delete…" (subject) }
         }
@@ -73,7 +70,7 @@ fn columns(view: &View) -> Vec<Column<'_, StoredFile>> {
         }),
     ];
     if may_manage(view) {
-        columns.push(Column::actions(move |file: &StoredFile| actions(view, file)));
+        columns.push(Column::actions(actions));
     }
     columns
 }
@@ -102,34 +99,6 @@ fn upload_panel(view: &View, refused: Option<&RefusedUpload>) -> Markup {
     } }
 }
 
-fn approval_panel(view: &View, policy: &ApprovalPolicy) -> Markup {
-    let requester = &policy.disable_requested_by;
-    let button = |required: &str, label: &str| {
-        html! {
-            button.button name="required" value=(required) disabled[!view.writable] { (label) }
-        }
-    };
-    html! { section.panel.form-panel {
-        header { h2 { "Approval" } }
-        div.pad {
-            p {
-                @if policy.is_required { "Agents receive an uploaded file only after another user has approved it. Switching this off takes two users." }
-                @else { "Agents receive an uploaded file without approval." }
-            }
-            @if !requester.is_empty() { p.note { (requester) " has asked to switch approval off. Another user must confirm." } }
-            @if may_manage(view) { form.tools method="post" action="/collections/approval" {
-                (view.csrf())
-                @if !policy.is_required { (button("yes", "Require approval")) }
-                @else if requester.is_empty() { (button("no", "Ask to switch approval off")) }
-                @else {
-                    @if requester != view.caller.name() { (button("no", "Switch approval off")) }
-                    (button("yes", "Keep approval"))
-                }
-            } }
-        }
-    } }
-}
-
 pub(super) async fn show(
     view: View,
     State(app): State<Arc<App>>,
@@ -145,7 +114,7 @@ async fn render(
     refused: Option<&RefusedUpload>,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(app)?;
-    let (files, policy) = (store.collection_files().await?, store.collection_policy().await?);
+    let (files, policy) = (store.collection_files().await?, store.approval_policy(Collections).await?);
     let list = List::new("file", columns(view)).empty(html! {
         strong { "No collections" }
         "An agent installs a collection's files when its remote configuration has the line " code { "file_collection NAME" } "."
@@ -158,7 +127,7 @@ async fn render(
         (breadcrumbs())
         div.head { h1 { "Collections" } span.sub { "plugins and other files for agents" } }
         @if may_manage(view) { (upload_panel(view, refused)) }
-        (approval_panel(view, &policy))
+        (policy_panel(view, Collections, &policy, may_manage(view).then_some("/collections/approval")))
         section.panel.stacked-list { (list.render(view, query, &page)) }
     };
     Ok(view.render("Collections", "Settings", &LiveUpdate::Refresh(0), &body))
@@ -228,14 +197,25 @@ pub(super) async fn download(
     Ok((headers, content).into_response())
 }
 
+pub(super) async fn review(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path((collection, name)): Path<(String, String)>,
+) -> Result<Response, ErrorPage> {
+    let review = service::review(&view.caller, &app, &collection, &name).await?;
+    let policy = view.caller.store(&app)?.approval_policy(Collections).await?;
+    let (title, url) = (format!("Review {collection}/{name}"), file_url(&collection, &name));
+    let page = ReviewPage { title: &title, url: &url, download: &format!("{url}?pending=true"), back: PAGE };
+    Ok(page.render(&view, &policy, &review))
+}
+
 pub(super) async fn approve(
     view: View,
     State(app): State<Arc<App>>,
     Path((collection, name)): Path<(String, String)>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let sha256 = input.get("sha256").cloned().unwrap_or_default();
-    let command = ApproveCollectionFile { collection, name, sha256, approver: view.caller.name().to_owned() };
+    let command = ApproveCollectionFile { collection, name, approval: submitted_approval(&view, &input) };
     view.caller.execute(&app, &command).await?;
     Ok(flash::redirect_with_text(
         &view,
@@ -279,7 +259,6 @@ pub(super) async fn set_approval(
     State(app): State<Arc<App>>,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let is_required = input.get("required").is_none_or(|value| value != "no");
-    let command = SetCollectionApproval { is_required, user: view.caller.name().to_owned() };
+    let command = submitted_policy(&view, Collections, &input);
     Ok(flash::redirect_after_save(PAGE, &view.caller.execute(&app, &command).await?))
 }

@@ -1,6 +1,6 @@
-//! API handlers for notification channels, alert rules, compound alerts, commands and delivery settings.
+//! API handlers for notification channels, alert rules, compound alerts and delivery settings.
 
-use super::service::{check_condition_support, coverage_notice, list, rule_coverage, setup_command};
+use super::service::{check_condition_support, coverage_notice, rule_coverage, setup_command};
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use elpis_api::alerts::{
@@ -198,12 +198,4 @@ pub(crate) async fn recipients(
         rule.recipients.iter().map(recipient).collect::<Vec<_>>()
     };
     Ok(json_response(&rules.iter().flat_map(rule_recipients).collect::<Vec<_>>()))
-}
-
-pub(crate) async fn commands(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
-    if !caller.may_in_all_groups(&super::LIST_COMMANDS) {
-        return Err(elpis_store::StoreError::needs_all_groups().into());
-    }
-    let channels = caller.store(&app)?.channels().await?;
-    Ok(json_response(&list(&app, &channels).await?))
 }

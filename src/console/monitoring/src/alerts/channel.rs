@@ -214,13 +214,15 @@ async fn render(
         None => None,
     };
     let commands = match may_run_commands {
-        true => service::list(app, &[]).await.map_err(|error| error.message),
+        true => super::commands::service::list(&view.caller, app).await.map_err(|error| error.message),
         false => Err("commands require a role for all groups".to_owned()),
     };
     let target = fields::TargetFields {
         form,
         stored: stored.filter(|channel| Kind::of(channel) == Some(kind)),
-        commands: commands.map(|commands| commands.into_iter().map(|command| command.name).collect()),
+        commands: commands.map(|commands| {
+            commands.into_iter().filter(|one| one.status != "missing").map(|one| one.name).collect()
+        }),
         has_smtp_server,
         may_set_delivery: view.may(&SET_DELIVERY),
     };

@@ -3,10 +3,9 @@
 use super::channel::edit_url;
 use super::channel::kind::{KINDS, Kind};
 use super::editor::url;
-use super::{LIST_COMMANDS, SET_DELIVERY, SET_RULE, SETUP, TEST, delivery, service};
+use super::{SET_DELIVERY, SET_RULE, SETUP, TEST, commands, delivery, service};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_api::alerts::AlertCommand;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
@@ -27,15 +26,25 @@ pub(super) const RULES: Tab = ("/settings/alerts", "Rules", Some(("/settings/rul
 const CHANNELS: Tab = ("/settings/channels", "Channels", Some(("/settings/channel", "Add a channel")));
 const COMPOUNDS: Tab =
     ("/settings/compounds", "Compound alerts", Some(("/settings/compound", "Add a compound alert")));
+pub(super) const COMMANDS: Tab =
+    ("/settings/commands", "Commands", Some(("/settings/commands/new", "Upload a command")));
 pub(super) const DELIVERY: Tab = ("/settings/delivery", "Delivery", None);
 
 pub(super) fn render(view: &View, (current, title, action): Tab, content: &Markup) -> Response {
-    let tabs = [RULES, CHANNELS, COMPOUNDS].into_iter().chain(view.may(&SET_DELIVERY).then_some(DELIVERY));
+    let may_add = if current == COMMANDS.0 {
+        view.caller.may_in_all_groups(&commands::ADD)
+    } else {
+        view.may(&SET_RULE)
+    };
+    let tabs = [RULES, CHANNELS, COMPOUNDS]
+        .into_iter()
+        .chain(view.caller.may_in_all_groups(&commands::LIST).then_some(COMMANDS))
+        .chain(view.may(&SET_DELIVERY).then_some(DELIVERY));
     let body = html! {
         (breadcrumbs())
         div.head { h1 { "Alerts" } div.tools.end {
             a.button href="/notifications" { "Notification log" }
-            @if let Some((path, label)) = action.filter(|_| view.may(&SET_RULE)) { a.button.main href=(path) { (label) } }
+            @if let Some((path, label)) = action.filter(|_| may_add) { a.button.main href=(path) { (label) } }
         } }
         nav.tabs aria-label="Alert settings" { @for (path, label, _) in tabs { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } } }
         div.stack.alert-lists { (content) }
@@ -140,7 +149,6 @@ pub(super) async fn channels(
     let channels = view.caller.channels(&app).await?;
     let (rules, zone) = tokio::try_join!(store.rules(), store.time_zone())?;
     let stored = store.channels().await?;
-    let commands = service::list(&app, &stored).await;
     let used_by = |channel: &NotificationChannel| {
         let users = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
         users.map(|one| one.rule.template.name.as_str()).collect::<Vec<_>>().join(", ")
@@ -176,23 +184,7 @@ pub(super) async fn channels(
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
-    let content = html! {
-        section.panel { (list.render(&view, &query, &page)) }
-        @if view.caller.may_in_all_groups(&LIST_COMMANDS) { section.panel {
-            header { h2 { "Commands" } span.sub { "on node " (app.link.welcome().name) } }
-            @match &commands {
-                Err(error) => { div.empty { strong { "Cannot list the commands" } (error.message) } }
-                Ok(list) if list.is_empty() => { div.empty {
-                    strong { "No commands are installed" } "Channels can run programs that root installs in " (app.config.commands.display()) " on every node."
-                } }
-                Ok(list) => { div.scroll tabindex="0" role="region" aria-label="Commands" { table {
-                    thead { tr { th { "Command" } th { "Status" } th { "Used by" } } }
-                    tbody { @for command in list { (command_row(command)) } }
-                } } }
-            }
-        } }
-    };
-    Ok(render(&view, CHANNELS, &content))
+    Ok(render(&view, CHANNELS, &html! { section.panel { (list.render(&view, &query, &page)) } }))
 }
 
 /// Returns a channel's type. A redacted target may not reveal it, so a read-only channel is looked up in `stored`.
@@ -203,17 +195,4 @@ fn kind(stored: &[NotificationChannel], channel: &NotificationChannel) -> Option
 fn type_label(stored: &[NotificationChannel], channel: &NotificationChannel) -> &'static str {
     kind(stored, channel)
         .map_or(if channel.is_target_hidden() { "Hidden" } else { "Invalid" }, |kind| kind.label)
-}
-
-fn command_row(command: &AlertCommand) -> Markup {
-    let state = match (command.error.is_empty(), command.channels.is_empty()) {
-        (true, _) => "normal",
-        (false, true) => "warning",
-        (false, false) => "critical",
-    };
-    html! { tr {
-        td.name { (command.name) @if !command.error.is_empty() { small { (command.error) } } }
-        td { (labelled_badge(state, &command.status)) }
-        td { @if command.channels.is_empty() { span.muted { "no channel" } } (command.channels.join(", ")) }
-    } }
 }

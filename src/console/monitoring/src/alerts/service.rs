@@ -1,19 +1,15 @@
 //! Logic for alert rules, compound alerts, channels and delivery settings that the API and the pages share.
 
 use axum::http::StatusCode;
-use elpis_api::alerts::AlertCommand;
-use elpis_command_runner::InstalledCommand;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::count_of;
 use elpis_monitor::alert::{Condition, Scope};
-use elpis_monitor::channel::Target;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{Group, NotificationChannel, OnCallShift, ScopeCoverage, ScopedStore, SetUpAlerts};
 use jiff::tz::TimeZone;
-use std::collections::BTreeMap;
 
 /// Rejects a rule's settings if a node runs a release that cannot parse the condition: that node could then read no rule
 /// at all.
@@ -117,31 +113,4 @@ pub(crate) fn setup_command(mut values: SettingValues) -> SetUpAlerts {
     let mut take = |name: &str| values.remove(name).unwrap_or_default();
     let (mail, web) = (take("mail"), take("webhook"));
     SetUpAlerts { email: mail, webhook_url: web, delivery: values }
-}
-
-/// Lists the commands by name. `channels` must have their complete targets.
-pub(crate) async fn list(app: &App, channels: &[NotificationChannel]) -> Result<Vec<AlertCommand>, ApiError> {
-    let (dir, node) = (app.config.commands.clone(), &app.link.welcome().name);
-    let installed = tokio::task::spawn_blocking(move || elpis_command_runner::installed(&dir)).await;
-    let installed = installed.map_err(|error| error.to_string()).flatten();
-    let installed = installed.map_err(|why| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, why))?;
-    let command = |name: &str, status: &str, error| AlertCommand {
-        name: name.to_owned(),
-        node: node.clone(),
-        status: status.to_owned(),
-        error,
-        channels: Vec::new(),
-    };
-    let mut commands = BTreeMap::new();
-    for InstalledCommand { name, error } in installed {
-        let status = if error.is_none() { "ready" } else { "unusable" };
-        commands.insert(name.clone(), command(&name, status, error.unwrap_or_default()));
-    }
-    for channel in channels {
-        let target = Target::parse(&channel.target, &channel.service);
-        let Some(name) = target.as_ref().ok().and_then(Target::command) else { continue };
-        let missing = || command(name, "missing", format!("install it in {}", app.config.commands.display()));
-        commands.entry(name.to_owned()).or_insert_with(missing).channels.push(channel.name.clone());
-    }
-    Ok(commands.into_values().collect())
 }

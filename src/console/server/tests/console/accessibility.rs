@@ -119,6 +119,9 @@ const PAGES: &[&str] = &[
     "/plugins/new",
     "/plugins/queue/edit",
     "/plugins/queue/delete",
+    "/settings/commands",
+    "/settings/commands/page/edit",
+    "/settings/commands/page/review",
     "/credentials",
     "/credentials/new",
     "/credentials/lab/edit",
@@ -263,6 +266,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     crate::maps::add_map(&world).await;
     crate::plugins::add_used_plugin(&world).await;
     crate::plugins::allow_uploads(&world).await;
+    crate::programs::add_pending_command(&world).await;
     crate::providers::add_proxy(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;

@@ -281,7 +281,11 @@ async fn agents_get_only_approved_files_of_their_own_collections() {
             .contains(&STANDARD.encode("echo 1"))
     );
     assert_eq!(viewer.get("/collections/mail/files/queue.sh").await.status, 403);
-    let csrf = input_value(&web.get("/collections").await.text, "csrf");
+    assert_eq!(viewer.get("/api/v1/collections/mail/files/queue.sh/diff").await.status, 403);
+    let review = web.get("/collections/mail/files/queue.sh/review").await.text;
+    assert!(review.contains("<del>echo 1</del>") && review.contains("<ins>echo 2</ins>"), "{review}");
+    assert_eq!(input_value(&review, "sha256"), sha256);
+    let csrf = input_value(&review, "csrf");
     assert_eq!(web.get("/collections/mail/files/queue.sh?pending=true").await.text, "echo 2");
     assert_eq!(web.post(&format!("/{approve}"), &format!("csrf={csrf}&sha256=0")).await.status, 409);
     assert_eq!(web.post(&format!("/{approve}"), &format!("csrf={csrf}&sha256={sha256}")).await.status, 303);

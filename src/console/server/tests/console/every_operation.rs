@@ -113,6 +113,7 @@ POST /agents/new-1/config/disable
 POST /agents/new-1/config/enable
 POST /agents/new-1/config/approve {"sha256": "@1"}
 PUT /collections/mail/files/a.sh {"content": "eA=="}
+GET /collections/mail/files/b.sh/diff
 POST /collections/mail/files/b.sh/approve {"sha256": "0"}
 POST /collections/mail/files/c.sh/reject
 PUT /collections/approval {"required": true}
@@ -124,6 +125,18 @@ PATCH /plugins/queue {"timeout": 30}
 GET /plugins/queue
 GET /plugins/queue/file
 DELETE /plugins/queue
+POST /alerts/commands {"name": "page", "content": "IyEvYmluL3NoCg=="}
+PATCH /alerts/commands/page {"description": "Pages"}
+GET /alerts/commands/page
+GET /alerts/commands/page/file
+DELETE /alerts/commands/page
+PUT /plugin-approval {"required": true}
+GET /plugins/a/diff
+POST /plugins/a/approve {"fingerprint": "$FINGERPRINT"}
+POST /plugins/b/reject
+GET /alerts/commands/a/diff
+POST /alerts/commands/a/approve {"fingerprint": "$FINGERPRINT"}
+POST /alerts/commands/b/reject
 PUT /agents/new-1/remote-targets/telnet {"host": "127.0.0.1", "port": 1}
 PATCH /settings {"remote_access": true}
 POST /remote/tickets {"agent": "new-1", "protocol": "telnet"}
@@ -302,8 +315,12 @@ POST /password {"current": "$PASSWORD", "new": "correct-horse"}
 DELETE /sessions/$SESSION
 "#;
 
-/// A configuration and two collection files that wait for approval.
-const UPLOADS: [&str; 2] = [
+/// A configuration, and two files of each other kind, that wait for approval.
+const UPLOADS: [&str; 4] = [
+    "INSERT INTO tprogram_file (sha256, content) VALUES (SHA2('#!/bin/sh', 256), '#!/bin/sh')",
+    "INSERT INTO tprogram (kind, pending, name, output, parameters, timeout, sha256, size, uploader, utimestamp, requested_by) \
+     SELECT kind, 1, name, 'value', '', 0, sha256, 9, 'kim', 1, 'kim' FROM tprogram_file, \
+     (SELECT 'plugin' kind UNION SELECT 'alert command') k, (SELECT 'a' name UNION SELECT 'b') n",
     "INSERT INTO tagent_upload (agent_name, sha256, size, utimestamp, content) \
      VALUES ('new-1', '@1', 11, 1, 'server_ip a')",
     "INSERT INTO tcollection_file (collection, name, pending, sha256, size, uploader, utimestamp, content) \
@@ -383,10 +400,11 @@ async fn every_operation_matches_its_schemas() {
     crate::plugins::allow_uploads(&world).await;
     let mut web = WebClient::signed_in(&world).await;
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
-    let mut failures = Vec::new();
+    let (mut failures, mut previous) = (Vec::new(), Value::Null);
     for request in requests() {
         let mut line =
             constants.iter().fold(request.clone(), |line, (name, value)| line.replace(name, value));
+        line = line.replace("$FINGERPRINT", previous["fingerprint"].as_str().unwrap_or_default());
         for (name, query) in QUERIES {
             if line.contains(name) {
                 line = line.replace(name, &world.db.rows(query).await.unwrap()[0]);
@@ -412,6 +430,7 @@ async fn every_operation_matches_its_schemas() {
         } else {
             socket_request(&world.api_socket(), method, &path, body).await
         };
+        previous = serde_json::from_str(&text).unwrap_or_default();
         if !(200..300).contains(&status) {
             failures.push(format!("{request}: {status} {text}"));
         }

@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn rejects_paths_and_secrets_in_arguments() {
         for (text, part) in [
-            ("plugin /bin/sh", "plugin's name"),
+            ("plugin /bin/sh", "program's name"),
             ("plugin a password s3cret", "visible argument"),
             ("plugin a -H b with usr kim password s3cret", "visible argument"),
             ("plugin a -p ${credential:db}", "ELPIS_PLUGIN_PASSWORD"),

@@ -99,6 +99,8 @@ pub(crate) enum CollectionCommand {
         #[arg(long)]
         pending: bool,
     },
+    /// Show how a file that awaits approval differs from the active one
+    Diff(CollectionFileName),
     /// Approve a file that another user has uploaded
     Approve {
         #[command(flatten)]

@@ -30,6 +30,9 @@ pub(crate) enum Alert {
     Compound(AlertCompound),
     /// List the alert commands on this node, with the channels that use them
     Commands,
+    /// Upload, change, approve or delete the programs that channels run
+    #[command(subcommand)]
+    Command(super::AlertProgram),
     /// List, add, change or delete notification channels
     #[command(subcommand)]
     Channel(AlertChannel),

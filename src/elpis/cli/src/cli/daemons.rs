@@ -196,6 +196,9 @@ pub(crate) struct WorkerOptions {
     /// Directory of alert commands to run as the current user, for development
     #[arg(long, value_name = "DIR", conflicts_with = "command_socket")]
     pub(crate) commands: Option<PathBuf>,
+    /// Directory in which the console stores uploaded alert commands, for development
+    #[arg(long, value_name = "DIR", requires = "commands")]
+    pub(crate) uploaded_commands: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
@@ -213,6 +216,9 @@ pub(crate) struct RunCommandOptions {
     /// Directory of alert commands
     #[arg(long, value_name = "DIR")]
     pub(crate) folder: PathBuf,
+    /// Directory in which the console stores uploaded alert commands
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/elpis/uploaded-commands")]
+    pub(crate) uploaded_commands: Option<PathBuf>,
     /// Users who may request a command, in addition to root and the current user
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     pub(crate) users: Vec<String>,
@@ -304,6 +310,9 @@ pub(crate) struct ConsoleOptions {
     /// Directory of the alert commands that the console lists; by default /etc/elpis/commands
     #[arg(long, value_name = "DIR")]
     pub(crate) commands: Option<PathBuf>,
+    /// Directory in which the console stores uploaded alert commands; by default in the data directory
+    #[arg(long, value_name = "DIR")]
+    pub(crate) uploaded_commands: Option<PathBuf>,
     /// Directory of the agent packages that the console serves; by default /usr/share/elpis/agent
     #[arg(long, value_name = "DIR")]
     pub(crate) agent_packages: Option<PathBuf>,

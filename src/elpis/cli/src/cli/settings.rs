@@ -1,5 +1,6 @@
 //! Command-line options for settings, generated from the same table as the API and the forms.
 
+use crate::commands::text_file::certificate_as_pem;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use elpis_console::operations::{Field, Operation, ParamLocation};
 use elpis_monitor::SettingValues;
@@ -48,6 +49,7 @@ operations! {
     AddCredential = "credential add";
     AddDiscoveryTask = "discovery add";
     SetDiscoveryTask = "discovery set";
+    SaveAlertCommand = "alert command add";
     SavePlugin = "plugin add";
     SetSignIn = "sign-in set";
     AddProvider = "identity-provider add";
@@ -84,7 +86,7 @@ fn read_file(path: &str) -> Result<String, clap::Error> {
     read.map_err(|error| {
         clap::Error::raw(clap::error::ErrorKind::Io, format!("cannot read {path}: {error}"))
     })?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(certificate_as_pem(&bytes).unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// Returns the option for one of the names of a setting. The option of a secret takes a file.

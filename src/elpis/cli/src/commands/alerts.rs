@@ -2,7 +2,7 @@
 
 use super::api::{parse, with_query};
 use super::table::{print_list, print_outcome, print_table};
-use super::{edit, time};
+use super::{edit, plugins, time};
 use crate::cli::{
     Alert, AlertChannel, AlertCompound, AlertNotification, AlertRule, GlobalOptions, NotificationFilter,
 };
@@ -10,7 +10,7 @@ use crate::locate::ClusterClient;
 use crate::output::{self, cell};
 use anyhow::{Result, ensure};
 use elpis_api::alerts::{
-    AlertCommand, AlertSetup, ModeRequest, ModuleAlert, Notification, NotificationQuery, QueuedTest, Rule,
+    AlertSetup, ModeRequest, ModuleAlert, Notification, NotificationQuery, QueuedTest, Rule,
     TestChannelRequest,
 };
 use elpis_api::url_encode;
@@ -85,14 +85,8 @@ pub(super) async fn alert(cluster: &ClusterClient, scope: &GlobalOptions, subcom
                 page.empty_message("no notification channels yet; `elpis alert setup` creates one"),
             );
         }
-        Alert::Commands => {
-            let mut commands = cluster.call_api(Method::GET, &path("commands"), None).await?;
-            for command in commands.as_array_mut().into_iter().flatten().filter(|_| !scope.json) {
-                command["channels"] = parse::<AlertCommand>(command)?.channels.join(", ").into();
-            }
-            let columns = ["name", "node", "status", "channels", "error"];
-            print_untruncated_list(scope, &commands, &columns, "no commands are installed on this node");
-        }
+        Alert::Commands => plugins::list_alert_commands(cluster, scope).await?,
+        Alert::Command(command) => Box::pin(plugins::alert_command(cluster, scope, command)).await?,
         Alert::Channel(AlertChannel::Set { name, options, settings }) => {
             let path = path(&format!("channels/{}", url_encode(&name)));
             save(cluster, scope, &path, options, &edit::required_setting_values(&settings)?).await?;
@@ -210,7 +204,7 @@ fn add_display_fields(mut notifications: Value, scope: &GlobalOptions) -> Result
 }
 
 /// Prints a table without truncating its cells, because results and errors end with what the user has to do.
-fn print_untruncated_list(scope: &GlobalOptions, rows: &Value, fields: &[&str], if_empty: &str) {
+pub(super) fn print_untruncated_list(scope: &GlobalOptions, rows: &Value, fields: &[&str], if_empty: &str) {
     if scope.json {
         return output::print_json(rows);
     }

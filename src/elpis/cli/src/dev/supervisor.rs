@@ -311,7 +311,12 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Result<Vec<String
             ("--gateway-socket", gateway_socket),
         ],
         "worker" => {
-            vec![("--socket", socket), ("--commands", layout.path("commands").display().to_string())]
+            let uploads = layout.node_dir(&node.name).join(plugin::COMMAND_DIRECTORY);
+            vec![
+                ("--socket", socket),
+                ("--commands", layout.path("commands").display().to_string()),
+                ("--uploaded-commands", uploads.display().to_string()),
+            ]
         }
         _ => vec![("--socket", socket)],
     };

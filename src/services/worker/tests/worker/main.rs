@@ -324,7 +324,12 @@ impl Pager {
         let socket = self.0.path().join("socket");
         let listener = tokio::net::UnixListener::bind(&socket).unwrap();
         let limit = Duration::from_secs(60);
-        let rules = RunPolicy { folder: self.0.path().to_owned(), users: Vec::new(), time_limit: limit };
+        let rules = RunPolicy {
+            folder: self.0.path().to_owned(),
+            uploads: None,
+            users: Vec::new(),
+            time_limit: limit,
+        };
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let (stream, rules) = (stream.into_std().unwrap(), rules.clone());

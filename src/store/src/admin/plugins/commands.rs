@@ -1,103 +1,61 @@
-//! Commands that add, change and delete plugins.
+//! Commands that add, change and delete plugins and alert commands.
 
-use super::{Plugin, PluginFile, Program, not_uploaded, parse_output, read};
+use super::read::{self, Catalog};
+use super::{Program, ProgramFile, ProgramInfo, ProgramKind, pending, write};
+use crate::admin::approval::is_same_user;
 use crate::db::command::SaveMode;
-use crate::db::statements::statements;
+use crate::db::entity::Cascade;
 use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Scope, SettingsUpdate, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::format::count_of;
-use elpis_monitor::plugin::{
-    MAX_ARGUMENT_BYTES, MAX_TIMEOUT_S, builtin_plugin, validate_name, validate_parameters,
-};
-use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, parse_line};
-use elpis_monitor::time::{Unit, parse_duration_in};
+use elpis_monitor::plugin::{builtin_plugin, validate_name};
+use elpis_monitor::setting::{SettingChange, apply_changes};
 use sqlx::mysql::MySqlConnection;
+use std::collections::{BTreeMap, BTreeSet};
 
-const KIND: &str = "plugin";
-const MAX_PLUGINS: usize = 200;
+/// The limits of each kind, including pending versions.
+const MAX_PROGRAMS: usize = 200;
 const MAX_TOTAL_BYTES: u64 = 128 << 20;
 
-statements! {
-    SAVE = "INSERT INTO tplugin (name, description, output, parameters, timeout, sha256, size, uploader, utimestamp) \
-        VALUES (?,?,?,?,?,?,?,?,?) ON DUPLICATE KEY UPDATE description=VALUES(description), output=VALUES(output), \
-        parameters=VALUES(parameters), timeout=VALUES(timeout), sha256=VALUES(sha256), size=VALUES(size), \
-        uploader=VALUES(uploader), utimestamp=VALUES(utimestamp)";
-    DELETE = "DELETE FROM tplugin WHERE name=?";
-    ADD_FILE = "INSERT IGNORE INTO tplugin_file (sha256, content) VALUES (?,?)";
-    DELETE_UNUSED_FILES = "DELETE FROM tplugin_file WHERE sha256 NOT IN (SELECT sha256 FROM tplugin)";
+/// The state of the version that a user has saved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaveOutcome {
+    /// The nodes run it.
+    Active,
+    /// It awaits a second user's approval.
+    Pending,
 }
 
-/// The settings of an uploaded plugin.
-pub static PLUGIN_SETTINGS: &[Setting<Plugin>] = &[
-    Setting {
-        name: "description",
-        label: "Description",
-        help: "What the plugin measures",
-        field_type: FieldType::Text,
-        applies_to: |_| true,
-        get: |plugin| plugin.description.clone(),
-        set: |plugin, input| parse_line(input, 255).map(|text| plugin.description = text),
-    },
-    Setting {
-        name: "output",
-        label: "Output format",
-        help: "value = the plugin prints its value; nagios = its exit code is the status, and it prints performance data",
-        field_type: FieldType::Choice(&["value", "nagios"]),
-        applies_to: |_| true,
-        get: |plugin| plugin.output_name().to_owned(),
-        set: |plugin, input| parse_output(input).map(|output| plugin.output = output),
-    },
-    Setting {
-        name: "parameters",
-        label: "Argument template",
-        help: "Arguments for every run, with macros such as _address_ and _field1_. Do not enter secrets here",
-        field_type: FieldType::Text,
-        applies_to: |_| true,
-        get: |plugin| plugin.parameters.clone(),
-        set: |plugin, input| {
-            plugin.parameters = parse_line(input, MAX_ARGUMENT_BYTES)?;
-            validate_parameters(&plugin.parameters)
-        },
-    },
-    Setting {
-        name: "timeout",
-        label: "Timeout",
-        help: "Maximum run time in seconds; 0 = the check's timeout, or else 15",
-        field_type: FieldType::Duration,
-        applies_to: |_| true,
-        get: |plugin| plugin.timeout_s.to_string(),
-        set: |plugin, input| {
-            parse_duration_in(input, Unit::Seconds, 0..=MAX_TIMEOUT_S)
-                .map(|seconds| plugin.timeout_s = seconds)
-        },
-    },
-];
-
-/// Adds a plugin, or changes its settings and replaces its file. Adding an identical plugin again changes nothing.
+/// Adds a program, or changes its settings and replaces its file. Adding an identical program again changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SavePlugin {
-    /// The plugin's name and the settings to change.
+pub struct SaveProgram {
+    /// What the program is run for.
+    pub kind: ProgramKind,
+    /// The program's name and the settings to change.
     pub update: SettingsUpdate<String>,
     /// The new file; `None` = the stored one stays.
     pub program: Option<Program>,
     /// The name of the user.
     pub uploader: String,
-    /// Whether the plugin must be new.
+    /// Whether the program must be new.
     pub mode: SaveMode,
 }
 
-impl SavePlugin {
-    /// Returns the plugin as it will be saved, and what changes. Each line of an error begins with a field's name.
-    fn preview(&self, stored: Option<&Plugin>, now: i64) -> Result<(Plugin, Vec<SettingChange>), StoreError> {
+impl SaveProgram {
+    /// Returns the program as it will be saved, and what changes. Each line of an error begins with a field's name.
+    fn preview(
+        &self,
+        stored: Option<&ProgramInfo>,
+        now: i64,
+    ) -> Result<(ProgramInfo, Vec<SettingChange>), StoreError> {
         let name = &self.update.id;
-        let mut plugin = match stored {
-            None if self.mode == SaveMode::Change => return Err(not_uploaded(name)),
-            None => Plugin { name: name.clone(), ..Plugin::default() },
+        let mut info = match stored {
+            None if self.mode == SaveMode::Change => return Err(self.kind.not_uploaded(name)),
+            None => ProgramInfo { name: name.clone(), ..ProgramInfo::default() },
             Some(stored) => stored.clone(),
         };
-        self.update.ensure_unchanged(&format!("the plugin {name}"), PLUGIN_SETTINGS, &plugin)?;
-        let changes = apply_changes(PLUGIN_SETTINGS, &mut plugin, &self.update.values);
+        let changes = apply_changes(self.kind.settings(), &mut info, &self.update.values);
         let errors = [
             validate_name(name).err().map(|why| format!("name: {why}")),
             (stored.is_none() && self.program.is_none())
@@ -108,34 +66,79 @@ impl SavePlugin {
         let (Ok(mut changes), true) = (changes, errors.is_empty()) else {
             return Err(StoreError::invalid(errors.join("\n")));
         };
-        let old_hash = plugin.file.as_ref().map(|file| file.sha256.clone()).unwrap_or_default();
+        let old_hash = info.file.as_ref().map(|file| file.sha256.clone()).unwrap_or_default();
         if let Some(program) = self.program.as_ref().filter(|program| program.sha256() != old_hash) {
             let (sha256, size) =
                 (program.sha256().to_owned(), program.content().len().try_into().unwrap_or(u32::MAX));
             changes.push(SettingChange { name: "sha256", values: (old_hash, sha256.clone()) });
-            plugin.file =
-                Some(PluginFile { sha256, size, uploader: self.uploader.clone(), uploaded_at: now });
+            info.file = Some(ProgramFile { sha256, size, uploader: self.uploader.clone(), uploaded_at: now });
         }
         if self.mode == SaveMode::Add && stored.is_some() && !changes.is_empty() {
+            let kind = self.kind.name();
             return Err(StoreError::Conflict(format!(
-                "name: the plugin {name} already exists; edit it, or run `elpis plugin set {name} --file FILE`"
+                "name: the {kind} {name} already exists; edit it, or run `elpis {kind} set {name} --file FILE`"
             )));
         }
-        Ok((plugin, changes))
+        Ok((info, changes))
+    }
+
+    /// Returns which version to write, its new state, and what changes in it.
+    fn plan(
+        &self,
+        catalog: &Catalog,
+        now: i64,
+    ) -> Result<(SaveOutcome, ProgramInfo, Vec<SettingChange>), StoreError> {
+        let (kind, name) = (self.kind.name(), &self.update.id);
+        let (active, pending) = catalog.find(name);
+        if let Some(active) = active {
+            self.update.ensure_unchanged(&format!("the {kind} {name}"), self.kind.settings(), active)?;
+            if self.preview(Some(active), now)?.1.is_empty() {
+                return Ok((SaveOutcome::Active, active.clone(), Vec::new()));
+            }
+        }
+        let pending = pending.filter(|_| catalog.policy.is_required);
+        let (info, changes) = self.preview(pending.map(|one| &one.program).or(active), now)?;
+        // With two authors, one of them could approve their own part.
+        if let Some(other) =
+            pending.filter(|one| !changes.is_empty() && !is_same_user(&one.requested_by, &self.uploader))
+        {
+            return Err(StoreError::Conflict(format!(
+                "the {kind} {name} has a change by {} that awaits approval; approve or reject it first",
+                other.requested_by
+            )));
+        }
+        require_fit(
+            self.kind,
+            catalog.active.iter().chain(catalog.pending.iter().map(|one| &one.program)),
+            &info,
+        )?;
+        Ok((
+            if catalog.policy.is_required { SaveOutcome::Pending } else { SaveOutcome::Active },
+            info,
+            changes,
+        ))
     }
 }
 
-/// Fails if `new` does not fit beside the other plugins.
-fn require_fit(plugins: &[Plugin], new: &Plugin) -> Result<(), StoreError> {
-    let others = || plugins.iter().filter(|other| other.name != new.name);
-    let total: u64 =
-        others().chain([new]).filter_map(|one| one.file.as_ref()).map(|file| u64::from(file.size)).sum();
-    let problem = if let Some(other) = others().find(|other| other.name.eq_ignore_ascii_case(&new.name)) {
-        format!("name: the plugin {} differs only in case; use its spelling, or another name", other.name)
-    } else if others().count() >= MAX_PLUGINS || total > MAX_TOTAL_BYTES {
+/// Fails if `new` does not fit beside the versions of the other programs.
+fn require_fit<'a>(
+    kind: ProgramKind,
+    stored: impl Iterator<Item = &'a ProgramInfo>,
+    new: &'a ProgramInfo,
+) -> Result<(), StoreError> {
+    let (kind, mut names, mut sizes) = (kind.name(), BTreeSet::new(), BTreeMap::new());
+    for one in stored.filter(|other| other.name != new.name).chain([new]) {
+        names.insert(one.name.as_str());
+        sizes.extend(one.file.as_ref().map(|file| ((&one.name, &file.sha256), u64::from(file.size))));
+    }
+    let problem = if let Some(other) =
+        names.iter().find(|name| **name != new.name && name.eq_ignore_ascii_case(&new.name))
+    {
+        format!("name: the {kind} {other} differs only in case; use its spelling, or another name")
+    } else if names.len() > MAX_PROGRAMS || sizes.values().sum::<u64>() > MAX_TOTAL_BYTES {
         let mib = MAX_TOTAL_BYTES >> 20;
         format!(
-            "a cluster can have at most {MAX_PLUGINS} uploaded plugins with {mib} MiB in total; delete unused ones"
+            "a cluster can have at most {MAX_PROGRAMS} uploaded {kind}s with {mib} MiB in total; delete unused ones"
         )
     } else {
         return Ok(());
@@ -144,70 +147,85 @@ fn require_fit(plugins: &[Plugin], new: &Plugin) -> Result<(), StoreError> {
 }
 
 #[async_trait]
-impl Command for SavePlugin {
-    /// The plugin as it is stored.
-    type Output = Plugin;
-    const DESCRIPTION: &'static str = "saving a plugin";
+impl Command for SaveProgram {
+    type Output = SaveOutcome;
+    const DESCRIPTION: &'static str = "saving a program";
 
-    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Plugin>, TxAbort> {
-        let plugins = read::lock(c, read::LOCK_ALL).await?;
-        let stored = plugins.iter().find(|one| one.name == self.update.id);
-        let checked = self.preview(stored, now).and_then(|new| require_fit(&plugins, &new.0).map(|()| new));
-        let (plugin, changes) = checked.map_err(|error| match error {
-            // A configuration file has several plugins.
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<SaveOutcome>, TxAbort> {
+        let (kind, name) = (self.kind, self.update.id.as_str());
+        let catalog = Catalog::lock(c, kind).await?;
+        let (output, info, changes) = self.plan(&catalog, now).map_err(|error| match error {
+            // A configuration file has several programs.
             StoreError::Invalid(why) if self.mode == SaveMode::AddOrChange => {
-                StoreError::invalid_in(&format!("plugin {}", self.update.id), why)
+                StoreError::invalid_in(&format!("{} {name}", kind.name()), why)
             }
             other => other,
         })?;
         if changes.is_empty() {
-            return Ok(Applied { output: plugin, affected: Vec::new() });
+            return Ok(Applied { output, affected: Vec::new() });
         }
-        let file = plugin.require_file()?;
-        let save = sqlx::query(SAVE).bind(&plugin.name).bind(&plugin.description).bind(plugin.output_name());
-        let save = save.bind(&plugin.parameters).bind(plugin.timeout_s).bind(&file.sha256).bind(file.size);
-        save.bind(&file.uploader).bind(file.uploaded_at).execute(&mut *c).await?;
-        if let Some(program) =
-            self.program.as_ref().filter(|_| stored.is_none_or(|old| old.file != plugin.file))
-        {
-            sqlx::query(ADD_FILE).bind(program.sha256()).bind(program.content()).execute(&mut *c).await?;
-            sqlx::query(DELETE_UNUSED_FILES).execute(&mut *c).await?;
+        let has_new_file = changes.iter().any(|change| change.name == "sha256");
+        let content = self.program.as_ref().filter(|_| has_new_file).map(Program::content);
+        let (active, earlier) = catalog.find(name);
+        let action = if active.is_none() { AuditAction::Added } else { AuditAction::Changed };
+        if output == SaveOutcome::Pending {
+            write::save(c, kind, Some(&self.uploader), &info, content).await?;
+            return Ok(Applied::single(output, pending::audit(action, kind, name).with_changes(changes)));
         }
-        let action = if stored.is_none() { AuditAction::Added } else { AuditAction::Changed };
-        let change = AuditChange::new(action, KIND, 0, &plugin.name).with_changes(changes);
-        Ok(Applied::single(plugin, change))
+        write::save(c, kind, None, &info, content).await?;
+        let mut affected = vec![AuditChange::new(action, kind.name(), 0, name).with_changes(changes)];
+        if let Some(outdated) = earlier {
+            affected.push(outdated.discard(c).await?);
+        }
+        Ok(Applied { output, affected })
     }
 }
 
-/// Deletes the uploaded plugin with this name, unless checks would be left without a plugin.
+/// Fails if checks would be left without a plugin.
+async fn require_unused_plugin(c: &mut MySqlConnection, name: &str) -> Result<(), TxAbort> {
+    let uses = read::uses(c, &Scope::All).await?.remove(name);
+    let Some((count, checks)) = uses.filter(|_| builtin_plugin(name).is_none()) else { return Ok(()) };
+    let names: Vec<String> = checks.iter().map(|one| format!("{} on {}", one.name, one.agent)).collect();
+    let more = if count > names.len() as u64 { ", …" } else { "" };
+    Err(StoreError::Conflict(format!(
+        "the plugin {name} was not deleted, because it is in use; first change or delete {}: {}{more}",
+        count_of(count, "check"),
+        names.join(", ")
+    ))
+    .into())
+}
+
+/// Deletes the uploaded program with this name and its pending version, unless checks or channels need it.
 #[derive(Clone, Debug)]
-pub struct DeletePlugin(pub String);
+pub struct DeleteProgram(pub ProgramKind, pub String);
 
 #[async_trait]
-impl Command for DeletePlugin {
+impl Command for DeleteProgram {
     type Output = ();
-    const DESCRIPTION: &'static str = "deleting a plugin";
+    const DESCRIPTION: &'static str = "deleting a program";
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let (name, plugins) = (&self.0, read::lock(c, read::LOCK_ALL).await?);
-        let plugin = plugins.iter().find(|one| one.name == *name).ok_or_else(|| not_uploaded(name))?;
-        let uses = read::uses(c, &Scope::All).await?.remove(name);
-        if let Some((count, checks)) = uses.filter(|_| builtin_plugin(name).is_none()) {
-            let names: Vec<String> =
-                checks.iter().map(|one| format!("{} on {}", one.name, one.agent)).collect();
-            let more = if count > names.len() as u64 { ", …" } else { "" };
-            return Err(StoreError::Conflict(format!(
-                "the plugin {name} was not deleted, because it is in use; first change or delete {}: {}{more}",
-                count_of(count, "check"),
-                names.join(", ")
-            ))
-            .into());
+        let (kind, name) = (self.0, self.1.as_str());
+        let catalog = Catalog::lock(c, kind).await?;
+        let ((active, pending), mut affected) = (catalog.find(name), Vec::new());
+        if let Some(active) = active {
+            match kind {
+                ProgramKind::Plugin => require_unused_plugin(c, name).await?,
+                ProgramKind::AlertCommand => Cascade::AlertCommandDeleted(name).run(c).await?,
+            }
+            write::delete_active(c, kind, name).await?;
+            affected.push(
+                AuditChange::new(AuditAction::Deleted, kind.name(), 0, name).with_values(active.values(kind)),
+            );
         }
-        sqlx::query(DELETE).bind(name).execute(&mut *c).await?;
-        sqlx::query(DELETE_UNUSED_FILES).execute(&mut *c).await?;
-        let mut values = crate::db::audit::values::of(PLUGIN_SETTINGS, plugin);
-        values.push(("sha256".to_owned(), plugin.require_file()?.sha256.clone()));
-        Ok(Applied::single((), AuditChange::new(AuditAction::Deleted, KIND, 0, name).with_values(values)))
+        if let Some(pending) = pending {
+            affected.push(pending.discard(c).await?);
+        }
+        if affected.is_empty() {
+            Err(kind.not_uploaded(name).into())
+        } else {
+            Ok(Applied { output: (), affected })
+        }
     }
 }
 
@@ -217,15 +235,15 @@ mod tests {
 
     #[test]
     fn a_replacement_does_not_count_twice_toward_the_limits() {
-        let plugin = |number: usize, size: u32| Plugin {
+        let plugin = |number: usize, size: u32| ProgramInfo {
             name: format!("p{number}"),
-            file: Some(PluginFile { size, ..PluginFile::default() }),
-            ..Plugin::default()
+            file: Some(ProgramFile { size, ..ProgramFile::default() }),
+            ..ProgramInfo::default()
         };
-        for (count, size) in [(MAX_PLUGINS, 1), (16, 8 << 20)] {
-            let full: Vec<Plugin> = (0..count).map(|number| plugin(number, size)).collect();
-            assert!(require_fit(&full, &plugin(0, size)).is_ok());
-            assert!(require_fit(&full, &plugin(count, 1)).is_err());
+        for (count, size) in [(MAX_PROGRAMS, 1), (16, 8 << 20)] {
+            let full: Vec<ProgramInfo> = (0..count).map(|number| plugin(number, size)).collect();
+            assert!(require_fit(ProgramKind::Plugin, full.iter(), &plugin(0, size)).is_ok());
+            assert!(require_fit(ProgramKind::Plugin, full.iter(), &plugin(count, 1)).is_err());
         }
     }
 }

@@ -132,11 +132,11 @@ fn explain_unsupported(content: &[u8]) -> &'static str {
     match content {
         [] => "the file is empty",
         [b'M', b'Z', ..] => {
-            "this is a Windows executable, but plugins run on the Linux nodes; upload a Linux build, or run it with the \
+            "this is a Windows executable, but the nodes run Linux; upload a Linux build, or run it with the \
              Windows agent"
         }
         [0xcf, 0xfa, 0xed, 0xfe, ..] | [0xca, 0xfe, 0xba, 0xbe, ..] => {
-            "this is a macOS executable or a Java class, but plugins run on the Linux nodes; upload a Linux build"
+            "this is a macOS executable or a Java class, but the nodes run Linux; upload a Linux build"
         }
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the file is encoded in UTF-16; save it as UTF-8",
         [0x1f, 0x8b, ..] | [b'P', b'K', 3, 4, ..] => "this is an archive; extract it and upload the program",

@@ -1,6 +1,6 @@
 //! Verifies and records which checks run which plugins (`tplugin_use`).
 
-use super::{Plugin, read};
+use super::{ProgramInfo, read};
 use crate::StoreError;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
@@ -27,7 +27,7 @@ fn named_plugin(module: &Module) -> Option<&str> {
     Some(module.check.as_ref()?.parameter(SETTING))
 }
 
-fn explain_unknown(name: &str, plugins: &[Plugin]) -> String {
+fn explain_unknown(name: &str, plugins: &[ProgramInfo]) -> String {
     let lower = name.to_lowercase();
     let is_close = |other: &&str| {
         let other = other.to_lowercase();
@@ -39,12 +39,12 @@ fn explain_unknown(name: &str, plugins: &[Plugin]) -> String {
         if close.is_empty() { String::new() } else { format!(" (did you mean {}?)", close.join(", ")) };
     format!(
         "there is no plugin {name}{suggestion}; `elpis plugin list` shows them, and `elpis plugin add {name} --file FILE` \
-         uploads it"
+         uploads it. If approval is required, it must be approved first"
     )
 }
 
 /// Fails with the reason if a check names a plugin that is not among `plugins`.
-pub(crate) fn verify(module: &Module, plugins: &[Plugin]) -> Result<(), String> {
+pub(crate) fn verify(module: &Module, plugins: &[ProgramInfo]) -> Result<(), String> {
     match named_plugin(module) {
         Some(name) if !name.is_empty() && plugins.iter().all(|one| one.name != name) => {
             Err(explain_unknown(name, plugins))
@@ -64,7 +64,7 @@ pub(crate) async fn record_new(
         return Ok(());
     }
     // The lock makes a deletion wait until these uses are committed.
-    let plugins = read::with_builtin(read::lock(c, read::SHARE_ALL).await?);
+    let plugins = read::with_builtin(read::share(c).await?);
     let mut uses = Vec::with_capacity(checks.len());
     for (agent, module, name) in checks {
         verify(module, &plugins).map_err(|why| {

@@ -1,6 +1,7 @@
 //! The files of collections. A collection exists while it has a file.
 
 use super::{lock, publish};
+use crate::admin::approval::Approval;
 use crate::collection::agent_files::{self, NewFile};
 use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
@@ -258,10 +259,8 @@ pub struct ApproveCollectionFile {
     pub collection: String,
     /// The file's name.
     pub name: String,
-    /// SHA-256 of the content that the user has reviewed, in hex.
-    pub sha256: String,
-    /// The name of the user.
-    pub approver: String,
+    /// The approval, whose fingerprint is the file's SHA-256 hash.
+    pub approval: Approval,
 }
 
 #[async_trait]
@@ -270,19 +269,12 @@ impl Command for ApproveCollectionFile {
     const DESCRIPTION: &'static str = "approving a file of a collection";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
-        let ApproveCollectionFile { collection, name, sha256, approver } = self;
+        let ApproveCollectionFile { collection, name, approval } = self;
         let (policy, files) = (lock(c).await?, read_files(c).await?);
         let file = find(&files, collection, name, true).ok_or_else(|| not_found(collection, name, true))?;
-        let problem = if !file.sha256.eq_ignore_ascii_case(sha256) {
-            "the pending file has another SHA-256 hash and may have been replaced; review it again"
-        } else if !policy.allows_approval(&file.uploader, approver) {
-            "you uploaded this file, so another user must approve it"
-        } else {
-            let replaced = activate(c, &files, (file, approver), now).await?;
-            let change = file.audit(AuditAction::Changed, &[("sha256", &replaced, &file.sha256)]);
-            return Ok(Applied::single((), change));
-        };
-        Err(StoreError::Conflict(problem.to_owned()).into())
+        policy.verify(approval, &file.uploader, &file.sha256)?;
+        let replaced = activate(c, &files, (file, &approval.approver), now).await?;
+        Ok(Applied::single((), file.audit(AuditAction::Changed, &[("sha256", &replaced, &file.sha256)])))
     }
 }
 
@@ -322,6 +314,19 @@ impl Store {
     #[boxed]
     pub async fn collection_files(&self) -> Result<Vec<StoredFile>, StoreError> {
         read!(self, "listing the collections", |c| Ok(read_files(c).await?))
+    }
+
+    /// Returns the active file of a name, if there is one, and the pending file.
+    #[boxed]
+    pub async fn collection_change(
+        &self,
+        collection: &str,
+        name: &str,
+    ) -> Result<(Option<StoredFile>, StoredFile), StoreError> {
+        let files = self.collection_files().await?;
+        let pending =
+            find(&files, collection, name, true).ok_or_else(|| not_found(collection, name, true))?;
+        Ok((find(&files, collection, name, false).cloned(), pending.clone()))
     }
 
     /// Returns the content of the active or the pending file of a name.
@@ -381,6 +386,7 @@ impl ScopedStore {
     reads! {
         Store, |store| store;
         collection_files() -> Result<Vec<StoredFile>, StoreError>;
+        collection_change(collection: &str, name: &str) -> Result<(Option<StoredFile>, StoredFile), StoreError>;
         collection_content(collection: &str, name: &str, is_pending: bool) -> Result<Vec<u8>, StoreError>;
         collection_file_agents(collection: &str, name: &str, limit: u32) -> Result<(Vec<String>, u64), StoreError>;
         agent_collection_content(agent: &str, sha256: &str) -> Result<Option<Vec<u8>>, StoreError>;

@@ -212,6 +212,27 @@ pub(crate) async fn lock_channels(c: &mut MySqlConnection) -> Result<Vec<Notific
     }
 }
 
+impl NotificationChannel {
+    /// Returns the name of the alert command that the channel runs, if any.
+    pub fn command(&self) -> Option<String> {
+        Target::parse(&self.target, &self.service).ok()?.command().map(str::to_owned)
+    }
+}
+
+/// Fails if a channel runs the alert command with this name.
+pub(super) async fn require_unused_command(c: &mut MySqlConnection, name: &str) -> Result<(), TxAbort> {
+    let channels = lock_channels(c).await?;
+    let users = channels.iter().filter(|channel| channel.command().as_deref() == Some(name));
+    let names = users.map(|channel| channel.name.as_str()).collect::<Vec<_>>().join(", ");
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(StoreError::Conflict(format!(
+        "the alert command {name} was not deleted, because it is in use; first change or delete these channels: {names}"
+    ))
+    .into())
+}
+
 /// Returns the channels that the caller may see.
 pub(crate) fn visible(all: &[NotificationChannel]) -> Vec<NotificationChannel> {
     let view = CommandScope::current().view;

@@ -9,6 +9,16 @@ use super::report::send_report;
 use super::webhook::Webhook;
 use serde_json::json;
 
+/// Runs an uploaded alert command in its sandbox, on whichever node sends the notifications.
+fn assert_runs_an_uploaded_command(cluster: &Cluster<'_>) {
+    let output = cluster.containers[0].run(
+        "printf '#!/bin/sh\\necho \"$(id -un) sees $(ls /var/lib/elpis).\"\\n' >/run/probe && \
+         elpis alert command add probe --file /run/probe && \
+         elpis alert channel set Probe --to 'command: probe' && elpis alert test Probe",
+    );
+    assert!(output.contains("elpis-command sees uploaded-commands."), "{output}");
+}
+
 /// Sets up an agent, checks and the default alert rules, and cuts the master's power. Monitoring must continue, and
 /// the failure must be notified.
 pub(crate) fn assert_survives_losing_the_master(cluster: &Cluster<'_>) {
@@ -22,6 +32,7 @@ pub(crate) fn assert_survives_losing_the_master(cluster: &Cluster<'_>) {
     cluster.log("the agent reports and the checks run");
 
     cluster.wait_until_healthy();
+    assert_runs_an_uploaded_command(cluster);
     let master = cluster.holder("master");
     let module = format!("Node {}", cluster.lan.port(master).name());
     let survivor = cluster.witness(master);

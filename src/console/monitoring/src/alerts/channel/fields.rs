@@ -23,7 +23,7 @@ pub(super) struct TargetFields<'a> {
     pub(super) form: &'a FormState,
     /// The stored channel, if it already has the form's type.
     pub(super) stored: Option<&'a NotificationChannel>,
-    /// The names of the commands that are installed on this node, or why they are unknown.
+    /// The names of the commands that are uploaded or installed, or why they are unknown.
     pub(super) commands: Result<Vec<String>, String>,
     pub(super) has_smtp_server: bool,
     pub(super) may_set_delivery: bool,
@@ -95,10 +95,10 @@ impl TargetFields<'_> {
                 Ok(names) if !names.is_empty() => {
                     @let missing = Some(current).filter(|name| !name.is_empty() && names.iter().all(|other| other != name));
                     @let options = names.iter().map(String::as_str).chain(missing).map(|name| (name, name));
-                    (field.hint("Install the same programs on every node.").select(std::iter::once(("", "Choose a command")).chain(options)))
+                    (field.hint("Upload others on the Commands tab of the alert settings.").select(std::iter::once(("", "Choose a command")).chain(options)))
                 }
-                Ok(_) => (field.hint("No commands are installed on this node yet. Enter the name of a program that root will install on every node.").text()),
-                Err(why) => (field.hint(&format!("Cannot list the installed commands: {why}")).text()),
+                Ok(_) => (field.hint("There are no commands yet. Enter a name, and upload the program on the Commands tab of the alert settings.").text()),
+                Err(why) => (field.hint(&format!("Cannot list the commands: {why}")).text()),
             }
             (form.field("arguments", "Arguments").hint(arguments_hint).text())
         }

@@ -50,7 +50,7 @@ const FOR_ALL_GROUPS: &[&str] = &[
     "agent reject",
     "agent forget",
     "agent collection",
-    "alert commands",
+    "alert command",
     "alert delivery",
     "alert setup",
     "config export",

@@ -55,6 +55,7 @@ const OTHER_PARAMETERS: &[(&str, &str)] = &[
     ("/collections", "mail"),
     ("/files", "a.sh"),
     ("/plugins", "check_ssh"),
+    ("/commands", "page"),
     ("/mibs", "a.mib"),
     ("/notes", "1"),
     ("/widgets", "1"),

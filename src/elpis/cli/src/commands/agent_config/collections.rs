@@ -3,6 +3,7 @@
 use crate::cli::GlobalOptions;
 use crate::cli::agent_config::{CollectionCommand, CollectionFileName};
 use crate::commands::api::parse;
+use crate::commands::approval;
 use crate::commands::edit::confirm_deletion;
 use crate::commands::table::print_outcome;
 use crate::commands::upload::read_base64;
@@ -10,7 +11,7 @@ use crate::locate::ClusterClient;
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use elpis_api::collections::{CollectionApproval, CollectionContent, CollectionFile, FileUsage};
+use elpis_api::collections::{CollectionContent, CollectionFile, FileUsage};
 use elpis_api::url_encode;
 use elpis_node_api::Method;
 use serde_json::json;
@@ -22,16 +23,6 @@ const MAX_FILE_BYTES: usize = 8 << 20;
 
 fn file_path(file: &CollectionFileName, rest: &str) -> String {
     format!("{PATH}/{}/files/{}{rest}", url_encode(&file.collection), url_encode(&file.name))
-}
-
-fn describe_approval(approval: &CollectionApproval) -> String {
-    match (approval.required, approval.disable_requested_by.as_str()) {
-        (false, _) => "uploads need no approval".to_owned(),
-        (true, "") => "uploads need a second user's approval".to_owned(),
-        (true, user) => {
-            format!("uploads need approval; {user} has asked to switch it off, and another user must confirm")
-        }
-    }
 }
 
 pub(super) async fn run(
@@ -65,6 +56,10 @@ pub(super) async fn run(
                 &format!("saved {}; SHA-256 {sha256}", output.display()),
             );
         }
+        CollectionCommand::Diff(file) => {
+            let approve = format!("agent collection approve {} {}", file.collection, file.name);
+            approval::diff(cluster, scope, &file_path(&file, "/diff"), &approve).await?;
+        }
         CollectionCommand::Approve { file, sha256 } => {
             let body = json!({ "sha256": sha256 });
             let response = cluster.call_api(Method::POST, &file_path(&file, "/approve"), Some(&body)).await?;
@@ -85,10 +80,7 @@ pub(super) async fn run(
             print_outcome(scope, &response, &format!("{}/{} deleted", file.collection, file.name));
         }
         CollectionCommand::Approval { state } => {
-            let body = state.map(|state| json!({ "required": state == "on" }));
-            let method = if body.is_some() { Method::PUT } else { Method::GET };
-            let response = cluster.call_api(method, &format!("{PATH}/approval"), body.as_ref()).await?;
-            print_outcome(scope, &response, &describe_approval(&parse(&response)?));
+            approval::policy(cluster, scope, &format!("{PATH}/approval"), "uploads", state).await?;
         }
     }
     Ok(())

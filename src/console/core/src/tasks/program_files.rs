@@ -1,5 +1,5 @@
-//! Mirrors the uploaded plugins into a directory for the node's plugin server, which has no database access. The files
-//! stay in place while the database is unavailable.
+//! Mirrors uploaded programs into a directory for the node's plugin server or command runner, which have no database
+//! access. The files stay in place while the database is unavailable.
 
 use super::blocking;
 use crate::app::App;
@@ -7,14 +7,14 @@ use elpis_monitor::plugin::{content_file_name, definition_file_name, validate_na
 use elpis_node_api::atomic_file::{remove, write_atomic};
 use elpis_store::Store;
 use elpis_store::agent_files::{batches, sha256_hex};
-use elpis_store::plugins::{Plugin, PluginFile};
+use elpis_store::plugins::{ProgramFile, ProgramInfo, ProgramKind};
 use elpis_tasks::Next;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The plugin server's group can read the files, and nobody can execute them.
+/// The directory's group can read the files, and nobody can execute them.
 const FILE_MODE: u32 = 0o640;
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -24,25 +24,25 @@ const EVENT_DELAY: Duration = Duration::from_secs(2);
 /// The state of the directory.
 struct Mirror {
     dir: PathBuf,
-    /// The plugins of the last successful update.
-    plugins: Vec<Plugin>,
+    /// The uploads of the last successful update.
+    uploads: Vec<ProgramInfo>,
     /// The names of the programs whose hashes this process has verified.
     verified: BTreeSet<String>,
 }
 
-/// Returns the files of these plugins by their names in the directory.
-fn programs(plugins: &[Plugin]) -> BTreeMap<String, PluginFile> {
-    let files = plugins.iter().filter_map(|plugin| plugin.file.clone());
+/// Returns the files of these uploads by their names in the directory.
+fn programs(uploads: &[ProgramInfo]) -> BTreeMap<String, ProgramFile> {
+    let files = uploads.iter().filter_map(|upload| upload.file.clone());
     files.map(|file| (content_file_name(&file.sha256), file)).collect()
 }
 
-/// Returns the JSON of these plugins by its name in the directory.
-fn definitions(plugins: &[Plugin]) -> io::Result<BTreeMap<String, Vec<u8>>> {
-    let definition = |plugin: &Plugin| {
-        validate_name(&plugin.name).map_err(io::Error::other)?;
-        Ok((definition_file_name(&plugin.name), serde_json::to_vec(&plugin.definition())?))
+/// Returns the JSON of these uploads by its name in the directory.
+fn definitions(uploads: &[ProgramInfo]) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let definition = |upload: &ProgramInfo| {
+        validate_name(&upload.name).map_err(io::Error::other)?;
+        Ok((definition_file_name(&upload.name), serde_json::to_vec(&upload.definition())?))
     };
-    plugins.iter().map(definition).collect()
+    uploads.iter().map(definition).collect()
 }
 
 /// Deletes the files that are not `needed`, and returns the names of the others.
@@ -75,30 +75,30 @@ fn write_if_changed(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
 
 impl Mirror {
     /// Brings the directory up to date. A definition is written after its program.
-    async fn update(&mut self, store: &Store, plugins: Vec<Plugin>) -> io::Result<Next> {
-        let is_changed = plugins != self.plugins;
-        let (mut programs_to_write, definitions) = (programs(&plugins), definitions(&plugins)?);
+    async fn update(&mut self, store: &Store, uploads: Vec<ProgramInfo>) -> io::Result<Next> {
+        let is_changed = uploads != self.uploads;
+        let (mut programs_to_write, definitions) = (programs(&uploads), definitions(&uploads)?);
         // A replaced program stays until the next update, for a run that has just read its definition.
-        let mut needed: BTreeSet<String> = programs(&self.plugins).into_keys().collect();
+        let mut needed: BTreeSet<String> = programs(&self.uploads).into_keys().collect();
         needed.extend(programs_to_write.keys().chain(definitions.keys()).cloned());
         let dir = self.dir.clone();
         let present = blocking(move || remove_stale(&dir, &needed)).await?;
         self.verified.retain(|name| present.contains(name));
         programs_to_write.retain(|name, _| !self.verified.contains(name));
-        let files: Vec<PluginFile> = programs_to_write.into_values().collect();
+        let files: Vec<ProgramFile> = programs_to_write.into_values().collect();
         for batch in batches(&files, |file| file.size as usize) {
             self.write_programs(store, batch).await?;
         }
         let dir = self.dir.clone();
         blocking(move || definitions.iter().try_for_each(|(name, json)| write_if_changed(&dir, name, json)))
             .await?;
-        self.plugins = plugins;
+        self.uploads = uploads;
         Ok(if is_changed { Next::Interval } else { Next::OnChange })
     }
 
-    async fn write_programs(&mut self, store: &Store, files: &[PluginFile]) -> io::Result<()> {
+    async fn write_programs(&mut self, store: &Store, files: &[ProgramFile]) -> io::Result<()> {
         let hashes: Vec<&str> = files.iter().map(|file| file.sha256.as_str()).collect();
-        let mut contents = store.plugin_contents(&hashes).await.map_err(io::Error::other)?;
+        let mut contents = store.program_contents(&hashes).await.map_err(io::Error::other)?;
         for sha256 in hashes {
             let (dir, sha256, content) = (self.dir.clone(), sha256.to_owned(), contents.remove(sha256));
             let write = move || {
@@ -113,13 +113,18 @@ impl Mirror {
     }
 }
 
-pub(super) async fn run(app: &App, store: &Store, dir: &Path) {
-    let mut task =
-        app.essential_tasks.start("mirror the plugins", INTERVAL).with_max_backoff(MAX_RETRY_DELAY);
-    let mut mirror = Mirror { dir: dir.to_owned(), plugins: Vec::new(), verified: BTreeSet::new() };
+pub(super) async fn run(app: &App, store: &Store, kind: ProgramKind, dir: &Path) {
+    let (name, event, affected) = match kind {
+        ProgramKind::Plugin => ("mirror the plugins", "plugin distribution failed", "plugin checks"),
+        ProgramKind::AlertCommand => {
+            ("mirror the alert commands", "alert command distribution failed", "notifications")
+        }
+    };
+    let mut task = app.essential_tasks.start(name, INTERVAL).with_max_backoff(MAX_RETRY_DELAY);
+    let mut mirror = Mirror { dir: dir.to_owned(), uploads: Vec::new(), verified: BTreeSet::new() };
     let explain = |error: &dyn std::fmt::Display| {
         format!(
-            "plugin checks may fail or run outdated plugins on this node, because {} cannot be updated: {error}; check \
+            "{affected} may fail or run outdated programs on this node, because {} cannot be updated: {error}; check \
              the free disk space and `elpis cluster status`",
             dir.display()
         )
@@ -128,14 +133,13 @@ pub(super) async fn run(app: &App, store: &Store, dir: &Path) {
     loop {
         let step = async {
             // Every database failover causes this error briefly, so it raises no event.
-            let plugins = store.uploaded_plugins().await.map_err(|error| explain(&error))?;
-            let Some(plugins) = plugins else { return Ok(Next::Interval) };
-            let updated = mirror.update(store, plugins).await.map_err(|error| explain(&error));
+            let uploads = store.uploaded_programs(kind).await.map_err(|error| explain(&error))?;
+            let Some(uploads) = uploads else { return Ok(Next::Interval) };
+            let updated = mirror.update(store, uploads).await.map_err(|error| explain(&error));
             match &updated {
                 Ok(_) => has_raised_event = false,
                 Err(text) if !has_raised_event && task.has_failed_for(EVENT_DELAY) => {
-                    has_raised_event =
-                        app.link.report_event("plugin distribution failed", text).await.is_ok();
+                    has_raised_event = app.link.report_event(event, text).await.is_ok();
                 }
                 Err(_) => {}
             }

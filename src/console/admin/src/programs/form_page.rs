@@ -1,32 +1,59 @@
-//! The form that uploads a plugin, or edits one and replaces its file.
+//! The form that uploads or edits a program, and the download of its file.
 
-use super::list_page::check_links;
-use super::{PAGE, service};
+use super::{Programs, service};
 use axum::extract::multipart::MultipartError;
 use axum::extract::{Multipart, Path, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use elpis_api::collections::CollectionFileQuery;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::sign_in::check_csrf;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_monitor::plugin::MAX_FILE_BYTES;
-use elpis_store::plugins::{PLUGIN_SETTINGS, Plugin, PluginRow, SavePlugin};
+use elpis_store::plugins::{ProgramInfo, find_pending};
 use elpis_store::{SaveMode, SettingsUpdate};
-use maud::html;
+use maud::{Markup, html};
 use std::sync::Arc;
 
 /// The form has fewer fields than this.
 const MAX_FIELDS: usize = 20;
 
-fn render(view: &View, stored: Option<&PluginRow>, form: &FormState) -> Response {
-    let new = Plugin::default();
-    let plugin = stored.map_or(&new, |row| &row.plugin);
-    let (title, action, button) = match stored {
-        None => ("Upload a plugin".to_owned(), format!("{PAGE}/new"), "Upload plugin"),
-        Some(_) => (format!("Plugin {}", plugin.name), format!("{PAGE}/{}/edit", plugin.name), "Save plugin"),
+/// Renders the links of an uploaded program's row in a list.
+pub fn actions<P: Programs>(name: &str) -> Markup {
+    let (url, subject) = (format!("{}/{name}", P::PAGE), html! { span.vh { " " (name) } });
+    html! {
+        a.button href={(url) "/edit"} { "Edit" (subject) }
+        a.button href={(url) "/file"} download { "Download" (subject) }
+        a.button href={(url) "/delete"} data-dialog { "Delete…" (subject) }
+    }
+}
+
+/// The program that is being edited.
+struct Stored {
+    program: ProgramInfo,
+    used_by: Markup,
+    has_pending_version: bool,
+}
+
+async fn load<P: Programs>(view: &View, app: &App, name: &str) -> Result<Stored, ApiError> {
+    let program = service::find(&view.caller, app, P::KIND, name).await?;
+    let pending = view.caller.store(app)?.pending_programs().await?;
+    let has_pending_version = find_pending(&pending, P::KIND, name).is_ok();
+    Ok(Stored { program, used_by: P::used_by(&view.caller, app, name).await?, has_pending_version })
+}
+
+fn render<P: Programs>(view: &View, stored: Option<&Stored>, form: &FormState) -> Response {
+    let (kind, new) = (P::KIND.name(), ProgramInfo::default());
+    let program = stored.map_or(&new, |stored| &stored.program);
+    let url = format!("{}/{}", P::PAGE, program.name);
+    let (title, action, verb) = match stored {
+        None => (format!("Upload a new {kind}"), format!("{}/new", P::PAGE), "Upload"),
+        Some(_) => (format!("Edit the {kind} {}", program.name), format!("{url}/edit"), "Save"),
     };
     let keep = if stored.is_some() { " Leave this empty to keep the stored file." } else { "" };
     let hint = format!(
@@ -41,55 +68,58 @@ fn render(view: &View, stored: Option<&PluginRow>, form: &FormState) -> Response
         } @else {
             (file.typed("file"))
         }
-        @for setting in PLUGIN_SETTINGS { (form.setting(setting, plugin)) }
+        @for setting in P::KIND.settings() { (form.setting(setting, program)) }
     };
     let body = html! {
         (breadcrumbs())
         div.head { h1 { (title) } }
         section.panel { form.pad method="post" action=(action) enctype="multipart/form-data" {
             (view.csrf())
-            @if let Some(row) = stored { p { "Used by " (check_links(&service::describe(row), usize::MAX)) "." } }
+            @if let Some(stored) = stored {
+                @if stored.has_pending_version { p.note { "This is the active version. " a href={(url) "/review"} { "A change awaits approval." } } }
+                p { "Used by " (stored.used_by) "." }
+            }
             (form.with_summary(&fields))
             div.tools {
-                button.button.main disabled[!view.writable] { (button) }
-                a.button.quiet href=(PAGE) { "Cancel" }
+                button.button.main disabled[!view.writable] { (verb) " " (kind) }
+                a.button.quiet href=(P::PAGE) { "Cancel" }
             }
         } }
     };
     view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
 }
 
-pub(super) async fn show_new(view: View) -> Result<Response, ErrorPage> {
+pub async fn show_new<P: Programs>(view: View) -> Result<Response, ErrorPage> {
     service::require_manager(&view.caller)?;
-    Ok(render(&view, None, &FormState::default()))
+    Ok(render::<P>(&view, None, &FormState::default()))
 }
 
-pub(super) async fn show_existing(
+pub async fn show_existing<P: Programs>(
     view: View,
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_uploaded(&view.caller, &app, &name).await?;
-    Ok(render(&view, Some(&row), &FormState::default()))
+    let stored = load::<P>(&view, &app, &name).await?;
+    Ok(render::<P>(&view, Some(&stored), &FormState::default()))
 }
 
-pub(super) async fn submit_new(
+pub async fn submit_new<P: Programs>(
     view: View,
     State(app): State<Arc<App>>,
     form: Multipart,
 ) -> Result<Response, ErrorPage> {
     service::require_manager(&view.caller)?;
-    submit(&view, &app, None, form).await
+    submit::<P>(&view, &app, None, form).await
 }
 
-pub(super) async fn submit_existing(
+pub async fn submit_existing<P: Programs>(
     view: View,
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     form: Multipart,
 ) -> Result<Response, ErrorPage> {
-    let row = service::find_uploaded(&view.caller, &app, &name).await?;
-    submit(&view, &app, Some(&row), form).await
+    let stored = load::<P>(&view, &app, &name).await?;
+    submit::<P>(&view, &app, Some(&stored), form).await
 }
 
 /// The submitted form.
@@ -121,46 +151,44 @@ async fn read_submission(mut form: Multipart) -> Result<Submission, ApiError> {
     Err(ApiError::bad_request("the form has too many fields; reload the page"))
 }
 
-async fn submit(
+async fn submit<P: Programs>(
     view: &View,
     app: &App,
-    stored: Option<&PluginRow>,
+    stored: Option<&Stored>,
     form: Multipart,
 ) -> Result<Response, ErrorPage> {
     let Submission { texts, file } = read_submission(form).await?;
     let text = |name: &str| texts.get(name).map_or("", |text| text.trim());
     check_csrf(&view.person, text("csrf"))?;
     let (name, mode) = match (stored, &file) {
-        (Some(row), _) => (row.plugin.name.clone(), SaveMode::Change),
+        (Some(stored), _) => (stored.program.name.clone(), SaveMode::Change),
         (None, Some((file_name, _))) if text("name").is_empty() => (file_name.clone(), SaveMode::Add),
         (None, _) => (text("name").to_owned(), SaveMode::Add),
     };
     let (values, mut expected) = form::changed_values(&texts);
     expected.retain(|_, _| stored.is_some());
     let update = SettingsUpdate { expected, ..SettingsUpdate::new(name, values.clone()) };
-    match save(view, app, update, file.map(|(_, content)| content), mode).await {
-        Ok(confirmation) => Ok(flash::redirect_with_text(view, PAGE, &confirmation)),
+    let saved = format!("The {} {} was saved.", P::KIND.name(), update.id);
+    match service::save(&view.caller, app, P::KIND, update, file.map(|(_, content)| content), mode).await {
+        Ok((_, notices)) => {
+            Ok(flash::redirect_with_text(view, P::PAGE, &[vec![saved], notices].concat().join(" ")))
+        }
         Err(error) => {
             let mut form = FormState::new(values).with_errors(&error);
             form.set("name", text("name"));
-            Ok((error.status, render(view, stored, &form)).into_response())
+            Ok((error.status, render::<P>(view, stored, &form)).into_response())
         }
     }
 }
 
-/// Saves the plugin, and returns the confirmation.
-async fn save(
-    view: &View,
-    app: &App,
-    update: SettingsUpdate<String>,
-    content: Option<Vec<u8>>,
-    mode: SaveMode,
-) -> Result<String, ApiError> {
-    let program = content.map(service::parse_program).transpose()?;
-    let mut sentences = vec![format!("The plugin {} was saved.", update.id)];
-    sentences.extend(program.iter().flat_map(service::notices));
-    view.caller
-        .execute(app, &SavePlugin { update, program, uploader: view.caller.name().to_owned(), mode })
-        .await?;
-    Ok(sentences.join(" "))
+pub async fn download<P: Programs>(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    Query(query): Query<CollectionFileQuery>,
+) -> Result<Response, ErrorPage> {
+    let (_, content) = service::download(&view.caller, &app, P::KIND, &name, query.pending).await?;
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)];
+    Ok((headers, content).into_response())
 }
