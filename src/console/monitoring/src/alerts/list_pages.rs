@@ -46,7 +46,7 @@ pub(super) fn render(view: &View, (current, title, action): Tab, content: &Marku
             a.button href="/notifications" { "Notification log" }
             @if let Some((path, label)) = action.filter(|_| may_add) { a.button.main href=(path) { (label) } }
         } }
-        nav.tabs aria-label="Alert settings" { @for (path, label, _) in tabs { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } } }
+        nav.tabs.wrapping aria-label="Alert settings" { @for (path, label, _) in tabs { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } } }
         div.stack.alert-lists { (content) }
     };
     view.render(&format!("{title} · Alerts"), "Settings", &LiveUpdate::Refresh(0), &body)

@@ -131,6 +131,10 @@ async fn only_the_version_that_a_second_user_has_reviewed_runs() {
 
         ok(&world, "PATCH", &path(""), json!({ setting: "-z" })).await;
         assert_eq!(get(&world, &path("/diff")).await["file_diff"], "");
+        // The author replaces the file, and takes that back.
+        ok(&world, "PATCH", &path(""), file(3)).await;
+        ok(&world, "PATCH", &path(""), file(2)).await;
+        assert_eq!(get(&world, &path("/diff")).await["file_diff"], "");
         assert_eq!(admin.submit(&format!("{pages}/tool/reject"), "").await.status, 303);
         assert_eq!(get(&world, &path("")).await[setting], "-x");
         ok(&world, "PATCH", &path(""), file(3)).await;

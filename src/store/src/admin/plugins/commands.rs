@@ -90,13 +90,16 @@ impl SaveProgram {
     ) -> Result<(SaveOutcome, ProgramInfo, Vec<SettingChange>), StoreError> {
         let (kind, name) = (self.kind.name(), &self.update.id);
         let (active, pending) = catalog.find(name);
+        let pending = pending.filter(|_| catalog.policy.is_required);
+        // An author may set a pending value back to the active one.
+        let is_amendment = self.mode == SaveMode::Change
+            && pending.is_some_and(|one| is_same_user(&one.requested_by, &self.uploader));
         if let Some(active) = active {
             self.update.ensure_unchanged(&format!("the {kind} {name}"), self.kind.settings(), active)?;
-            if self.preview(Some(active), now)?.1.is_empty() {
+            if !is_amendment && self.preview(Some(active), now)?.1.is_empty() {
                 return Ok((SaveOutcome::Active, active.clone(), Vec::new()));
             }
         }
-        let pending = pending.filter(|_| catalog.policy.is_required);
         let (info, changes) = self.preview(pending.map(|one| &one.program).or(active), now)?;
         // With two authors, one of them could approve their own part.
         if let Some(other) =
