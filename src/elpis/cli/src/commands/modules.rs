@@ -93,6 +93,9 @@ fn show_module(scope: &GlobalOptions, response: &Value) -> Result<()> {
     .map(output::sanitize);
     let status = if module.delayed { table::delayed_status(&status) } else { status };
     output::print_line(&format!("{name} of {agent}: {status} {}\n", truncate_cell(value)));
+    if !module.remark.is_empty() {
+        output::print_line(&format!("{}\n", output::sanitize(&module.remark)));
+    }
     edit::print_settings(scope, &response["settings"]);
     if let Some(origin) = &origin {
         policies::print_origin(origin);
