@@ -3,20 +3,25 @@
 mod expiry;
 mod starttls;
 
-use crate::{Failure, ProbeFuture, ProbeJob, tcp, tls};
+use crate::{Failure, ProbeFuture, ProbeJob, credentials, tcp, tls};
 use elpis_monitor::check::certificate::effective_port;
-use rustls::pki_types::{CertificateDer, UnixTime};
 use std::{net::IpAddr, time::Duration};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Mail servers delay their greeting to deter spam, and others while they look up the client.
+const DEFAULT_STARTTLS_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_ATTEMPTS: u32 = 2;
 /// Delay before a failed attempt is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
     Box::pin(async move {
+        let trust = tls::Trust::get(job.check.parameter("ca")).map_err(Failure::Failed)?;
+        let client_certificate = &credentials::decode(job.check.parameter("client_certificate"));
+        let client = tls::Client::new(tls::Settings { ca: "", verify: false, client_certificate })
+            .map_err(Failure::Failed)?;
         let (addresses, _permit) = job.resolve().await?;
         let server_name = match job.check.parameter("server_name") {
             "" => job.target.trim(),
@@ -27,11 +32,11 @@ pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
             if attempt > 0 {
                 sleep(RETRY_DELAY).await;
             }
-            match fetch_chain(job, &addresses, server_name).await? {
+            match fetch_chain(job, &addresses, client.handshake(server_name, &[])).await? {
                 Ok(chain) => {
-                    let (ca, verify) = (job.check.parameter("ca"), job.check.parameter("verify_tls") != "no");
-                    return expiry::evaluate(&chain, server_name, ca, verify, UnixTime::now())
-                        .map_err(Failure::Failed);
+                    let verify = job.check.parameter("verify_tls") != "no";
+                    return expiry::evaluate(&chain, server_name, &trust, verify, tls::now())
+                        .map_err(|rejection| Failure::Failed(rejection.reason));
                 }
                 Err(reason) => last_error = reason,
             }
@@ -45,34 +50,43 @@ pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
 async fn fetch_chain(
     job: &ProbeJob<'_>,
     addresses: &[IpAddr],
-    server_name: &str,
-) -> Result<Result<Vec<CertificateDer<'static>>, String>, Failure> {
-    let (guard, timeout) = (&job.prober.guard, job.timeout(DEFAULT_TIMEOUT));
+    mut handshake: tls::Handshake,
+) -> Result<Result<Vec<Vec<u8>>, String>, Failure> {
+    let (guard, protocol) = (&job.prober.guard, job.check.parameter("starttls"));
+    let (port, connect_timeout) = (effective_port(job.check), job.timeout(DEFAULT_TIMEOUT));
+    let timeout = if protocol.is_empty() { connect_timeout } else { job.timeout(DEFAULT_STARTTLS_TIMEOUT) };
     let deadline = Instant::now() + timeout;
     let timed_out = |step: &str| format!("{step} timed out after {} s", timeout.as_secs_f32());
-    let mut stream =
-        match tcp::connect(addresses, effective_port(job.check), deadline, timeout, guard).await? {
+    loop {
+        let connect_by = deadline.min(Instant::now() + connect_timeout);
+        let mut stream = match tcp::connect(addresses, port, connect_by, connect_timeout, guard).await? {
             Ok(stream) => stream,
             Err(reason) => return Ok(Err(reason)),
         };
-    let negotiation = starttls::negotiate(&mut stream, job.check.parameter("starttls"), guard);
-    match timeout_at(deadline, negotiation).await {
-        Ok(Ok(())) => {}
-        Ok(Err(Failure::Failed(reason))) => return Ok(Err(format!("STARTTLS failed: {reason}"))),
-        Ok(Err(failure)) => return Err(failure),
-        Err(_) => {
-            return Ok(Err(format!("{}; check the port and the starttls setting", timed_out("STARTTLS"))));
+        match timeout_at(deadline, starttls::negotiate(&mut stream, protocol, guard)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(Failure::Failed(reason))) => return Ok(Err(format!("STARTTLS failed: {reason}"))),
+            Ok(Err(failure)) => return Err(failure),
+            Err(_) => {
+                let advice =
+                    "raise the timeout if the server is slow, or check the port and the starttls setting";
+                return Ok(Err(format!("{}; {advice}", timed_out("STARTTLS"))));
+            }
+        }
+        guard.ensure_valid()?;
+        let result = timeout_at(deadline, handshake.run(stream)).await;
+        let chain = handshake.take_chain();
+        match result {
+            Ok(Ok(mut connection)) => {
+                guard.ensure_valid()?;
+                // Closing cleanly only avoids an error in the server's log, so a failure does not affect the result.
+                let _ = timeout_at(deadline, connection.stream.shutdown()).await;
+                return Ok(Ok(chain));
+            }
+            _ if !chain.is_empty() => return Ok(Ok(chain)),
+            Ok(Err(tls::Error::Reconnect)) => {}
+            Ok(Err(tls::Error::Failed(reason))) => return Ok(Err(reason)),
+            Err(_) => return Ok(Err(timed_out("the TLS handshake"))),
         }
     }
-    guard.ensure_valid()?;
-    let mut stream = match timeout_at(deadline, tls::handshake(stream, server_name, "", false)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(reason)) => return Ok(Err(reason)),
-        Err(_) => return Ok(Err(timed_out("the TLS handshake"))),
-    };
-    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-    guard.ensure_valid()?;
-    // Closing cleanly only avoids an error in the server's log, so a failure does not affect the result.
-    let _ = timeout_at(deadline, stream.shutdown()).await;
-    Ok(Ok(chain))
 }

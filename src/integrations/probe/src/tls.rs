@@ -1,149 +1,174 @@
-//! TLS connections of probes, and the descriptions of their failures.
+//! TLS connections of probes.
+//!
+//! rustls makes the first attempt, because it is several times faster. If that fails, the system's OpenSSL, which also
+//! speaks to old devices, tries on a new connection. Both leave the server's certificates to [`Trust`], so the verdict
+//! does not depend on the library.
 
-use elpis_tls::{Trust, Verifier, crypto_provider};
+mod cache;
+mod compatible;
+mod modern;
+mod names;
+mod trust;
+
+pub(crate) use trust::{Rejection, Trust, parse_chain, unix_time};
+
+use cache::{Cache, digest};
+use openssl::ssl::SslContext;
 use parking_lot::Mutex;
-use rustls::client::Resumption;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::{ServerName, UnixTime};
-use rustls::{AlertDescription, CertificateError, ClientConfig, Error};
-use std::collections::HashMap;
+use rustls::pki_types::UnixTime;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{TlsConnector, client::TlsStream};
-use x509_parser::time::ASN1Time;
+use tokio::net::TcpStream;
 
-/// Maximum number of cached clients. Each holds a copy of the system's authorities.
-const MAX_CLIENTS: usize = 256;
-/// Time after which a cached client is replaced, so that changes to the system's authorities take effect.
-const CLIENT_LIFETIME: Duration = Duration::from_secs(300);
+const NOT_TLS: &str = "the server does not speak TLS on this port; check the port";
+const CLOSED: &str = "the server closed the connection during the handshake; check that the port uses TLS";
 
-#[derive(Clone)]
-struct Client {
-    verifier: Arc<dyn ServerCertVerifier>,
-    config: Arc<ClientConfig>,
-    created: Instant,
+/// A connection with or without TLS.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// The TLS settings of a check.
+#[derive(Clone, Copy)]
+pub(crate) struct Settings<'a> {
+    /// PEM certificates to trust besides the system's.
+    pub(crate) ca: &'a str,
+    /// Whether to require a valid certificate, and the algorithms that curl requires by default.
+    pub(crate) verify: bool,
+    /// A private key and its certificates in PEM format; empty = none.
+    pub(crate) client_certificate: &'a str,
 }
 
-/// Performs the client's handshake. If `verify` is set, the certificate must be valid for `server_name`, and
-/// trusted by the system or by the PEM certificates in `ca`. The caller applies the timeout.
-pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: S,
-    server_name: &str,
-    ca: &str,
-    verify: bool,
-) -> Result<TlsStream<S>, String> {
-    let connector = TlsConnector::from(client(verify.then_some(ca))?.config);
-    let connecting = Box::pin(connector.connect(parse_server_name(server_name)?, stream));
-    connecting.await.map_err(|error| describe_io_error(&error, server_name))
+/// Settings that are ready for use.
+pub(crate) struct Client {
+    trust: Option<Arc<Trust>>,
+    /// Only OpenSSL presents client certificates: many servers request one by renegotiation, which rustls refuses.
+    identity: Option<SslContext>,
 }
 
-/// Returns the verifier that trusts the system's authorities and the PEM certificates in `ca`.
-pub(crate) fn verifier(ca: &str) -> Result<Arc<dyn ServerCertVerifier>, String> {
-    Ok(client(Some(ca))?.verifier)
-}
-
-/// Parses a host name or an IP address, which may have brackets or a zone.
-pub(crate) fn parse_server_name(name: &str) -> Result<ServerName<'static>, String> {
-    let host = name.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
-    ServerName::try_from(host.to_owned())
-        .map_err(|_| format!("{name:?} is not a valid server name for TLS; use a host name or IP address"))
-}
-
-/// Returns the client for these private authorities, or for `None` the one that accepts any certificate. Clients
-/// are cached, because creating one reads the system's authorities.
-fn client(ca: Option<&str>) -> Result<Client, String> {
-    static CLIENTS: LazyLock<Mutex<HashMap<Option<String>, Client>>> = LazyLock::new(Mutex::default);
-    let key = ca.map(str::to_owned);
-    let mut clients = CLIENTS.lock();
-    if let Some(client) = clients.get(&key).filter(|client| client.created.elapsed() < CLIENT_LIFETIME) {
-        return Ok(client.clone());
+impl Client {
+    /// Fails if the settings are unusable, which says nothing about the server.
+    pub(crate) fn new(Settings { ca, verify, client_certificate }: Settings<'_>) -> Result<Client, String> {
+        let identity = (!client_certificate.is_empty()).then(|| context(verify, client_certificate));
+        Ok(Client { trust: verify.then(|| Trust::get(ca)).transpose()?, identity: identity.transpose()? })
     }
-    let verifier: Arc<dyn ServerCertVerifier> = match ca {
-        Some(ca) => Arc::new(Trust::new(ca).map_err(|why| format!("{why}; correct the check's ca setting"))?),
-        None => Verifier::accept_any(),
+
+    /// Prepares a handshake that offers the application `protocols` (ALPN).
+    pub(crate) fn handshake(&self, server_name: &str, protocols: &'static [&'static str]) -> Handshake {
+        let name = names::normalize(server_name).to_owned();
+        let peer =
+            Peer { name, trust: self.trust.clone(), chain: Mutex::default(), rejection: Mutex::default() };
+        Handshake { peer: Arc::new(peer), protocols, openssl: self.identity.clone() }
+    }
+}
+
+fn context(verify: bool, client_certificate: &str) -> Result<SslContext, String> {
+    static CONTEXTS: Cache<SslContext> = Cache::new();
+    let key = digest([&[u8::from(verify)][..], client_certificate.as_bytes()]);
+    CONTEXTS.get_or_create(key, || compatible::context(verify, client_certificate))
+}
+
+/// An established TLS connection.
+pub(crate) struct Connection {
+    pub(crate) stream: Box<dyn Stream>,
+    /// The application protocol that the server selected.
+    pub(crate) protocol: Option<Vec<u8>>,
+}
+
+/// The reason why a handshake did not complete.
+pub(crate) enum Error {
+    /// The handshake must be run again on a new connection. This happens at most once.
+    Reconnect,
+    /// The reason for the user. It does not depend on the current time.
+    Failed(String),
+}
+
+/// The handshake with one server.
+pub(crate) struct Handshake {
+    peer: Arc<Peer>,
+    protocols: &'static [&'static str],
+    /// `None` while it is the turn of rustls.
+    openssl: Option<SslContext>,
+}
+
+impl Handshake {
+    /// Runs the handshake. The caller applies the timeout.
+    pub(crate) async fn run(&mut self, stream: TcpStream) -> Result<Connection, Error> {
+        let (peer, protocols) = (&self.peer, self.protocols);
+        let result = match &self.openssl {
+            None => Box::pin(modern::connect(stream, peer, protocols)).await,
+            Some(context) => {
+                compatible::connect(context, stream, peer, protocols).await.map_err(Error::Failed)
+            }
+        };
+        if let Some(reason) = peer.rejection.lock().take() {
+            return Err(Error::Failed(reason));
+        }
+        if matches!(result, Err(Error::Reconnect)) {
+            self.openssl = Some(context(peer.trust.is_some(), "").map_err(Error::Failed)?);
+        }
+        result
+    }
+
+    /// Returns the DER certificates that the server has sent, even if the handshake failed or was abandoned.
+    pub(crate) fn take_chain(&self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut *self.peer.chain.lock())
+    }
+}
+
+/// What is expected of a server, and what it has presented.
+struct Peer {
+    name: String,
+    /// `None` = any certificate will do.
+    trust: Option<Arc<Trust>>,
+    chain: Mutex<Vec<Vec<u8>>>,
+    rejection: Mutex<Option<String>>,
+}
+
+impl Peer {
+    /// Records the server's certificates, and returns whether the handshake may continue.
+    fn accept(&self, chain: Vec<Vec<u8>>) -> bool {
+        let rejection = self.trust.as_ref().and_then(|trust| trust.verify(&chain, &self.name, now()).err());
+        *self.chain.lock() = chain;
+        let Some(rejection) = rejection else { return true };
+        *self.rejection.lock() = Some(rejection.reason);
+        false
+    }
+}
+
+/// Returns the current time in Unix seconds.
+pub(crate) fn now() -> i64 {
+    i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Describes an error of an established connection, if TLS caused it. With TLS 1.3, a server that rejects the client
+/// says so only after the handshake.
+pub(crate) fn describe_stream_error(error: &io::Error) -> Option<String> {
+    let inner = error.get_ref()?;
+    let alert = match inner.downcast_ref::<rustls::Error>() {
+        Some(rustls::Error::AlertReceived(alert)) => Some(u8::from(*alert)),
+        Some(_) => None,
+        None => compatible::received_alert(inner.downcast_ref()?),
     };
-    let mut config = ClientConfig::builder_with_provider(crypto_provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier.clone())
-        .with_no_client_auth();
-    // A resumed session would not show the server's current certificate.
-    config.resumption = Resumption::disabled();
-    if clients.len() >= MAX_CLIENTS
-        && let Some(evicted) = clients.keys().next().cloned()
-    {
-        clients.remove(&evicted);
-    }
-    let client = Client { verifier, config: Arc::new(config), created: Instant::now() };
-    clients.insert(key, client.clone());
-    Ok(client)
+    Some(alert.and_then(describe_client_rejection).map_or_else(|| inner.to_string(), str::to_owned))
 }
 
-fn describe_io_error(error: &io::Error, server_name: &str) -> String {
-    match (error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()), error.kind()) {
-        (Some(error), _) => describe_error(error, server_name),
-        (None, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
-            "the server closed the connection during the handshake; check that the port uses TLS".to_owned()
-        }
-        (None, _) => format!("the connection failed during the handshake: {error}"),
-    }
-}
-
-/// Describes a failed handshake or verification. The text does not depend on the current time.
-pub(crate) fn describe_error(error: &Error, server_name: &str) -> String {
-    use AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion, UnrecognisedName};
-    match error {
-        Error::InvalidCertificate(error) => describe_certificate_error(error, server_name),
-        Error::InvalidMessage(_) => "the server does not speak TLS on this port; check the port".to_owned(),
-        Error::PeerIncompatible(_) | Error::AlertReceived(ProtocolVersion | InsufficientSecurity) => {
-            "the server has no TLS version or cipher in common with this node; enable TLS 1.2 or 1.3 with \
-             ECDHE and AES-GCM on the server"
-                .to_owned()
-        }
-        Error::AlertReceived(HandshakeFailure) => format!(
-            "the server rejected the handshake: it has no TLS version or cipher in common with this node, has \
-             no certificate for {server_name}, or requires a client certificate"
+/// Describes an alert (RFC 8446, section 6) that concerns the client's certificate.
+fn describe_client_rejection(alert: u8) -> Option<&'static str> {
+    match alert {
+        116 => Some("the server requires a client certificate; set the check's client_certificate"),
+        45 => Some("the server rejected the client certificate as expired; renew it"),
+        42..=44 | 46 | 48 => Some(
+            "the server requires a client certificate that it trusts; correct the check's client_certificate",
         ),
-        Error::AlertReceived(UnrecognisedName) => {
-            format!("the server has no certificate for {server_name}; check the host name")
-        }
-        error => format!("the handshake failed: {error}"),
+        _ => None,
     }
 }
 
-fn describe_certificate_error(error: &CertificateError, server_name: &str) -> String {
-    let date = |time: &UnixTime| format_date(i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
-    let untrusted = "the certificate has an unknown issuer, or the server omits an intermediate certificate; for \
-        a private authority or a self-signed certificate, set the check's ca";
-    match error {
-        CertificateError::ExpiredContext { not_after, .. } => {
-            format!("the certificate expired on {}; renew it", date(not_after))
-        }
-        CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("the certificate is not valid until {}; check the clocks", date(not_before))
-        }
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("the certificate is not valid for the name {server_name}; use a name that it lists")
-        }
-        CertificateError::UnknownIssuer => untrusted.to_owned(),
-        // OpenSSL marks self-signed certificates as authorities. rustls does not export this error's type.
-        CertificateError::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            untrusted.to_owned()
-        }
-        CertificateError::BadSignature => {
-            "the certificate's signature does not match its issuer or key; check the server's certificate \
-             chain and the check's ca"
-                .to_owned()
-        }
-        error => format!("the certificate is invalid: {error}"),
+fn describe_io_error(error: &io::Error) -> String {
+    match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => CLOSED.to_owned(),
+        _ => format!("the connection failed during the handshake: {error}"),
     }
-}
-
-/// Formats Unix seconds as a date in UTC.
-pub(crate) fn format_date(seconds: i64) -> String {
-    ASN1Time::from_timestamp(seconds)
-        .map_or_else(|_| "an invalid date".to_owned(), |time| time.to_datetime().date().to_string())
 }

@@ -25,6 +25,8 @@ pub struct Credential {
     pub used_by: Vec<CredentialUse>,
     /// Whether the secret is an SSH private key, which only remote targets can use.
     pub is_private_key: bool,
+    /// Whether the secret is a TLS client certificate with its key, for web and certificate checks.
+    pub is_client_certificate: bool,
     /// The number of remote targets that use it.
     pub remote_targets: u64,
     /// The first 20 of those targets.

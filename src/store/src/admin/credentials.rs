@@ -1,5 +1,6 @@
 //! Named credentials: secrets for checks (as `${credential:NAME}`) and remote targets, sent only to allowed targets.
 
+mod client_certificate;
 mod commands;
 mod private_key;
 pub(crate) mod read;
@@ -7,6 +8,7 @@ mod references;
 mod targets;
 pub(crate) mod usage;
 
+pub use client_certificate::is_client_certificate;
 pub(crate) use commands::in_use;
 pub use commands::{CREDENTIAL_SETTINGS, DeleteCredential, SaveCredential};
 pub use private_key::is_private_key;
@@ -52,9 +54,15 @@ impl Credential {
         self.secret.is_some()
     }
 
-    /// Returns whether the secret is a private key, which only SSH targets can use.
+    /// Returns whether the secret has a private key, for SSH or for a client certificate.
     pub fn is_private_key(&self) -> bool {
         self.secret.as_ref().is_some_and(|secret| is_private_key(secret.expose()))
+    }
+
+    /// Returns whether the secret is a TLS client certificate with its private key.
+    pub fn is_client_certificate(&self) -> bool {
+        self.is_private_key()
+            && self.secret.as_ref().is_some_and(|secret| is_client_certificate(secret.expose()))
     }
 
     /// Returns the secret, unless it cannot be decrypted.

@@ -13,7 +13,8 @@ use elpis_monitor::GroupId;
 use elpis_monitor::setting::{Invalid, Setting};
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
 use elpis_store::credentials::{
-    CREDENTIAL_SETTINGS, Credential, CredentialRow, DeleteCredential, SaveCredential, is_private_key,
+    CREDENTIAL_SETTINGS, Credential, CredentialRow, DeleteCredential, SaveCredential, is_client_certificate,
+    is_private_key,
 };
 use elpis_store::{AnyCommand, CommandResult, SaveMode, ScopedStore};
 use maud::{Markup, html};
@@ -73,7 +74,8 @@ impl Resource for Credentials {
                     name: one.name.clone(),
                 })
                 .collect(),
-            is_private_key: credential.is_private_key(),
+            is_private_key: credential.is_private_key() && !credential.is_client_certificate(),
+            is_client_certificate: credential.is_client_certificate(),
             remote_targets: *remote_target_count,
             used_by_remote_targets: remote_targets
                 .iter()
@@ -92,6 +94,7 @@ impl Resource for Credentials {
                 html! {
                     (one.name)
                     @if one.is_private_key { " " span.sub { "(private key)" } }
+                    @if one.is_client_certificate { " " span.sub { "(client certificate)" } }
                     @if one.state != "ok" { " " (labelled_badge("critical", "cannot be decrypted")) }
                     @if !one.description.is_empty() { span.under-line { (one.description) } }
                 }
@@ -136,7 +139,8 @@ impl Resource for Credentials {
     fn form(_: &View, form: &FormState, credential: &Credential, row: Option<&CredentialRow>) -> FormContent {
         let is_new = row.is_none();
         let intro = html! {
-            @if credential.is_private_key() { p { "It holds a private key, which only remote sessions can use." } }
+            @if credential.is_client_certificate() { p { "Checks present it with " code { "client_certificate " (credential.name) } "." } }
+            @else if credential.is_private_key() { p { "It holds a private key, which only remote sessions can use." } }
             @else if !is_new { p { "Checks refer to it as " code { "${credential:" (credential.name) "}" } "." } }
         };
         let fields = html! {
@@ -147,8 +151,9 @@ impl Resource for Credentials {
                             true => field.hint("The password, token or SNMP community. It is never shown again.").secret(),
                             false => field.hint("Leave this empty to keep the stored secret. It is required if you allow more targets.").secret(),
                         }))
-                        (form::advanced("Use an SSH private key instead", &form.field(PRIVATE_KEY, "Private key").hint(
-                            "In OpenSSH, PEM or PuTTY format, for remote sessions only. If it has a passphrase, each session asks for it."
+                        (form::advanced("Use an SSH private key or a client certificate instead", &form.field(PRIVATE_KEY, "Private key").hint(
+                            "For SSH: in OpenSSH, PEM or PuTTY format; each session asks for its passphrase, if it has one. \
+                             For checks: the key and its certificate in PEM format, without a passphrase."
                         ).multiline_secret()))
                     },
                     "targets" => (form.setting_with(setting, &credential.targets.to_string(), |field| field.required().text())),
@@ -171,7 +176,7 @@ impl Resource for Credentials {
         let refuse = |why: &str| Err(Invalid::field(PRIVATE_KEY, why).into());
         match input.get(PRIVATE_KEY) {
             "" => resource::save::<Self>(&view.caller, app, save).await,
-            key if !is_private_key(key) => {
+            key if !is_private_key(key) && !is_client_certificate(key) => {
                 refuse("this is not a private key; paste the whole file, not the .pub file")
             }
             _ if save.values.contains_key("secret") => refuse("enter either a secret or a private key"),

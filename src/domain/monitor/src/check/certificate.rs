@@ -1,7 +1,9 @@
 //! Certificate checks: `certificate HOST[:PORT]|URL [SETTING VALUE]...`. The value is the number of days until
 //! the server's certificate expires.
 
-use super::common::{CA, PORT, TARGET, TIMEOUT, TRIES, VERIFY_TLS, parameter, parse_choice};
+use super::common::{
+    CA, CLIENT_CERTIFICATE, PORT, TARGET, TIMEOUT, TRIES, VERIFY_TLS, parameter, parse_choice,
+};
 use super::definition::{Definition, apply_arguments, invalid, parse_host, parse_host_port};
 use super::{CheckType, Variant};
 use crate::setting::{FieldType, Setting};
@@ -10,7 +12,7 @@ use crate::{AgentId, Check, Module, ModuleType, Threshold};
 pub(super) const MODULE_TYPE_ID: u16 = 60;
 const WARNING_DAYS: f64 = 14.0;
 const CRITICAL_DAYS: f64 = 5.0;
-const STARTTLS_PROTOCOLS: &[&str] = &["none", "smtp", "imap", "pop3", "ftp", "postgres"];
+const STARTTLS_PROTOCOLS: &[&str] = &["none", "smtp", "imap", "pop3", "ftp", "postgres", "ldap"];
 /// Default ports of the URL schemes whose connections start with TLS.
 const TLS_PORTS: [(&str, u16); 6] =
     [("https", 443), ("smtps", 465), ("ldaps", 636), ("ftps", 990), ("imaps", 993), ("pop3s", 995)];
@@ -23,7 +25,17 @@ pub(super) static TYPE: CheckType = CheckType {
         "remote_certificate",
         "Days until a certificate expires",
     )],
-    settings: &[&TARGET, &PORT, &SERVER_NAME, &STARTTLS, &VERIFY_TLS, &CA, &TIMEOUT, &TRIES],
+    settings: &[
+        &TARGET,
+        &PORT,
+        &SERVER_NAME,
+        &STARTTLS,
+        &VERIFY_TLS,
+        &CA,
+        &CLIENT_CERTIFICATE,
+        &TIMEOUT,
+        &TRIES,
+    ],
     parse,
     examples: &[
         ("certificate shop.example", "days until the certificate on port 443 expires"),
@@ -57,6 +69,7 @@ pub fn effective_port(check: &Check) -> u16 {
         (0, "pop3") => 110,
         (0, "ftp") => 21,
         (0, "postgres") => 5432,
+        (0, "ldap") => 389,
         (0, _) => 443,
         (port, _) => port,
     }
@@ -144,6 +157,7 @@ mod tests {
             ("[::1]:8443", "[::1]:8443"),
             ("bücher.example", "xn--bcher-kva.example:443"),
             ("mail starttls SMTP", "mail:25"),
+            ("directory starttls ldap", "directory:389"),
             ("10.0.0.1 server_name shop", "10.0.0.1:443 server_name shop"),
         ] {
             assert_eq!(module(&format!("certificate {target}")).name, format!("certificate {expected}"));
@@ -171,6 +185,7 @@ mod tests {
         for (text, part) in [
             ("certificate http://a/", "does not name a TLS port"),
             ("certificate https://kim:secret@a/", "does not sign in"),
+            ("certificate a client_certificate /etc/client.pem", "as a credential"),
             ("certificate a starttls xmpp", "not one of"),
         ] {
             let error = definition::parse(text, None, 0).unwrap_err();

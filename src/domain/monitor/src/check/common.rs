@@ -186,3 +186,23 @@ pub(super) static CA: Setting<Module> = parameter!(
         _ => Err("this is not a PEM certificate, which starts with -----BEGIN CERTIFICATE-----".to_owned()),
     }
 );
+
+pub(super) static CLIENT_CERTIFICATE: Setting<Module> = parameter!(
+    "client_certificate",
+    "Client certificate",
+    "The credential that holds the certificate and private key to present, as NAME or ${credential:NAME}; empty = none",
+    FieldType::Text,
+    parse_credential
+);
+
+/// Returns the reference to one credential. Errors do not quote the input, which may be a key.
+fn parse_credential(input: &str) -> Result<String, String> {
+    let input = input.trim();
+    let name = input.strip_prefix("${credential:").and_then(|rest| rest.strip_suffix('}')).unwrap_or(input);
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
+        return Err(
+            "store the certificate and its key as a credential, and enter that credential's name".to_owned()
+        );
+    }
+    Ok(format!("${{credential:{name}}}"))
+}

@@ -16,7 +16,7 @@ pub(crate) enum CredentialCommand {
         /// Host names (with *), IP addresses and ranges to which it may be sent, separated by commas; * = any
         #[arg(long, value_name = "TEXT")]
         targets: String,
-        /// Read the password, token, SNMP community or SSH private key from FILE ("-" for standard input)
+        /// Read the password, token, SNMP community, SSH private key, or client certificate and key from FILE ("-" for standard input)
         #[arg(long, value_name = "FILE", default_value = "-")]
         secret_file: PathBuf,
         #[command(flatten)]

@@ -22,7 +22,11 @@ pub(super) async fn run(
             body["secret"] = secret_input::read_new(&secret_file)?.into();
             let added = cluster.call_api(Method::POST, PATH, Some(&body)).await?;
             // Only a private key may have several lines.
-            let usage = match body["secret"].as_str().is_some_and(|secret| secret.contains('\n')) {
+            let secret = body["secret"].as_str().unwrap_or_default();
+            let usage = match secret.contains('\n') {
+                _ if elpis_store::credentials::is_client_certificate(secret) => {
+                    format!("checks present it with `client_certificate {name}`")
+                }
                 true => format!("SSH targets use it with `elpis remote target set … --credential {name}`"),
                 false => format!("checks refer to it as ${{credential:{name}}}"),
             };

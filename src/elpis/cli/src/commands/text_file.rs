@@ -1,6 +1,7 @@
 //! Reads text files in the encodings that editors and shells produce: UTF-8, UTF-16, UTF-32 or Windows-1252.
 
 use anyhow::{Context, Result, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::io::Read;
 use std::path::Path;
 
@@ -15,6 +16,9 @@ pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
     };
     read.with_context(|| format!("cannot read {name}"))?;
     ensure!(bytes.len() as u64 <= max_bytes, "{name} is larger than {max_bytes} bytes; split it");
+    if let Some(pem) = certificate_as_pem(&bytes) {
+        return Ok(pem);
+    }
     let (text, is_guess) = decode(&bytes).with_context(|| format!("cannot read {name}"))?;
     if is_guess {
         eprintln!(
@@ -22,6 +26,14 @@ pub(super) fn read(file: &Path, max_bytes: u64) -> Result<String> {
         );
     }
     Ok(text)
+}
+
+/// Returns the text form of a file that holds a certificate in DER, as Windows exports it.
+pub(crate) fn certificate_as_pem(bytes: &[u8]) -> Option<String> {
+    // Unlike the parser for servers' certificates, this one accepts every version.
+    rustls::RootCertStore::empty().add(bytes.into()).ok()?;
+    let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
+    Some(format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n")))
 }
 
 /// Returns the text, and whether its encoding had to be guessed.
@@ -66,6 +78,16 @@ fn decode_windows_1252(bytes: &[u8], first_invalid: usize) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_a_der_certificate_as_pem() {
+        let authorities =
+            elpis_tls::read_certificates(Path::new(elpis_tls::client::SYSTEM_CA_BUNDLE)).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, &authorities[0]).unwrap();
+        std::fs::write(&file, read(file.path(), 10_000).unwrap()).unwrap();
+        assert_eq!(elpis_tls::read_certificates(file.path()).unwrap(), authorities[..1]);
+    }
 
     #[test]
     fn decodes_all_supported_encodings() {

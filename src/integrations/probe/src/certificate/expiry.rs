@@ -1,95 +1,60 @@
 //! Determines when a certificate chain expires.
 
-use crate::{ProbeValue, tls};
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::{CertificateError, Error};
-use std::time::Duration;
-use x509_parser::certificate::X509Certificate;
-
-/// Maximum number of intermediate certificates to consider.
-const MAX_INTERMEDIATES: usize = 16;
+use crate::ProbeValue;
+use crate::tls::{Rejection, Trust, parse_chain, unix_time};
+use openssl::error::ErrorStack;
+use openssl::x509::{X509, X509NameRef};
 
 /// Returns the days until the chain expires. If `verify` is set, a chain that is invalid for another reason
-/// than its expiry has the value 0.
+/// than its expiry has the value 0. Fails if the certificate is malformed.
 pub(super) fn evaluate(
-    chain: &[CertificateDer<'_>],
+    chain: &[Vec<u8>],
     server_name: &str,
-    ca: &str,
+    trust: &Trust,
     verify: bool,
-    now: UnixTime,
-) -> Result<ProbeValue, String> {
-    let (leaf_der, rest) = chain.split_first().ok_or("the server sent no certificate")?;
-    let rest = &rest[..rest.len().min(MAX_INTERMEDIATES)];
-    let leaf = parse(leaf_der).ok_or("the server's certificate is malformed")?;
-    let intermediates: Vec<_> = rest.iter().filter_map(|der| parse(der)).collect();
-    let (verifier, name) = (tls::verifier(ca)?, tls::parse_server_name(server_name)?);
-    let verify_at = |time: i64| verifier.verify_server_cert(leaf_der, rest, &name, &[], to_time(time));
-    let (now, not_before) = (to_seconds(now), leaf.validity().not_before.timestamp());
-    let invalid = |error: &Error| Ok(ProbeValue::down(tls::describe_error(error, server_name)));
-
-    let expiry = match verify_at(now) {
-        _ if not_after(&leaf) < now => not_after(&leaf),
-        // The verifier ignores the validity period of a certificate that is itself listed in `ca`.
-        _ if verify && now < not_before => {
-            let (time, not_before) = (to_time(now), to_time(not_before));
-            return invalid(&CertificateError::NotValidYetContext { time, not_before }.into());
-        }
-        // An intermediate certificate is needed if the chain no longer verifies once it has expired.
-        Ok(_) => intermediates
-            .iter()
-            .map(not_after)
-            .filter(|end| (now..not_after(&leaf)).contains(end) && verify_at(end + 1).is_err())
-            .fold(not_after(&leaf), i64::min),
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            to_seconds(not_after)
-        }
-        Err(error) if verify => return invalid(&error),
-        Err(_) => unverified_expiry(&leaf, &intermediates),
+    now: i64,
+) -> Result<ProbeValue, Rejection> {
+    let days_until = |end: i64| ProbeValue::from(format_days(end - now));
+    let mut rejection = match trust.verify(chain, server_name, now) {
+        Ok(end) => return Ok(days_until(end)),
+        Err(rejection) => rejection,
     };
-    let note = if expiry < now {
-        let subject = if expiry == not_after(&leaf) { "the" } else { "an intermediate" };
-        format!("{subject} certificate expired on {}; renew it", tls::format_date(expiry))
-    } else {
-        String::new()
-    };
-    Ok(ProbeValue { value: format_days(expiry - now), note, details: None })
+    let chain = parse_chain(chain)?;
+    let own_end = unix_time(chain[0].not_after())?;
+    if own_end < now {
+        rejection = Rejection::expired("the certificate", own_end);
+    } else if !verify && rejection.expired_at.is_none() {
+        match unverified_expiry(&chain[0], &chain[1..])? {
+            end if end < now => rejection = Rejection::expired("an intermediate certificate", end),
+            end => return Ok(days_until(end)),
+        }
+    }
+    Ok(match rejection.expired_at {
+        Some(end) => ProbeValue { note: rejection.reason, ..days_until(end) },
+        None => ProbeValue::down(rejection.reason),
+    })
 }
 
-/// Returns the earliest expiry of the leaf and its issuers, which are identified by name. As in a verified
-/// chain, the root does not count.
-fn unverified_expiry(leaf: &X509Certificate<'_>, intermediates: &[X509Certificate<'_>]) -> i64 {
-    let (mut issuer, mut expiry) = (leaf.issuer().as_raw(), not_after(leaf));
+/// Returns the earliest expiry of the leaf and its issuers, which are identified by name. A root does not count,
+/// because clients use their own copy.
+fn unverified_expiry(leaf: &X509, intermediates: &[X509]) -> Result<i64, ErrorStack> {
+    let is_same = |a: &X509NameRef, b: &X509NameRef| a.try_cmp(b).is_ok_and(|order| order.is_eq());
+    let (mut issuer, mut expiry) = (leaf.issuer_name(), unix_time(leaf.not_after())?);
     for _ in intermediates {
-        let issuers = intermediates.iter().filter(|one| one.subject().as_raw() == issuer);
-        match issuers.max_by_key(|one| not_after(one)) {
-            Some(next) if next.issuer().as_raw() != issuer => {
-                (issuer, expiry) = (next.issuer().as_raw(), expiry.min(not_after(next)));
+        let issuers = intermediates.iter().filter(|one| is_same(one.subject_name(), issuer));
+        match issuers.max_by_key(|one| unix_time(one.not_after()).ok()) {
+            Some(next) if !is_same(next.issuer_name(), issuer) => {
+                (issuer, expiry) = (next.issuer_name(), expiry.min(unix_time(next.not_after())?));
             }
             _ => break,
         }
     }
-    expiry
+    Ok(expiry)
 }
 
 /// Formats seconds as days. Rounds down, so that the value is negative as soon as a certificate has expired.
 fn format_days(seconds: i64) -> String {
     format!("{:.2}", seconds.div_euclid(86_400 / 100) as f64 / 100.0)
-}
-
-fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
-    x509_parser::parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
-}
-
-fn not_after(certificate: &X509Certificate<'_>) -> i64 {
-    certificate.validity().not_after.timestamp()
-}
-
-fn to_time(seconds: i64) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
-}
-
-fn to_seconds(time: UnixTime) -> i64 {
-    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

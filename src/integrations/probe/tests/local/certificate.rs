@@ -11,8 +11,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 type Certificate = CertifiedIssuer<'static, KeyPair>;
-/// The exchange before the handshake: what the server waits for, and its response.
+/// The exchange before the handshake: what the server waits for, and its response in Latin-1.
 type Script = &'static [(&'static [u8], &'static str)];
+
+const LDAP_REQUEST: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037";
 
 /// Creates a certificate that is valid between two days, counted from now. Names that end in CA are authorities.
 fn issue(name: &str, days: (i64, i64), issuer: Option<&Certificate>) -> Certificate {
@@ -50,7 +52,7 @@ async fn serve(chain: &[&Certificate], script: Script) -> SocketAddr {
                 let mut request = vec![0; expected.len()];
                 stream.read_exact(&mut request).await.unwrap();
                 assert_eq!(request, *expected);
-                stream.write_all(response.as_bytes()).await.unwrap();
+                stream.write_all(&response.chars().map(|c| c as u8).collect::<Vec<_>>()).await.unwrap();
             }
             let mut stream = acceptor.accept(stream).await.unwrap();
             stream.read_to_end(&mut Vec::new()).await.unwrap();
@@ -126,8 +128,27 @@ async fn self_signed_certificate_is_trusted_only_if_listed_and_current() {
 }
 
 #[tokio::test]
+async fn a_server_without_secure_renegotiation_is_measured_even_if_it_stalls() {
+    let own = issue("127.0.0.1", (-1, 30), None);
+    let sized = |bytes: usize, body: &[u8]| [&(body.len() as u32).to_be_bytes()[4 - bytes..], body].concat();
+    // TLS 1.0 with ECDHE-ECDSA-AES128-SHA and no extensions, which OpenSSL 3 cannot be made to send.
+    let hello = sized(3, &[&[3, 1][..], &[7; 32], &[0, 0xc0, 0x09, 0]].concat());
+    let messages = [vec![2], hello, vec![11], sized(3, &sized(3, &sized(3, own.der())))].concat();
+    let record = [vec![22, 3, 1], sized(2, &messages)].concat();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            stream.write_all(&record).await.unwrap();
+            stream.read_to_end(&mut Vec::new()).await.ok();
+        }
+    });
+    assert_days(&run(address, "timeout 1", &own.pem()).await, 30.0, "");
+}
+
+#[tokio::test]
 async fn starttls_precedes_the_handshake() {
-    let scripts: [(&str, Script); 5] = [
+    let scripts: [(&str, Script); 8] = [
         (
             "smtp",
             &[
@@ -137,6 +158,19 @@ async fn starttls_precedes_the_handshake() {
             ],
         ),
         ("ftp", &[(b"", "220-files\r\n welcome\r\n220 ready\r\n"), (b"AUTH TLS\r\n", "234 go\r\n")]),
+        (
+            "ftp",
+            &[
+                (b"", "120 soon\r\n220-files\r\n150 users\r\n500 GB\r\n220 ready\r\n"),
+                (b"AUTH TLS\r\n", "234 go\r\n"),
+            ],
+        ),
+        ("ldap", &[(LDAP_REQUEST, "\x30\x0c\x02\x01\x01\x78\x07\x0a\x01\0\x04\0\x04\0")]),
+        // Active Directory writes lengths in four bytes.
+        (
+            "ldap",
+            &[(LDAP_REQUEST, "\x30\u{84}\0\0\0\x10\x02\x01\x01\x78\u{84}\0\0\0\x07\x0a\x01\0\x04\0\x04\0")],
+        ),
         ("imap", &[(b"", "* OK ready\r\n"), (b"A STARTTLS\r\n", "* OK note\r\nA OK go\r\n")]),
         ("pop3", &[(b"", "+OK ready\r\n"), (b"STLS\r\n", "+OK go\r\n")]),
         ("postgres", &[(b"\0\0\0\x08\x04\xd2\x16\x2f", "S")]),
@@ -158,6 +192,9 @@ async fn failure_before_the_certificate_has_no_value() {
     let plain = plain.await;
     assert_error(&run(plain, "tries 1", "").await, "does not speak TLS");
     assert_error(&run(plain, "tries 1 starttls smtp", "").await, "responded \"502 no\" instead of 220");
+    assert_error(&run(plain, "tries 1 starttls ldap", "").await, "no LDAP response");
+    let directory = start_server("", |_| "\x30\x0c\x02\x01\x01\x78\x07\x0a\x01\x34\x04\0\x04\0").await;
+    assert_error(&run(directory, "tries 1 starttls ldap", "").await, "result code 52");
     // A fatal protocol_version alert.
     let outdated = start_server("", |_| "\x15\x03\x01\x00\x02\x02\x46").await;
     assert_error(&run(outdated, "tries 1", "").await, "no TLS version or cipher in common");

@@ -1,5 +1,6 @@
 //! Commands that add, change and delete credentials.
 
+use super::client_certificate::{is_client_certificate, parse_client_certificate};
 use super::private_key::{is_private_key, parse_private_key};
 use super::read::{self, not_found};
 use super::references::PREFIX;
@@ -54,7 +55,7 @@ pub static CREDENTIAL_SETTINGS: &[Setting<Credential>] = &[
     Setting {
         name: "secret",
         label: "Secret",
-        help: "The password, token, SNMP community or SSH private key. It is never shown again",
+        help: "The password, token, SNMP community, SSH private key, or client certificate with its key. It is never shown again",
         field_type: FieldType::Secret,
         applies_to: |_| true,
         get: |c| c.secret.as_ref().map_or("", Secret::expose).to_owned(),
@@ -84,9 +85,11 @@ pub static CREDENTIAL_SETTINGS: &[Setting<Credential>] = &[
 fn parse_secret(input: &str) -> Result<Secret, String> {
     match input {
         "" => Err("the secret must not be empty".to_owned()),
+        _ if is_client_certificate(input) => parse_client_certificate(input).map(Secret::new),
         _ if is_private_key(input) => parse_private_key(input).map(Secret::new),
         _ if input.contains(char::is_control) => {
-            Err("the value must be a single line, unless it is a private key".to_owned())
+            Err("the value must be a single line, unless it is a private key, or a certificate with its key"
+                .to_owned())
         }
         _ if input.contains(PREFIX) => Err("a secret cannot refer to another credential".to_owned()),
         _ => check_length(input, MAX_SECRET_CHARS).map(Secret::new),
@@ -223,8 +226,20 @@ impl Command for SaveCredential {
         }
         if let Some(stored) = &stored {
             require_no_outside_use(c, stored.id).await?;
-            if credential.is_private_key() && !read::uses(c, Some(stored.id), &Scope::All).await?.is_empty() {
-                let text = "secret: checks use this credential, and cannot use a private key; add another credential";
+            let kind = |one: &Credential| (one.is_private_key(), one.is_client_certificate());
+            let breaks_checks = match stored.is_decryptable() {
+                true => kind(stored) != kind(&credential),
+                false => credential.is_private_key() && !credential.is_client_certificate(),
+            };
+            if breaks_checks && !read::uses(c, Some(stored.id), &Scope::All).await?.is_empty() {
+                let text = match stored.is_client_certificate() {
+                    true => {
+                        "secret: checks use this credential as a client certificate; enter a certificate and its key"
+                    }
+                    false => {
+                        "secret: checks use this credential, and cannot use a private key; add another credential"
+                    }
+                };
                 return Err(StoreError::invalid(text).into());
             }
         } else {

@@ -1,6 +1,6 @@
 //! Recognizes and normalizes the SSH private keys that credentials may hold. Performs no I/O.
 
-const MAX_KEY_BYTES: usize = 16 * 1024;
+pub(super) const MAX_KEY_BYTES: usize = 16 * 1024;
 const PUTTY_PREFIX: &str = "PuTTY-User-Key-File-";
 const LINE_LENGTH: usize = 64;
 

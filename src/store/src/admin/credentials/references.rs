@@ -19,6 +19,8 @@ use std::sync::Arc;
 pub(super) const PREFIX: &str = "${credential:";
 /// Maximum number of references in one text.
 const MAX_REFERENCES: usize = 16;
+/// The only parameter that may hold a private key, because the prober does not send its text.
+const CLIENT_CERTIFICATE: &str = "client_certificate";
 
 /// A piece of a text.
 enum Part<'a> {
@@ -114,11 +116,7 @@ impl CredentialSet {
         let target = effective_target(check, address);
         let hosts = recipients(check, target);
         let mut resolved = Check { target: target.to_owned(), ..check.clone() };
-        let result = [&mut resolved.send, &mut resolved.community]
-            .into_iter()
-            .chain(resolved.parameters.values_mut())
-            .try_for_each(|text| self.substitute(text, &hosts).map(|substituted| *text = substituted));
-        match result {
+        match self.substitute_all(&mut resolved, &hosts) {
             Ok(()) => resolved,
             Err(reason) => Check {
                 send: String::new(),
@@ -133,10 +131,20 @@ impl CredentialSet {
     pub(crate) fn verify(&self, check: &Check, address: &str) -> Result<(), String> {
         let mut hosts = recipients(check, effective_target(check, address));
         hosts.retain(|host| !host.is_empty());
-        check.credential_texts().try_for_each(|text| self.substitute(text, &hosts).map(drop))
+        self.substitute_all(&mut check.clone(), &hosts)
     }
 
-    fn substitute(&self, text: &str, hosts: &[String]) -> Result<String, String> {
+    fn substitute_all(&self, check: &mut Check, hosts: &[String]) -> Result<(), String> {
+        let parameters = check.parameters.iter_mut().map(|(name, text)| (text, name == CLIENT_CERTIFICATE));
+        for (text, is_certificate) in
+            [(&mut check.send, false), (&mut check.community, false)].into_iter().chain(parameters)
+        {
+            *text = self.substitute(text, hosts, is_certificate)?;
+        }
+        Ok(())
+    }
+
+    fn substitute(&self, text: &str, hosts: &[String], is_certificate: bool) -> Result<String, String> {
         if is_unreadable(text) {
             return Err(
                 "the check's community, text to send or settings cannot be decrypted; see `elpis secret status`, or \
@@ -146,13 +154,13 @@ impl CredentialSet {
         }
         let resolve = |part: Part<'_>| match part {
             Part::Literal(text) => Ok(text.to_owned()),
-            Part::Secret(name) => match &self.usable(name, hosts)?.secret {
+            Part::Secret(name) => match &self.usable(name, hosts, is_certificate)?.secret {
                 Some(secret) => Ok(embed('s', secret.expose())),
                 None => Err(format!(
                     "the secret of the credential {name} cannot be decrypted; see `elpis secret status`, or enter it again"
                 )),
             },
-            Part::User(name) => match self.usable(name, hosts)?.user.as_str() {
+            Part::User(name) => match self.usable(name, hosts, is_certificate)?.user.as_str() {
                 "" => Err(format!("the credential {name} has no user name; set one, or remove :user")),
                 user => Ok(embed('u', user)),
             },
@@ -160,14 +168,22 @@ impl CredentialSet {
         parse(text)?.into_iter().map(resolve).collect()
     }
 
-    fn usable(&self, name: &str, hosts: &[String]) -> Result<&Credential, String> {
+    fn usable(&self, name: &str, hosts: &[String], is_certificate: bool) -> Result<&Credential, String> {
         let credential = self
             .get(name)
             .ok_or_else(|| format!("there is no credential {name}; `elpis credential list` shows them"))?;
-        if credential.is_private_key() {
-            return Err(format!(
-                "the credential {name} holds a private key, which only remote sessions can use"
-            ));
+        let unsuitable = match (is_certificate, credential.is_client_certificate()) {
+            (true, false) if credential.is_decryptable() => {
+                Some("no client certificate; store a certificate and its key in it")
+            }
+            (false, true) => Some("a client certificate, which only the setting client_certificate can use"),
+            (false, false) if credential.is_private_key() => {
+                Some("a private key, which only remote sessions can use")
+            }
+            _ => None,
+        };
+        if let Some(content) = unsuitable {
+            return Err(format!("the credential {name} holds {content}"));
         }
         match hosts.iter().find(|host| !credential.targets.allows(host)) {
             Some(target) => Err(format!(
