@@ -43,6 +43,8 @@ pub struct RemoteTarget {
     pub credential: String,
     /// The node that is tried first; empty = none.
     pub node: String,
+    /// Whether SSH may use the weak key exchange `diffie-hellman-group1-sha1`.
+    pub legacy_algorithms: bool,
     /// The type of the pinned host key, such as `ssh-ed25519`; empty = no key is pinned.
     pub host_key_algorithm: String,
     /// The fingerprint of the pinned host key; empty = no key is pinned.

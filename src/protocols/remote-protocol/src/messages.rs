@@ -110,6 +110,8 @@ pub struct Login {
     pub password: Option<Secret>,
     /// An SSH private key in OpenSSH, PEM or PuTTY format.
     pub private_key: Option<Secret>,
+    /// Whether SSH may log in after a weak key exchange.
+    pub legacy_algorithms: bool,
 }
 
 /// The first message of a connection.

@@ -32,8 +32,13 @@ pub(crate) async fn test(
 pub(crate) async fn run(request: SessionRequest, link: &mut ConsoleLink) -> Result<String, Failure> {
     let (stream, address) =
         dial(&request.destination.host, request.destination.port, &request.policy).await?;
-    let (mut connection, host_key) =
-        Box::pin(Connection::open(stream, address, request.pinned_key.as_ref())).await?;
+    let (mut connection, host_key) = Box::pin(Connection::open(
+        stream,
+        address,
+        request.pinned_key.as_ref(),
+        request.login.legacy_algorithms,
+    ))
+    .await?;
     let result = async {
         link.verify_host_key(host_key).await?;
         Box::pin(authentication::log_in(&mut connection, request.login, link)).await?;

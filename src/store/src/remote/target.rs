@@ -1,7 +1,9 @@
 //! Remote targets and their settings. Performs no I/O.
 
 use super::address::{format_address, parse_address, parse_port, parse_repeater_id, strip_id_prefix};
-use elpis_monitor::setting::{FieldType, Setting, SettingChange, apply_changes, parse_line};
+use elpis_monitor::setting::{
+    FieldType, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line,
+};
 use elpis_monitor::{AgentId, GroupId, SettingValues};
 use elpis_remote_protocol::{Destination, HostKey, Protocol, Repeater};
 
@@ -60,6 +62,8 @@ pub struct RemoteTarget {
     pub credential: String,
     /// The node whose gateway is tried first; empty = none.
     pub node: String,
+    /// Whether SSH may use a weak key exchange.
+    pub legacy_algorithms: bool,
     /// The pinned host key.
     pub host_key: Option<HostKey>,
     /// When the host key was pinned, in Unix seconds; 0 = none is.
@@ -85,6 +89,7 @@ impl RemoteTarget {
             user: String::new(),
             credential: String::new(),
             node: String::new(),
+            legacy_algorithms: false,
             host_key: None,
             host_key_pinned_at: 0,
         }
@@ -289,6 +294,15 @@ pub static TARGET_SETTINGS: &[Setting<RemoteTarget>] = &[
             }
             Ok(())
         },
+    },
+    Setting {
+        name: "legacy_algorithms",
+        label: "Legacy algorithms",
+        help: "For SSH: also allow the weak key exchange diffie-hellman-group1-sha1, which some old devices need",
+        field_type: FieldType::Boolean,
+        applies_to: |t| t.protocol == Protocol::Ssh,
+        get: |t| format_bool(t.legacy_algorithms),
+        set: |t, input| parse_bool(input).map(|is_allowed| t.legacy_algorithms = is_allowed),
     },
     Setting {
         name: "node",

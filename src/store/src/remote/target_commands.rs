@@ -20,6 +20,7 @@ statements! {
     CREATE_TARGET = "INSERT INTO tremote_target (id_agent, protocol) VALUES (?,?) ON DUPLICATE KEY UPDATE id=id";
     UPDATE_TARGET = "UPDATE tremote_target SET revision=?, host=?, port=?, repeater_host=?, repeater_port=?, \
         repeater_id=?, user_name=?, id_credential=?, node=? WHERE id=?";
+    SET_LEGACY_ALGORITHMS = "UPDATE tremote_target SET legacy_algorithms=? WHERE id=?";
     CLEAR_HOST_KEY = "UPDATE tremote_target SET key_algorithm='', key_fingerprint='', key_pinned=0 WHERE id=?";
     REVISE_TARGETS_OF_CREDENTIAL = "UPDATE tremote_target SET revision=revision+1 WHERE id_credential=?";
     DELETE_TARGET = "DELETE FROM tremote_target WHERE id=?";
@@ -117,6 +118,10 @@ impl Command for SaveTarget {
         let query =
             query.bind(&after.repeater_host).bind(after.repeater_port).bind(after.repeater_id.unwrap_or(0));
         query.bind(&after.user).bind(credential).bind(&after.node).bind(after.id).execute(&mut *c).await?;
+        if after.legacy_algorithms != before.legacy_algorithms {
+            let query = sqlx::query(SET_LEGACY_ALGORITHMS).bind(after.legacy_algorithms).bind(after.id);
+            require_migrated(query.execute(&mut *c).await)?;
+        }
         let is_moved = after.destination() != before.destination();
         if let Some(key) = after.host_key.take_if(|_| is_moved) {
             sqlx::query(CLEAR_HOST_KEY).bind(after.id).execute(&mut *c).await?;

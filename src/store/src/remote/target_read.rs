@@ -27,6 +27,9 @@ statements! {
     TARGET_BY_ID = concat!(select!(), "t.id=?");
     TARGETS_OF_AGENT = concat!(select!(), "t.id_agent=? AND ", in_scope!("a.id_group"), " ORDER BY t.protocol");
     ALL_TARGETS = concat!(select!(), in_scope!("a.id_group"), " ORDER BY a.name, t.protocol");
+    /// Separate, so that sessions work before the column is added.
+    WITH_LEGACY_ALGORITHMS = "SELECT t.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tremote_target t ON t.id=v.id WHERE t.legacy_algorithms=1";
     LOCK_TARGET = "SELECT id FROM tremote_target WHERE id_agent=? AND protocol=? FOR UPDATE";
     PROTOCOLS = concat!("SELECT t.id_agent, t.protocol FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tremote_target t ON t.id_agent=v.id JOIN tagent a ON a.id_agent=t.id_agent WHERE ",
@@ -51,6 +54,7 @@ fn decode(row: &MySqlRow) -> Result<RemoteTarget, sqlx::Error> {
         user: r.take()?,
         credential: r.take()?,
         node: r.take()?,
+        legacy_algorithms: false,
         host_key: Some(HostKey { algorithm: r.take()?, fingerprint: r.take()? })
             .filter(|key| !key.fingerprint.is_empty()),
         host_key_pinned_at: r.take()?,
@@ -61,9 +65,22 @@ fn decode(row: &MySqlRow) -> Result<RemoteTarget, sqlx::Error> {
     Ok(target)
 }
 
+/// Decodes targets, and reads the setting that their rows lack.
+async fn complete(c: &mut MySqlConnection, rows: &[MySqlRow]) -> Result<Vec<RemoteTarget>, sqlx::Error> {
+    let mut targets: Vec<RemoteTarget> = rows.iter().map(decode).collect::<Result<_, _>>()?;
+    if !targets.is_empty() {
+        let query =
+            sqlx::query_scalar(WITH_LEGACY_ALGORITHMS).bind(json_ids(targets.iter().map(|one| one.id)));
+        let legacy: Vec<u32> = or_default_before_migration(query.fetch_all(c).await)?;
+        targets.iter_mut().for_each(|one| one.legacy_algorithms = legacy.contains(&one.id));
+    }
+    Ok(targets)
+}
+
 /// Reads a target of any group.
 pub(super) async fn by_id(c: &mut MySqlConnection, id: u32) -> Result<Option<RemoteTarget>, sqlx::Error> {
-    sqlx::query(TARGET_BY_ID).bind(id).fetch_optional(c).await?.as_ref().map(decode).transpose()
+    let rows = sqlx::query(TARGET_BY_ID).bind(id).fetch_all(&mut *c).await?;
+    Ok(complete(c, &rows).await?.pop())
 }
 
 /// Locks and reads a target of any group.
@@ -85,7 +102,7 @@ impl Store {
         read!(self, "reading remote targets", |c| {
             let query = sqlx::query(TARGETS_OF_AGENT).bind(agent.0).bind_scope(self.scope());
             let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
-            Ok(rows.iter().map(decode).collect::<Result<_, _>>()?)
+            Ok(complete(&mut *c, &rows).await?)
         })
     }
 
@@ -95,7 +112,7 @@ impl Store {
         read!(self, "reading remote targets", |c| {
             let query = sqlx::query(ALL_TARGETS).bind_scope(self.scope());
             let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
-            Ok(rows.iter().map(decode).collect::<Result<_, _>>()?)
+            Ok(complete(&mut *c, &rows).await?)
         })
     }
 

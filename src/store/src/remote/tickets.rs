@@ -156,8 +156,9 @@ pub enum TicketRefusal {
 
 /// Returns what a gateway needs to log in to a target, or why the credential cannot be used for it.
 pub(super) fn login_for(target: &RemoteTarget, credential: Option<&Credential>) -> Result<Login, String> {
+    let login = Login { legacy_algorithms: target.legacy_algorithms, ..Login::default() };
     let Some(credential) = credential else {
-        return Ok(Login { user: target.user.clone(), ..Login::default() });
+        return Ok(Login { user: target.user.clone(), ..login });
     };
     let name = &credential.name;
     if let Some(host) = target.hosts().find(|host| !credential.targets.allows(host)) {
@@ -173,13 +174,16 @@ pub(super) fn login_for(target: &RemoteTarget, credential: Option<&Credential>) 
     let inherits_user = target.user.is_empty() && target.protocol != Protocol::Vnc;
     let user = if inherits_user { &credential.user } else { &target.user }.clone();
     match (target.protocol, credential.is_private_key()) {
+        _ if credential.is_client_certificate() => {
+            Err(format!("the credential {name} holds a client certificate, which only checks can use"))
+        }
         // Otherwise the user could try the secret on any account.
         (Protocol::Ssh, _) if user.is_empty() => {
             Err(format!("the credential {name} has no user name; set one in the credential or in the target"))
         }
-        (Protocol::Ssh, true) => Ok(Login { user, password: None, private_key: Some(secret) }),
+        (Protocol::Ssh, true) => Ok(Login { user, private_key: Some(secret), ..login }),
         (_, true) => Err(format!("the credential {name} holds a private key, which only SSH can use")),
-        (_, false) => Ok(Login { user, password: Some(secret), private_key: None }),
+        (_, false) => Ok(Login { user, password: Some(secret), ..login }),
     }
 }
 

@@ -79,6 +79,7 @@ pub(super) fn describe_target(target: RemoteTarget) -> api::RemoteTarget {
         user: target.user,
         credential: target.credential,
         node: target.node,
+        legacy_algorithms: target.legacy_algorithms,
         host_key_algorithm,
         host_key_fingerprint,
     }

@@ -199,6 +199,11 @@ async fn render(view: &View, app: &App, subject: &Subject, form: &FormState) -> 
                 .select(credential_options))
             @if view.may(&credentials::ADD) { p.small { a href="/credentials/new" { "Add a credential" } " for a password or private key." } }
         }
+        @if subject.protocol == Protocol::Ssh {
+            (form.field("legacy_algorithms", "Legacy algorithms")
+                .hint("Some old devices offer only the weak key exchange diffie-hellman-group1-sha1.")
+                .select([("no", "Refuse"), ("yes", "Allow")]))
+        }
         (form.field("node", "Preferred node").hint("This node tries first. If it cannot reach the device, the others try.").select(node_options))
     };
     let verb = if subject.target.is_some() { "Edit" } else { "Add" };

@@ -84,7 +84,9 @@ pub(super) fn advice(kind: FailureKind, destination: &Destination) -> String {
         FailureKind::Unsupported if destination.protocol == Protocol::Vnc => {
             "Enable password or TLS authentication on the VNC server, and turn off encryption plugins.".to_owned()
         }
-        FailureKind::Unsupported => "Enable current algorithms on the device, or update its software.".to_owned(),
+        FailureKind::Unsupported => "Enable current algorithms on the device, or update its software. If it offers only \
+             diffie-hellman-group1-sha1, allow legacy algorithms in the target."
+            .to_owned(),
         FailureKind::Repeater => "Check the repeater's log. In mode I, the repeater must be allowed to reach the \
              server. In mode II, the server must be connected to the repeater with the same ID."
             .to_owned(),

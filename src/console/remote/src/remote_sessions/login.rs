@@ -39,6 +39,7 @@ fn merge_login(stored: &Login, protocol: Protocol, open: OpenMessage) -> Login {
     Login {
         user: user.unwrap_or_else(|| stored.user.clone()),
         password: None,
+        legacy_algorithms: stored.legacy_algorithms,
         private_key: open.private_key.filter(|key| protocol == Protocol::Ssh && !key.0.trim().is_empty()),
     }
 }

@@ -18,6 +18,8 @@ const KEY_EXCHANGES: &[kex::Name] = &[
     kex::DH_G16_SHA512,
     kex::DH_GEX_SHA256,
     kex::DH_G14_SHA1,
+    // Only if the target allows it. The group exchange of such devices often yields a group that russh refuses.
+    kex::DH_G1_SHA1,
     kex::DH_GEX_SHA1,
     kex::EXTENSION_SUPPORT_AS_CLIENT,
     kex::EXTENSION_OPENSSH_STRICT_KEX_AS_CLIENT,
@@ -55,11 +57,11 @@ const MACS: &[mac::Name] = &[
 ];
 
 /// Returns the offer. The pinned key's type comes first, so that a server that gains a key still presents that one.
-pub(super) fn offer(pinned_key: Option<&HostKey>) -> Preferred {
+pub(super) fn offer(pinned_key: Option<&HostKey>, allows_legacy: bool) -> Preferred {
     let mut host_keys = HOST_KEYS.to_vec();
     host_keys.sort_by_key(|algorithm| pinned_key.is_none_or(|key| key.algorithm != key_type(algorithm)));
     Preferred {
-        kex: KEY_EXCHANGES.into(),
+        kex: KEY_EXCHANGES.iter().copied().filter(|name| allows_legacy || *name != kex::DH_G1_SHA1).collect(),
         key: host_keys.into(),
         cipher: CIPHERS.into(),
         mac: MACS.into(),
@@ -82,7 +84,7 @@ mod tests {
     #[test]
     fn a_pinned_rsa_key_comes_first_but_still_prefers_sha2() {
         let pinned = HostKey { algorithm: "ssh-rsa".into(), fingerprint: String::new() };
-        let offer = offer(Some(&pinned));
+        let offer = offer(Some(&pinned), false);
         let names: Vec<&str> = offer.key.iter().map(Algorithm::as_str).collect();
         assert_eq!(names[..4], ["rsa-sha2-512", "rsa-sha2-256", "ssh-rsa", "ssh-ed25519"]);
     }

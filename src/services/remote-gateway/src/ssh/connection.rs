@@ -46,6 +46,7 @@ impl Connection {
         mut stream: TcpStream,
         address: SocketAddr,
         pinned_key: Option<&HostKey>,
+        allows_legacy: bool,
     ) -> Result<(Connection, HostKey), Failure> {
         let received = greeting::exchange(&mut stream, address).await?;
         let (abort, ended) = (CancellationToken::new(), CancellationToken::new());
@@ -59,7 +60,8 @@ impl Connection {
             has_input: has_input.clone(),
             _ended: ended.clone().drop_guard(),
         };
-        let config = build_config(pinned_key).map_err(|error| describe_error(address, &error))?;
+        let config =
+            build_config(pinned_key, allows_legacy).map_err(|error| describe_error(address, &error))?;
         let key_exchange = russh::client::connect_stream(Arc::new(config), transport, observer);
         let handle = match timeout(KEY_EXCHANGE_TIMEOUT, key_exchange).await {
             Ok(Ok(handle)) => handle,
@@ -140,10 +142,10 @@ impl Connection {
     }
 }
 
-fn build_config(pinned_key: Option<&HostKey>) -> Result<Config, Error> {
+fn build_config(pinned_key: Option<&HostKey>, allows_legacy: bool) -> Result<Config, Error> {
     let mut config = Config::default();
     config.client_id = SshId::Standard(greeting::CLIENT_ID.into());
-    config.preferred = algorithms::offer(pinned_key);
+    config.preferred = algorithms::offer(pinned_key, allows_legacy);
     config.gex = GexParams::new(2048, 3072, 8192)?;
     config.window_size = WINDOW_BYTES;
     config.keepalive_interval = Some(KEEPALIVE_INTERVAL);

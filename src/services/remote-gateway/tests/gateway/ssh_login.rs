@@ -176,6 +176,13 @@ async fn the_algorithms_of_older_devices_work() {
 }
 
 #[tokio::test]
+async fn a_target_can_allow_the_weakest_key_exchange() {
+    let (gateway, sshd) = start("KexAlgorithms diffie-hellman-group1-sha1");
+    let login = Login { legacy_algorithms: true, ..ssh_login(None, Some(&sshd.private_key())) };
+    gateway.open_ssh(&sshd, login).await.expect_connected().await;
+}
+
+#[tokio::test]
 async fn unsupported_algorithms_are_named() {
     for (config, expected) in [
         ("KexAlgorithms diffie-hellman-group1-sha1", "key exchange method, only diffie-hellman-group1-sha1"),

@@ -41,6 +41,7 @@ pub(crate) fn ssh_login(password: Option<&str>, private_key: Option<&str>) -> Lo
         user: Sshd::USER.to_owned(),
         password: password.map(secret),
         private_key: private_key.map(secret),
+        legacy_algorithms: false,
     }
 }
 

@@ -201,6 +201,41 @@ async fn a_private_key_is_encrypted_and_serves_only_ssh() {
 }
 
 #[tokio::test]
+async fn a_client_certificate_serves_only_its_own_setting() {
+    let f = Fixture::new().await;
+    let pem = format!("-----BEGIN CERTIFICATE-----\nabc=\n-----END CERTIFICATE-----\n{PRIVATE_KEY}");
+    for (name, secret) in [("client", pem.as_str()), ("key", PRIVATE_KEY)] {
+        f.run(&credential(name, &[("secret", secret), ("targets", "192.0.2.1")])).await.unwrap();
+    }
+    let add_check = async |text: &str| {
+        let module = elpis_monitor::check::definition::parse(text, None, 0).unwrap();
+        Box::pin(f.store.add_check(&f.writer, &NewCheck { agent: Some("web".into()), module }, NOW)).await
+    };
+    for (text, reason) in [
+        ("certificate 192.0.2.1 client_certificate key", "holds no client certificate"),
+        ("certificate 192.0.2.2 client_certificate client", "may not be sent"),
+        ("http https://192.0.2.1/ bearer_token ${credential:client}", "only the setting client_certificate"),
+    ] {
+        assert_refused(add_check(text).await, reason);
+    }
+    assert_refused(f.run(&target("web", Ssh, &[("credential", "client")])).await, "only checks");
+    add_check("http https://192.0.2.1/ client_certificate client").await.unwrap();
+    f.run(&credential("client", &[("secret", &pem.replace("abc", "new"))])).await.unwrap();
+    assert_refused(f.run(&credential("client", &[("secret", "hush")])).await, "as a client certificate");
+}
+
+#[tokio::test]
+async fn only_legacy_algorithms_need_their_migration() {
+    let f = Fixture::new().await;
+    let allow = target("web", Ssh, &[("legacy_algorithms", "yes")]);
+    f.run(&allow).await.unwrap();
+    assert!(f.start("kim", "web").await.login.legacy_algorithms);
+    f.db.undo_migration("ALTER TABLE tremote_target DROP COLUMN legacy_algorithms").await.unwrap();
+    assert!(!f.start("lee", "web").await.login.legacy_algorithms);
+    assert_refused(f.run(&allow).await, "until the update has finished");
+}
+
+#[tokio::test]
 async fn the_first_host_key_is_pinned_until_it_is_reset_or_the_destination_changes() {
     let f = Fixture::new().await;
     let (first, second) = (f.start("kim", "web").await.id, f.start("lee", "web").await.id);
