@@ -67,20 +67,18 @@ struct SystemAuthorities {
 }
 
 impl SystemAuthorities {
-    fn read() -> SystemAuthorities {
-        let path =
-            std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| elpis_tls::client::SYSTEM_CA_BUNDLE.into());
-        let all = elpis_tls::read_certificates(Path::new(&path)).unwrap_or_else(|error| {
-            // Private authorities still work.
-            tracing::warn!(%error, "the system's certificate authorities are not available");
-            Vec::new()
-        });
-        let with_subject = |der: CertificateDer<'static>| {
-            let subject = x509_parser::parse_x509_certificate(&der).ok()?.1.subject().as_raw().to_vec();
-            Some((subject, der))
+    /// If the file is unreadable, for example for lack of file descriptors, `all` keeps the certificates last read.
+    fn read(path: &Path, all: &mut Vec<CertificateDer<'static>>) -> SystemAuthorities {
+        match elpis_tls::read_certificates(path) {
+            Ok(certificates) => *all = certificates,
+            Err(error) => tracing::warn!(%error, "cannot read the system's certificate authorities"),
+        }
+        let with_subject = |der: &CertificateDer<'static>| {
+            let subject = x509_parser::parse_x509_certificate(der).ok()?.1.subject().as_raw().to_vec();
+            Some((subject, der.clone()))
         };
         let digest = digest(all.iter().map(|der| &der[..]));
-        SystemAuthorities { certificates: all.into_iter().filter_map(with_subject).collect(), digest }
+        SystemAuthorities { certificates: all.iter().filter_map(with_subject).collect(), digest }
     }
 
     fn named_by(&self, chain: &[X509]) -> Result<Vec<X509>, ErrorStack> {
@@ -103,7 +101,13 @@ impl Trust {
     pub(crate) fn get(ca: &str) -> Result<Arc<Trust>, String> {
         static SYSTEM: Cache<Arc<SystemAuthorities>> = Cache::new();
         static TRUSTS: Cache<Arc<Trust>> = Cache::new();
-        let system = SYSTEM.get_or_create(Digest::default(), || Ok(Arc::new(SystemAuthorities::read())))?;
+        static LAST_READ: Mutex<Vec<CertificateDer<'static>>> = Mutex::new(Vec::new());
+        let system = SYSTEM.get_or_create(Digest::default(), || {
+            let path = std::env::var_os("SSL_CERT_FILE")
+                .unwrap_or_else(|| elpis_tls::client::SYSTEM_CA_BUNDLE.into());
+            let system = SystemAuthorities::read(Path::new(&path), &mut LAST_READ.lock());
+            Ok(Arc::new(system))
+        })?;
         let digest = digest([&system.digest[..], ca.as_bytes()]);
         TRUSTS.get_or_create(digest, || {
             let invalid =
@@ -221,4 +225,22 @@ pub(crate) fn unix_time(time: &Asn1TimeRef) -> Result<i64, ErrorStack> {
 fn format_date(seconds: i64) -> String {
     ASN1Time::from_timestamp(seconds)
         .map_or_else(|_| "an invalid date".to_owned(), |time| time.to_datetime().date().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SystemAuthorities;
+
+    #[test]
+    fn keeps_the_authorities_while_their_file_is_unreadable() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, mut last) = (directory.path().join("ca.pem"), Vec::new());
+        let authority = rcgen::generate_simple_self_signed(["ca.test".to_owned()]).unwrap();
+        std::fs::write(&path, authority.cert.pem()).unwrap();
+        assert_eq!(SystemAuthorities::read(&path, &mut last).certificates.len(), 1);
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(SystemAuthorities::read(&path, &mut last).certificates.len(), 1);
+        std::fs::write(&path, "").unwrap();
+        assert!(SystemAuthorities::read(&path, &mut last).certificates.is_empty());
+    }
 }
