@@ -1,5 +1,6 @@
 """The TCP, HTTP and SMTP servers of the field cases."""
 
+import contextlib
 import email
 import email.policy
 import http.server
@@ -7,6 +8,9 @@ import itertools
 import json
 import socket
 import socketserver
+import ssl
+import subprocess
+import tempfile
 import threading
 import time
 
@@ -81,3 +85,25 @@ def serve_smtp(_, recording):
                 self.wfile.write(b"221 bye\r\n" if line.upper().startswith(b"QUIT") else b"250 ok\r\n")
 
     return start_tcp_server(SmtpHandler)
+
+
+def serve_starttls(step, _):
+    """Starts a mail server that greets after `after` seconds, and has a certificate that is valid for 30 days."""
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with tempfile.TemporaryDirectory() as folder:
+        command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out pem -days 30 -subj /CN=localhost"
+        subprocess.run(command.split(), cwd=folder, capture_output=True, check=True)
+        tls.load_cert_chain(f"{folder}/pem", f"{folder}/key")
+
+    class StartTlsHandler(socketserver.StreamRequestHandler):
+        def handle(self):
+            time.sleep(step["after"])
+            # The check disconnects as soon as it has the certificate.
+            with contextlib.suppress(OSError):
+                self.wfile.write(b"220 mail.test\r\n")
+                for reply in (b"250-mail.test\r\n250 STARTTLS\r\n", b"220 ready\r\n"):
+                    self.rfile.readline()
+                    self.wfile.write(reply)
+                tls.wrap_socket(self.request, server_side=True).close()
+
+    return start_tcp_server(StartTlsHandler)
