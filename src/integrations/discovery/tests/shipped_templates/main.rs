@@ -137,7 +137,7 @@ async fn every_template_runs_against_a_server_or_a_recording() {
             // These need privileges, so they have tests of their own.
             servers::PING | servers::SSH => {}
             name => {
-                assert!(recorded.contains(&format!(": {name}\n")), "{name} has no server and no recording")
+                assert!(recorded.contains(&format!(": {name}\n")), "{name} has no server and no recording");
             }
         }
     }
