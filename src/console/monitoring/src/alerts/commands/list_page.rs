@@ -28,7 +28,9 @@ pub(super) fn channel_links(caller: &Caller, command: &AlertCommand) -> Markup {
         @if command.channels.is_empty() { "no channel" }
         @for (index, name) in command.channels.iter().enumerate() {
             @if index > 0 { ", " }
-            @if caller.may_in_all_groups(&SET_CHANNEL) { a href=(editor::url(CHANNEL_FORM, name)) { (name) } } @else { (name) }
+            @if caller.may_in_all_groups(&SET_CHANNEL) {
+                span.in-text { a href=(editor::url(CHANNEL_FORM, name)) { (name) } }
+            } @else { (name) }
         }
     }
 }
