@@ -96,8 +96,8 @@ impl EventLog for Cursor {
             let xml = wide(xml)?;
             // SAFETY: the string ends with NUL.
             let bookmark = Handle(unsafe { EvtCreateBookmark(xml.as_ptr()) });
-            // SAFETY: both handles are open.
             if bookmark.0 == 0
+                // SAFETY: both handles are open.
                 || unsafe { EvtSeek(query.0, 0, bookmark.0, 0, EvtSeekRelativeToBookmark) } == 0
             {
                 // The errors for an outdated bookmark are not documented. The caller notices that its event is missing.
