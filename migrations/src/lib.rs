@@ -77,6 +77,8 @@ mod tests {
         (53, "4fb252b2c8b1eb19688ce9eb"),
         (54, "bf3391b62f024972a403e3d0"),
         (55, "035e4b19ccc9db885cbeb2c2"),
+        (56, "5ca5653996d40553b0badc15"),
+        (57, "5259ce7a02cadf31c53436e6"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -9,6 +9,7 @@ pub(crate) mod check_parameters;
 pub(crate) mod clock;
 pub(crate) mod columns;
 pub(crate) mod command;
+pub(crate) mod ddl;
 pub(crate) mod dialect;
 pub(crate) mod encryption;
 pub(crate) mod endpoint;
@@ -23,11 +24,13 @@ pub(crate) mod keep_alive;
 pub(crate) mod like;
 pub(crate) mod named_object;
 pub(crate) mod owner;
+pub(crate) mod packed;
 pub(crate) mod pool;
 pub mod record;
 pub(crate) mod reference;
 pub(crate) mod renames;
 pub(crate) mod revision;
+pub(crate) mod samples;
 pub(crate) mod schema_state;
 pub(crate) mod scoped;
 pub(crate) mod statements;
@@ -42,6 +45,8 @@ use crate::db::statements::by_role;
 pub(crate) const ENTITY: Entity = Entity {
     grants: grants::CORE_TABLES,
     statements: by_role! {
+        Data | Network | Worker | Console: samples::statements::reading();
+        Data | Network | Worker: samples::statements::writing();
         Data: changes::STATEMENTS, fence::STATEMENTS, events::STATEMENTS, changes::write::STATEMENTS;
         Network: changes::STATEMENTS, fence::STATEMENTS, events::STATEMENTS;
         Worker: fence::STATEMENTS, revision::STATEMENTS, owner::CHANNEL_OWNERS, events::EVENTS,

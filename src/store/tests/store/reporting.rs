@@ -90,14 +90,11 @@ async fn installs_and_repairs_the_views_once_the_admin_account_may() {
     db.execute("INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES (1,1,0,''), (1,9,0,''), (2,9,0,'')")
         .await
         .unwrap();
-    db.execute("INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES (1,1,0,0), (1,9,0,0), (2,9,0,0)").await.unwrap();
-    for view in ["tagent_data", "tagent_data_string"] {
-        let explain = format!(
-            "EXPLAIN FORMAT=TRADITIONAL SELECT data FROM {schema}.{view} WHERE id_agent_module=1 AND utimestamp>5"
-        );
-        let plan = db.rows(&explain).await.unwrap();
-        assert!(plan.len() == 1 && plan[0].contains("|range|"), "{view}: {plan:?}");
-    }
+    let explain = format!(
+        "EXPLAIN FORMAT=TRADITIONAL SELECT data FROM {schema}.tagent_data_string WHERE id_agent_module=1 AND utimestamp>5"
+    );
+    let plan = db.rows(&explain).await.unwrap();
+    assert!(plan.len() == 1 && plan[0].contains("|range|"), "{plan:?}");
 
     assert_eq!(views().filter(|view| !view.description.starts_with("Supporting")).count(), 53);
     let reference = render_reference(&db, &schema).await;

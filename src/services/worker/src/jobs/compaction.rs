@@ -1,12 +1,13 @@
-//! The `compaction` job: downsamples old numeric data.
+//! The `compaction` job: compacts numeric samples into blocks, and downsamples old ones.
 
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
-use elpis_store::{COMPACTION_JOB, CompactionOutcome, CompactionSkipReason};
+use elpis_store::{COMPACTION_JOB, CompactionOutcome, CompactionSkipReason, CompactionStats};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// Approximate time after which a run stops. The next run continues from there.
-const TIME_BUDGET: Duration = Duration::from_secs(1200);
+/// Approximate times after which the parts of a run stop. The next run continues from there.
+const COMPACTION_BUDGET: Duration = Duration::from_secs(3000);
+const DOWNSAMPLING_BUDGET: Duration = Duration::from_secs(1200);
 
 pub(super) struct Compaction;
 
@@ -16,7 +17,7 @@ impl Job for Compaction {
     }
 
     fn description(&self) -> &'static str {
-        "Downsamples old numeric data to the minimum, maximum and average of each interval"
+        "Compacts new numeric samples without loss, and downsamples old ones if that is enabled"
     }
 
     fn schedule(&self) -> Schedule {
@@ -25,12 +26,29 @@ impl Job for Compaction {
     }
 
     fn requirements(&self) -> Requirements {
-        Requirements { connections: 1, timeout: Duration::from_secs(1800) }
+        Requirements {
+            connections: 1,
+            timeout: COMPACTION_BUDGET + DOWNSAMPLING_BUDGET + Duration::from_secs(600),
+        }
     }
 
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
-        Box::pin(async move { Ok(summarize(&run.store.compact(&run.writer, run.now, TIME_BUDGET).await?)) })
+        Box::pin(async move {
+            let compacted = run.store.compact_samples(&run.writer, run.now, COMPACTION_BUDGET).await?;
+            let downsampled = run.store.compact(&run.writer, run.now, DOWNSAMPLING_BUDGET).await?;
+            Ok(summarize(&downsampled) + &describe(compacted))
+        })
     }
+}
+
+/// Returns the clauses that follow the summary of the downsampling.
+fn describe(CompactionStats { compacted, converted, has_more }: CompactionStats) -> String {
+    let clauses = [
+        (compacted > 0, format!("; {compacted} new samples compacted")),
+        (converted > 0, format!("; {converted} samples converted to blocks")),
+        (has_more, "; more samples remain for the next run".to_owned()),
+    ];
+    clauses.into_iter().filter_map(|(applies, clause)| applies.then_some(clause)).collect()
 }
 
 fn summarize(result: &CompactionOutcome) -> String {

@@ -12,6 +12,7 @@ mod encryption;
 mod expiry;
 mod export_targets;
 mod gap;
+mod housekeeping;
 mod identity_providers;
 mod ingest;
 mod job_metrics;
@@ -26,7 +27,6 @@ mod recording;
 mod remote_gateways;
 mod report;
 mod report_schedules;
-mod retention;
 mod servers;
 mod sql_views;
 mod status;
@@ -44,12 +44,12 @@ use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store, StoreError};
 use elpis_tasks::Cached;
 use futures_util::future::BoxFuture;
 use gap::Gap;
+use housekeeping::HousekeepingMonitor;
 use ingest::Ingest;
 use job_metrics::{BackupAge, Operations};
 use nodes::ErrorCounters;
 use recording::RecordingMonitor;
 use report::Report;
-use retention::RetentionMonitor;
 use status::ClusterStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -76,7 +76,7 @@ pub(super) struct SelfMonitoring {
 
 /// The metrics that are read only once a minute, and after a change of the configuration.
 struct SlowMetrics {
-    retention: RetentionMonitor,
+    housekeeping: HousekeepingMonitor,
     expiring: Cached<Vec<expiry::Expiring>>,
     incomplete_channels: Cached<Vec<String>>,
 }
@@ -111,7 +111,7 @@ impl SelfMonitoring {
         let mut slow = SlowMetrics {
             expiring: run.tasks.cached(),
             incomplete_channels: run.tasks.cached(),
-            retention: RetentionMonitor::default(),
+            housekeeping: HousekeepingMonitor::default(),
         };
         let (mut last_stored, mut reports) = (Instant::now(), 0);
         while started.elapsed() < RUN_DURATION {
@@ -179,7 +179,7 @@ impl SelfMonitoring {
             remote_gateways::measure(&mut report, &status, run.link.welcome().node, &gateways);
         }
         recording.measure(run, &mut report, &status).await;
-        slow.retention.measure(&run.store, &mut report).await;
+        slow.housekeeping.measure(&run.store, &mut report).await;
         let clock = run.store.clock(run.now_ms().div_euclid(1000)).await?;
         clocks::measure(&mut report, &status, &clock);
         let Report { timers, measurements, .. } = report;

@@ -51,13 +51,16 @@ SELECT a.id_agent, a.name, a.alias, a.address, a.comments, a.id_group,
   a.quiet
 FROM tagent a LEFT JOIN tagent_own o ON o.id_agent=a.id_agent LEFT JOIN tagent_config r ON r.agent_name=a.name
 
--- tagent_data: Numeric samples. A sample that repeats the previous value is usually not stored. Filter by `id_agent_module` and `utimestamp`, which are the index.
+-- tagent_data: Numeric samples. A sample that repeats the previous value is usually not stored. Filter by module. A query decodes all days of its modules; `tsample` can skip some.
 SELECT id_agent_module, utimestamp, data FROM tagent_data
+
+-- tsample: Supporting view with the rows of `tagent_data`, and the start and end of each sample's UTC day. Add `day_end > FROM AND day_start <= TO` to a condition on `utimestamp` to skip the other days. `n` orders the samples of one second.
+SELECT id_agent_module, utimestamp, n, data, day_start, day_end FROM tsample
 
 -- tagent_data_inc: The last raw reading of each counter module. Its rates are in `tagent_data`.
 SELECT id_agent_module, utimestamp, value AS data FROM tagent_data_inc
 
--- tagent_data_string: Text samples, indexed like `tagent_data`.
+-- tagent_data_string: Text samples. Filter by `id_agent_module` and `utimestamp`, which are the index.
 SELECT id_agent_module, utimestamp, data FROM tagent_data_string
 
 -- tagent_status: The current state of each module. `status` is 0 for normal, 1 for critical, 2 for warning, 3 for unknown and 4 for not initialised.

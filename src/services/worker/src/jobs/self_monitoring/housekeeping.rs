@@ -1,0 +1,98 @@
+//! The modules for work that the hourly housekeeping jobs have not done.
+
+use super::report::{Report, capped, numeric};
+use elpis_monitor::Status;
+use elpis_store::{RetentionLag, Store, StoreError};
+
+const HOUR_S: i64 = 3600;
+/// The lag in hours from which an hourly job is not keeping up.
+const WARNING_HOURS: i64 = 3;
+/// Seconds that a job gets to catch up, because a shortened retention or a long shutdown causes a lag at once.
+const GRACE_S: i64 = 2 * HOUR_S;
+
+/// The modules' names and descriptions.
+const RETENTION: (&str, &str) =
+    ("Retention lag", "How long ago the oldest data that is still stored expired");
+const COMPACTION: (&str, &str) = ("Compaction lag", "How long ago all new samples were last compacted");
+
+struct Lag {
+    /// `None` = the job has never finished.
+    seconds: Option<i64>,
+    /// What to say if the lag is too long.
+    note: String,
+}
+
+/// The lags as of the start of the job's run, which is recent enough for a figure in hours.
+#[derive(Default)]
+pub(super) struct HousekeepingMonitor {
+    retention: Option<Lag>,
+    compaction: Option<Lag>,
+}
+
+impl HousekeepingMonitor {
+    pub(super) async fn measure(&mut self, store: &Store, report: &mut Report<'_>) {
+        let retention = match self.retention.take() {
+            Some(lag) => Ok(lag),
+            None => store.retention_lag(report.now).await.map(|RetentionLag { seconds, table }| Lag {
+                seconds: Some(seconds),
+                note: format!(
+                    "Expired data remains in {table}. `elpis job list` shows the progress of the purge"
+                ),
+            }),
+        };
+        let compaction = match self.compaction.take() {
+            Some(lag) => Ok(lag),
+            None => store.compaction_lag(report.now).await.map(|seconds| Lag {
+                seconds,
+                note: "New samples take more space and are slower to read. `elpis job list` shows the progress of the compaction"
+                    .to_owned(),
+            }),
+        };
+        add(report, RETENTION, &retention);
+        add(report, COMPACTION, &compaction);
+        (self.retention, self.compaction) = (retention.ok(), compaction.ok());
+    }
+}
+
+fn add(report: &mut Report<'_>, (name, description): (&str, &str), lag: &Result<Lag, StoreError>) {
+    let definition = numeric(name.to_owned(), description, "h", (&format!("{WARNING_HOURS}.."), "24.."));
+    let Lag { seconds, note } = match lag {
+        Ok(lag) => lag,
+        Err(error) => {
+            report.keep_timer(name);
+            return report.add_unreadable(definition, &format!("Cannot read this metric: {error}"), false);
+        }
+    };
+    let hours = seconds.unwrap_or_else(|| report.duration_s(name)) / HOUR_S;
+    if hours >= WARNING_HOURS && report.duration_s(name) >= GRACE_S {
+        report.add(definition, capped(hours as f64, None), note);
+    } else {
+        report.add(definition, capped(hours as f64, Some(Status::Normal)), "");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::report::Timers;
+    use super::*;
+
+    fn assert_observes(seconds: Option<i64>, expected: [(i64, f64, Option<Status>); 2]) {
+        let (lag, mut timers) = (Ok(Lag { seconds, note: String::new() }), Timers::new());
+        for (now, hours, max_status) in expected {
+            let mut report = Report::new(now, &timers);
+            add(&mut report, COMPACTION, &lag);
+            assert_eq!(report.measurements[0].observation, capped(hours, max_status));
+            timers = report.timers;
+        }
+    }
+
+    #[test]
+    fn a_lag_is_a_problem_once_the_job_has_had_its_chance() {
+        assert_observes(Some(30 * HOUR_S), [(0, 30.0, Some(Status::Normal)), (GRACE_S, 30.0, None)]);
+    }
+
+    #[test]
+    fn a_job_that_never_finishes_lags_from_the_first_measurement() {
+        assert_observes(None, [(0, 0.0, Some(Status::Normal)), (3 * HOUR_S, 3.0, None)]);
+    }
+}

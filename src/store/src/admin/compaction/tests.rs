@@ -1,0 +1,96 @@
+use super::*;
+use crate::COMPACTION_JOB;
+use crate::db::samples::Sample;
+use crate::testdb::TestDb;
+use elpis_monitor::ModuleId;
+
+const NOW: i64 = 20_000 * 86_400 + 7200;
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Returns a database with one logged sample in each of three buckets.
+async fn setup() -> (TestDb, Store, Writer) {
+    let db = TestDb::fresh().await.unwrap();
+    let (store, job) = (db.store().await.unwrap(), Writer::for_job(COMPACTION_JOB, 1));
+    store.acquire_job(&job, "Compacts", "n1").await.unwrap();
+    append(&db, NOW).await;
+    (db, store, job)
+}
+
+async fn append(db: &TestDb, at: i64) {
+    let new = [1, 65, 129].map(|module| (ModuleId(module), Sample { at, n: 0, value: 1.5 }));
+    samples::write(&mut db.connection().await.unwrap(), &new, Vec::new()).await.unwrap();
+}
+
+async fn blocks(db: &TestDb) -> Vec<String> {
+    db.rows("SELECT id_agent_module, sample_count, is_open FROM tsample_block ORDER BY 1").await.unwrap()
+}
+
+#[tokio::test]
+async fn a_pass_continues_in_the_next_run_and_a_past_day_is_sealed() {
+    let (db, store, job) = setup().await;
+    let stats = store.compact_samples(&job, NOW, Duration::ZERO).await.unwrap();
+    assert_eq!(stats, CompactionStats { compacted: 1, converted: 0, has_more: true });
+    assert_eq!(store.compaction_lag(NOW).await.unwrap(), None);
+
+    append(&db, NOW + 300).await;
+    assert!(!store.compact_samples(&job, NOW + 3600, MINUTE).await.unwrap().has_more);
+    assert_eq!(blocks(&db).await, ["1|1|1", "65|2|1", "129|2|1"]);
+    assert_eq!(store.compaction_lag(NOW + 4000).await.unwrap(), Some(4000));
+
+    store.compact_samples(&job, NOW + 90_000, MINUTE).await.unwrap();
+    assert_eq!(blocks(&db).await, ["1|2|0", "65|2|0", "129|2|0"]);
+    assert_eq!(store.compaction_lag(NOW + 90_001).await.unwrap(), Some(1));
+}
+
+#[tokio::test]
+async fn a_damaged_block_fails_the_job_but_holds_up_only_its_bucket() {
+    let (db, store, job) = setup().await;
+    store.compact_samples(&job, NOW, MINUTE).await.unwrap();
+    db.execute("UPDATE tsample_block SET number_bits=9 WHERE id_agent_module=1").await.unwrap();
+    append(&db, NOW + 300).await;
+    let error = store.compact_samples(&job, NOW + 3600, MINUTE).await.unwrap_err().to_string();
+    assert!(error.contains("id_agent_module=1 ") && error.contains("damaged"), "{error}");
+    assert_eq!(blocks(&db).await, ["1|1|1", "65|2|1", "129|2|1"]);
+    assert_eq!(db.rows("SELECT bucket FROM tsample_log").await.unwrap(), ["0"]);
+    assert_eq!(store.compaction_lag(NOW + 3600).await.unwrap(), Some(3600));
+}
+
+#[tokio::test]
+async fn rows_stay_until_their_blocks_read_back_alike() {
+    let (db, store, job) = setup().await;
+    db.execute(&format!("INSERT INTO tsample_row SELECT 7, {NOW}-seq*60, 0, seq/100 FROM seq_1_to_12000"))
+        .await
+        .unwrap();
+    db.execute("CREATE TRIGGER falsify BEFORE INSERT ON tsample_block FOR EACH ROW SET NEW.number_base=-1")
+        .await
+        .unwrap();
+    let error = store.compact_samples(&job, NOW, MINUTE).await.unwrap_err().to_string();
+    assert!(error.contains("module 7 were not converted"), "{error}");
+    db.execute("DROP TRIGGER falsify").await.unwrap();
+    assert_eq!(store.compact_samples(&job, NOW, MINUTE).await.unwrap().converted, 12_000);
+    let summary =
+        "SELECT SUM(sample_count), MIN(minimum), MAX(maximum) FROM tsample_block WHERE id_agent_module=7";
+    assert_eq!(db.rows(summary).await.unwrap(), ["12000|0.01|120"]);
+}
+
+#[tokio::test]
+async fn a_join_by_name_reads_only_the_named_module() {
+    let (db, store, job) = setup().await;
+    db.execute(&format!(
+        "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) SELECT seq, 1, seq, CONCAT('m', seq) FROM seq_1_to_100;
+         INSERT INTO tsample_row SELECT 1+seq MOD 100, {NOW}-(1+seq DIV 100)*86400, 0, seq FROM seq_0_to_1999"
+    ))
+    .await
+    .unwrap();
+    store.compact_samples(&job, NOW, MINUTE).await.unwrap();
+    let c = &mut db.connection().await.unwrap();
+    let join =
+        "SELECT COUNT(*) FROM tagent_module m JOIN tagent_data d USING (id_agent_module) WHERE m.name='m7'";
+    assert_eq!(sqlx::query_scalar::<_, i64>(join).fetch_one(&mut *c).await.unwrap(), 20);
+    let counters: Vec<(String, String)> =
+        sqlx::query_as("SHOW SESSION STATUS LIKE 'Handler_read%'").fetch_all(c).await.unwrap();
+    assert!(
+        counters.iter().map(|(_, reads)| reads.parse::<u32>().unwrap()).sum::<u32>() < 1000,
+        "{counters:?}"
+    );
+}

@@ -1,0 +1,187 @@
+//! `tsample_block`. The blocks of a module do not overlap, and only the last of each day has room.
+//!
+//! The table is ordered by day, so that it is written sequentially. The current day's blocks grow with every compaction,
+//! which leaves their pages half empty. They are therefore *open*, and kept apart until they are sealed.
+
+use super::bits::BitArray;
+use super::block::{Block, MAX_SAMPLES, Numbers, Times};
+use super::day_of;
+use super::sql::{self, Order, once};
+use crate::db::bulk::Bulk;
+use crate::db::columns::Reader;
+use elpis_monitor::ModuleId;
+use futures_util::TryStreamExt;
+use sqlx::mysql::{MySqlConnection, MySqlRow};
+use std::ops::Range;
+
+pub(super) const BY_MODULE: &str = "tsample_block FORCE INDEX (module)";
+
+macro_rules! columns {
+    () => {
+        "is_open, id_agent_module, day, sample_count, minimum, maximum, weighted_sum, time_base, time_step, time_unit, \
+         time_bits, times, ordinal_bits, ordinals, number_base, decimals, number_bits, numbers"
+    };
+}
+
+pub(super) const UPSERT: Bulk = Bulk {
+    head: concat!("INSERT INTO tsample_block (", columns!(), ", first_second, first_n, last_second) VALUES "),
+    row: "(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+    tail: " ON DUPLICATE KEY UPDATE sample_count=VALUES(sample_count), minimum=VALUES(minimum), maximum=VALUES(maximum), \
+        weighted_sum=VALUES(weighted_sum), time_base=VALUES(time_base), time_step=VALUES(time_step), \
+        time_unit=VALUES(time_unit), time_bits=VALUES(time_bits), times=VALUES(times), ordinal_bits=VALUES(ordinal_bits), \
+        ordinals=VALUES(ordinals), number_base=VALUES(number_base), decimals=VALUES(decimals), \
+        number_bits=VALUES(number_bits), numbers=VALUES(numbers), last_second=VALUES(last_second)",
+    idempotent: true,
+};
+/// Each connection keeps its prepared statements, and every placeholder takes memory in the server.
+const BLOCKS_PER_UPSERT: usize = 64;
+pub(super) const DELETE: &str = "DELETE b FROM JSON_TABLE(?, '$[*]' COLUMNS (is_open TINYINT UNSIGNED PATH '$[0]', day BIGINT PATH '$[1]', id INT UNSIGNED PATH '$[2]', \
+    first_second MEDIUMINT PATH '$[3]', first_n SMALLINT UNSIGNED PATH '$[4]')) v \
+    STRAIGHT_JOIN tsample_block b FORCE INDEX (PRIMARY) ON b.is_open=v.is_open AND b.day=v.day AND b.id_agent_module=v.id \
+    AND b.first_second=v.first_second AND b.first_n=v.first_n";
+
+/// The primary key: whether the block is open, its day and module, and the second and ordinal of its first sample.
+pub(super) type BlockKey = (u8, i64, u32, i32, u16);
+
+#[derive(PartialEq)]
+pub(super) struct BlockRow {
+    pub(super) is_open: bool,
+    pub(super) module: ModuleId,
+    pub(super) block: Block,
+}
+
+impl BlockRow {
+    pub(super) fn key(&self) -> BlockKey {
+        let (day, first) = (self.block.day, self.block.first());
+        (self.is_open.into(), day, self.module.0, (first.at - day) as i32, first.n)
+    }
+
+    fn decode(row: &MySqlRow) -> Result<BlockRow, sqlx::Error> {
+        let r = &mut Reader::new(row);
+        let array =
+            |r: &mut Reader<'_>| Ok::<_, sqlx::Error>(BitArray { width: r.take()?, bytes: r.take()? });
+        let (is_open, module) = (r.take()?, ModuleId(r.take()?));
+        let block = Block {
+            day: r.take()?,
+            count: r.take()?,
+            min: r.take()?,
+            max: r.take()?,
+            weighted_sum: r.take()?,
+            times: Times { base: r.take()?, step: r.take()?, unit: r.take()?, deviations: array(r)? },
+            ordinals: array(r)?,
+            numbers: Numbers { base: r.take()?, decimals: r.take()?, offsets: array(r)? },
+        };
+        if !block.is_well_formed() {
+            let row =
+                format!("a row of tsample_block with id_agent_module={} and day={}", module.0, block.day);
+            return Err(sql::damaged(format!(
+                "{row} is damaged; restore a backup, or purge that module's data"
+            )));
+        }
+        Ok(BlockRow { is_open, module, block })
+    }
+}
+
+/// Returns the condition for the blocks of the days that `range` touches.
+fn on_days(modules: &[ModuleId], range: &Range<i64>) -> String {
+    let (from, to) = sql::bounds(range);
+    format!("{} AND day>={} AND day<{to}", sql::module_in(modules), day_of(from))
+}
+
+/// Returns the condition for the blocks that may have samples in `range`.
+pub(super) fn overlapping(modules: &[ModuleId], range: &Range<i64>) -> String {
+    let (from, to) = sql::bounds(range);
+    format!("({} AND day+last_second>={from} AND day+first_second<{to})", on_days(modules, range))
+}
+
+/// Returns the condition for the blocks that have all their samples in `range`.
+pub(super) fn contained(modules: &[ModuleId], range: &Range<i64>) -> String {
+    let (from, to) = sql::bounds(range);
+    format!("({} AND day+first_second>={from} AND day+last_second<{to})", on_days(modules, range))
+}
+
+/// Returns the condition for the blocks that a change within `range` rewrites: up to the end of each day.
+pub(super) fn affected(module: ModuleId, range: &Range<i64>) -> String {
+    let from = sql::clamp(range.start);
+    format!("({} AND (day+last_second>={from} OR sample_count<{MAX_SAMPLES}))", on_days(&[module], range))
+}
+
+pub(super) fn select(condition: &str, order: Order, limit: usize) -> String {
+    format!(
+        "(SELECT {0} FROM {BY_MODULE} WHERE {condition} \
+         ORDER BY id_agent_module {1}, day {1}, first_second {1}, first_n {1} LIMIT {limit})",
+        columns!(),
+        order.sql()
+    )
+}
+
+/// Runs a [`select`], or a union of several.
+pub(super) async fn fetch(c: &mut MySqlConnection, sql: String) -> Result<Vec<BlockRow>, sqlx::Error> {
+    let (mut rows, mut blocks) = (once(sql).fetch(c), Vec::new());
+    while let Some(row) = rows.try_next().await? {
+        blocks.push(BlockRow::decode(&row)?);
+    }
+    Ok(blocks)
+}
+
+/// Returns the keys and sample counts of up to `limit` blocks, without decoding them.
+pub(super) async fn list(
+    c: &mut MySqlConnection,
+    condition: &str,
+    limit: u32,
+) -> Result<Vec<(BlockKey, u16)>, sqlx::Error> {
+    let sql = format!(
+        "SELECT is_open, day, id_agent_module, first_second, first_n, sample_count FROM {BY_MODULE} WHERE {condition} LIMIT {limit}"
+    );
+    let decode = |row: &MySqlRow| {
+        let mut r = Reader::new(row);
+        Ok(((r.take()?, r.take()?, r.take()?, r.take()?, r.take()?), r.take()?))
+    };
+    once(sql).fetch_all(c).await?.iter().map(decode).collect()
+}
+
+pub(super) async fn upsert(c: &mut MySqlConnection, mut rows: Vec<BlockRow>) -> Result<(), sqlx::Error> {
+    rows.sort_by_cached_key(BlockRow::key);
+    for rows in rows.chunks(BLOCKS_PER_UPSERT) {
+        UPSERT
+            .run(
+                c,
+                rows,
+                |row| usize::from(row.block.count) * 13 + 128,
+                |q, row| {
+                    let (is_open, day, module, first_second, first_n) = row.key();
+                    let block @ Block { times, ordinals, numbers, .. } = &row.block;
+                    q.add(is_open);
+                    q.add(module);
+                    q.add(day);
+                    q.add(block.count);
+                    q.add(block.min);
+                    q.add(block.max);
+                    q.add(block.weighted_sum);
+                    q.add(times.base);
+                    q.add(times.step);
+                    q.add(times.unit);
+                    q.add(times.deviations.width);
+                    q.add(times.deviations.bytes.as_slice());
+                    q.add(ordinals.width);
+                    q.add(ordinals.bytes.as_slice());
+                    q.add(numbers.base);
+                    q.add(numbers.decimals);
+                    q.add(numbers.offsets.width);
+                    q.add(numbers.offsets.bytes.as_slice());
+                    q.add(first_second);
+                    q.add(first_n);
+                    q.add(block.last().at - day);
+                },
+            )
+            .await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn delete(c: &mut MySqlConnection, keys: &[BlockKey]) -> Result<(), sqlx::Error> {
+    if !keys.is_empty() {
+        sqlx::query(DELETE).bind(serde_json::json!(keys).to_string()).execute(c).await?;
+    }
+    Ok(())
+}
