@@ -18,7 +18,9 @@ use crate::db::keep_alive::KeepAlive;
 use crate::db::statements::{by_role, statements};
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::commands::default_agent;
-use crate::monitoring::agents::create::{COUNT_ROWS, add_modules, insert_agent};
+use crate::monitoring::agents::create::{
+    COUNT_ROWS, add_modules_to, agents_by_name, insert_agents, name_key,
+};
 use crate::{ServerKind, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::setting::{apply_changes, module_settings};
@@ -147,10 +149,12 @@ impl Command for ApplyConfig<'_> {
         }
         // Handle new agents first, because no other writer waits for their rows. Apply settings last, because
         // they may refer to any agent or module in the file.
-        let (mut new, mut existing_agents) = (Vec::new(), Vec::new());
+        let names: Vec<&str> = self.0.agents.iter().map(|agent| agent.name.as_str()).collect();
+        let stored = agents_by_name(c, &names).await?;
+        let (mut new_agents, mut rows, mut existing_agents) = (Vec::new(), Vec::new(), Vec::new());
         for agent in &self.0.agents {
-            if let Some(id) = lookup::exact_agent(c, &agent.name).await? {
-                existing_agents.push((id, agent));
+            if let Some(stored) = stored.get(name_key(&agent.name)) {
+                existing_agents.push((stored.id, agent));
                 continue;
             }
             let name = &agent.name;
@@ -160,10 +164,16 @@ impl Command for ApplyConfig<'_> {
                 );
                 return Err(StoreError::invalid(text).into());
             }
-            let row = Agent { address: String::new(), last_contact: 0, ..default_agent(&agent.name, now) };
-            let id = insert_agent(c, &row, "a configuration", now).await?;
+            rows.push(Agent { address: String::new(), last_contact: 0, ..default_agent(name, now) });
+            new_agents.push(agent);
+        }
+        let ids = insert_agents(c, &rows, "a configuration", now).await?;
+        let new_agents: Vec<(AgentId, &ConfigAgent)> = ids.into_iter().zip(new_agents).collect();
+        let added = add_missing(c, &new_agents, &ExistingModules::default(), now).await?;
+        let mut new = Vec::new();
+        for ((id, agent), modules) in new_agents.into_iter().zip(added) {
             affected.push(AuditChange::new(AuditAction::Added, "agent", id.0, &agent.name));
-            add_missing(c, id, agent, agent.modules.iter().collect(), now, &mut affected).await?;
+            affected.extend(modules);
             new.push(SettingsUpdate::new(id, agent.values.clone()));
         }
         existing_agents.sort_by_key(|(id, _)| *id);
@@ -171,11 +181,8 @@ impl Command for ApplyConfig<'_> {
         // Lock all counters before the first agent's row, in the same order as a batch.
         let ids: Vec<u32> = existing_agents.iter().map(|(id, _)| id.0).collect();
         COUNT_ROWS.run(c, &ids, |_| 8, |q, agent| q.add(*agent)).await?;
-        for (id, agent) in &existing_agents {
-            let missing =
-                agent.modules.iter().filter(|module| existing_modules.find(*id, &module.base.name).is_none());
-            add_missing(c, *id, agent, missing.collect(), now, &mut affected).await?;
-        }
+        affected
+            .extend(add_missing(c, &existing_agents, &existing_modules, now).await?.into_iter().flatten());
         crate::monitoring::agents::commands::update_agents(c, &new, now).await?;
         let changes: Vec<_> = existing_agents
             .iter()
@@ -211,30 +218,38 @@ impl Command for ApplyConfig<'_> {
     }
 }
 
-/// Creates the modules that the agent does not have yet.
+/// Creates the modules that the agents do not have yet. Returns the audit records of each agent's new modules.
 async fn add_missing(
     c: &mut MySqlConnection,
-    id: AgentId,
-    agent: &ConfigAgent,
-    missing: Vec<&ConfigModule>,
+    agents: &[(AgentId, &ConfigAgent)],
+    existing: &ExistingModules,
     now: i64,
-    affected: &mut Vec<AuditChange>,
-) -> Result<(), TxAbort> {
-    let (mut new_modules, mut keep_alive) = (Vec::with_capacity(missing.len()), KeepAlive::start());
-    let mut budget = Budget::default();
-    for module in missing {
-        keep_alive.tick(c).await?;
-        new_modules.push(budget.run(|| build_module(&agent.name, module))?);
+) -> Result<Vec<Vec<AuditChange>>, TxAbort> {
+    let (mut missing, mut keep_alive) = (Vec::new(), KeepAlive::start());
+    for (id, agent) in agents {
+        let (mut modules, mut budget) = (Vec::new(), Budget::default());
+        for module in &agent.modules {
+            keep_alive.tick(c).await?;
+            if existing.find(*id, &module.base.name).is_none() {
+                modules.push(budget.run(|| build_module(&agent.name, module))?);
+            }
+        }
+        missing.push((*id, modules));
     }
-    let created = add_modules(c, id, &new_modules, now).await?;
-    let new = created.iter().filter(|(_, new)| *new);
-    affected.extend(new.map(|(module, _)| {
-        AuditChange::new(AuditAction::Added, "module", module.id.0, &module.name).with_agent(&agent.name)
-    }));
-    Ok(())
+    let requests: Vec<(AgentId, &[Module])> =
+        missing.iter().map(|(id, modules)| (*id, modules.as_slice())).collect();
+    let stored = add_modules_to(c, &requests, now).await?;
+    let records = agents.iter().zip(stored).map(|((_, agent), modules)| {
+        let added = |(module, _): (Module, bool)| {
+            AuditChange::new(AuditAction::Added, "module", module.id.0, &module.name).with_agent(&agent.name)
+        };
+        modules.into_iter().filter(|(_, is_new)| *is_new).map(added).collect()
+    });
+    Ok(records.collect())
 }
 
 /// Existing modules by agent and name, read in one query without locks.
+#[derive(Default)]
 struct ExistingModules(HashMap<(AgentId, String), (ModuleId, ModuleType, bool)>);
 
 impl ExistingModules {

@@ -3,6 +3,7 @@
 
 pub mod agent_authority;
 pub mod api_tokens;
+pub mod batches;
 mod db;
 mod enrolled_agent;
 pub mod enrollment;

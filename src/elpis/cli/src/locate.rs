@@ -5,7 +5,7 @@ use crate::cli::GlobalOptions;
 use crate::dev::layout::Layout;
 use crate::dev::process::{self, ProcessState};
 use crate::remote::{LOCAL_ONLY, RemoteClient};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use elpis_node_api::{HeaderMap, Method, NodeApiError};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -21,8 +21,8 @@ pub(crate) const DEFAULT_DEV_DIR: &str = ".elpis-dev";
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a write request, which may wait for a Raft commit or a database transaction.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(35);
-/// Timeout for applying a configuration file. A large one takes many transactions.
-const APPLY_CONFIG_TIMEOUT: Duration = Duration::from_secs(600);
+/// Timeout for a request that may take many transactions, such as applying a configuration file.
+const BULK_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout for a check's test run, which the console stops after a minute.
 const TEST_CHECK_TIMEOUT: Duration = Duration::from_secs(90);
 /// Limits for downloading a file, such as a session's recording.
@@ -31,6 +31,9 @@ const MAX_DOWNLOAD_BYTES: usize = 2 << 30;
 /// How long a write request waits for a master. An election takes a second or two, or longer on a loaded
 /// machine.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
+/// How long a part of a list of checks is retried. An overloaded node may be unavailable for longer than an election.
+const OVERLOAD_WAIT: Duration = Duration::from_secs(60);
+pub(crate) const BULK_CHECKS_PATH: &str = "/api/v1/checks/bulk";
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The socket of a node that a request is sent to.
@@ -79,12 +82,24 @@ fn is_permission_denied(path: &Path) -> bool {
 /// Returns the timeout of a request that may take longer than other writes.
 fn long_timeout(path: &str) -> Option<Duration> {
     match path {
-        "/api/v1/config" | "/api/v1/audit/accept" | "/api/v1/sql/query" => Some(APPLY_CONFIG_TIMEOUT),
+        "/api/v1/config" | "/api/v1/audit/accept" | "/api/v1/sql/query" | BULK_CHECKS_PATH => {
+            Some(BULK_TIMEOUT)
+        }
+        _ if path.starts_with("/api/v1/discovery/tasks/") && path.split('/').nth(6) == Some("accept") => {
+            Some(BULK_TIMEOUT)
+        }
         "/api/v1/checks/test" | "/api/v1/snmp/browse" | "/api/v1/snmp/checks" | "/api/v1/remote/test" => {
             Some(TEST_CHECK_TIMEOUT)
         }
         _ => None,
     }
+}
+
+/// Returns the error for a write request that has timed out.
+fn no_response(node: &str, seconds: u64) -> anyhow::Error {
+    anyhow!(
+        "{node} did not respond within {seconds} s; check whether the command took effect before you repeat it"
+    )
 }
 
 impl ClusterClient {
@@ -210,12 +225,11 @@ impl ClusterClient {
         body: Option<&Value>,
     ) -> Result<Value> {
         let started = Instant::now();
+        let max_wait = if path == BULK_CHECKS_PATH { OVERLOAD_WAIT } else { ELECTION_WAIT };
         loop {
             let failures = match self.try_each_node(kind, &method, path, body).await? {
                 RequestOutcome::Response(response) => return Ok(response),
-                RequestOutcome::Unavailable(_)
-                    if method != Method::GET && started.elapsed() < ELECTION_WAIT =>
-                {
+                RequestOutcome::Unavailable(_) if method != Method::GET && started.elapsed() < max_wait => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     continue;
                 }
@@ -287,15 +301,12 @@ impl ClusterClient {
                     bail!("{error}")
                 }
                 Ok(Err(e)) if *method == Method::GET => e.to_string(),
+                Ok(Err(NodeApiError::Timeout { seconds, .. })) => return Err(no_response(&name, seconds)),
                 Ok(Err(e)) => {
                     bail!("{name}: {e}; check whether the command took effect before you repeat it")
                 }
                 Err(_) if *method == Method::GET => format!("no response within {} s", timeout.as_secs()),
-                Err(_) => bail!(
-                    "{name} did not respond within {} s; check whether the command took effect before \
-                     you repeat it",
-                    timeout.as_secs()
-                ),
+                Err(_) => return Err(no_response(&name, timeout.as_secs())),
             };
             failures.push(format!("{name}: {failure}"));
         }

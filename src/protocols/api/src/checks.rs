@@ -124,6 +124,9 @@ pub struct AddedCheck {
 pub struct BulkAddRequest {
     /// List of checks, each with the same fields as a single check.
     pub checks: Vec<AddCheckRequest>,
+    /// Only parse the checks and look up their agents. Nothing is added, and the counts in the response are 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub validate_only: bool,
 }
 
 /// The result of adding several checks.

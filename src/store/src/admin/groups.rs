@@ -308,7 +308,8 @@ pub(crate) async fn update_group(
             parent => lookup::group(c, parent).await?,
         };
         CommandScope::current().require_write(after.group.parent.0)?;
-        ensure_no_cycle(c, lookup::GROUP_PARENT, (id.0, after.group.parent.0), &subject).await?;
+        ensure_no_cycle(c, lookup::GROUP_PARENTS, vec![(id.0, after.group.parent.0, subject.clone())])
+            .await?;
     }
     let password = after.group.password.expose();
     let password = Codec::default().encrypt(c, &GROUP_PASSWORD, &id.0.to_string(), password).await?;

@@ -1,14 +1,17 @@
-//! Commands that add network checks, copy them, and run one immediately.
+//! Commands that add network checks, copy them, and run one immediately, and the reads that prepare them.
 
+use crate::db::bulk::KEYS_PER_QUERY;
 use crate::db::command::{
-    Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, agent_scope, denied, lookup,
+    Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, agent_scope, denied, json_ids,
+    lookup,
 };
+use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::commands::default_agent;
-use crate::monitoring::agents::create::{COUNT_ROW, add_modules, insert_agent};
+use crate::monitoring::agents::create::{add_modules, add_modules_to, agents_by_name, insert_agents};
 use crate::monitoring::agents::delete::{existing_module, touch_agent};
-use crate::{ServerKind, StoreError};
+use crate::{ScopedStore, ServerKind, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::check::http::redirects_url_secret;
 use elpis_monitor::{Agent, AgentId, Check, Module, ModuleId};
@@ -17,8 +20,45 @@ use std::collections::BTreeMap;
 
 statements! {
     FORCE = "UPDATE tagent_module SET flag=1 WHERE id_agent_module=? AND delete_pending=0";
-    AGENT_CHECKS = concat!("SELECT ", crate::db::columns::module_columns!(), " FROM tagent_module m WHERE m.id_agent=? \
-        AND m.id_module=2 AND m.delete_pending=0 ORDER BY m.id_agent_module");
+    AGENT_CHECKS = concat!("SELECT ", crate::db::columns::module_columns!(), " FROM JSON_TABLE(?, '$[*]' \
+        COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent_module m ON m.id_agent=v.id \
+        WHERE m.id_module=2 AND m.delete_pending=0");
+}
+
+/// Reads the checks of agents, in ID order.
+async fn read_checks(c: &mut MySqlConnection, agents: &[Agent]) -> Result<Vec<Module>, sqlx::Error> {
+    let ids = json_ids(agents.iter().map(|agent| agent.id.0));
+    let rows = sqlx::query(AGENT_CHECKS).bind(ids).fetch_all(&mut *c).await?;
+    let mut checks = crate::db::columns::modules(c, rows).await?;
+    crate::db::encryption::modules::decrypt_modules(c, checks.iter_mut().collect()).await?;
+    checks.sort_by_key(|module| module.id);
+    Ok(checks)
+}
+
+impl ScopedStore {
+    /// Returns the agents within the scope that have these names.
+    #[boxed]
+    pub async fn agents_with_names(&self, names: &[String]) -> Result<Vec<Agent>, StoreError> {
+        let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
+        names.sort_unstable();
+        names.dedup();
+        let agents = read!(self.store, "reading agents", |c| Ok(agents_by_name(c, &names).await?))?;
+        Ok(agents.into_values().filter(|agent| self.scope.contains(agent.group.0)).collect())
+    }
+
+    /// Returns the checks of the agents within the scope that have these names, each with its agent's name.
+    #[boxed]
+    pub async fn checks_of_agents(&self, names: &[String]) -> Result<Vec<(String, Module)>, StoreError> {
+        let (agents, mut all) = (self.agents_with_names(names).await?, Vec::new());
+        for part in agents.chunks(KEYS_PER_QUERY) {
+            let checks = read!(self.store, "reading checks", |c| Ok(read_checks(c, part).await?))?;
+            let names: BTreeMap<AgentId, &str> = part.iter().map(|one| (one.id, one.name.as_str())).collect();
+            all.extend(
+                checks.into_iter().filter_map(|one| Some(((*names.get(&one.agent)?).to_owned(), one))),
+            );
+        }
+        Ok(all)
+    }
 }
 
 /// A check to add.
@@ -80,23 +120,25 @@ impl Command for AddChecks<'_> {
         let names: Vec<&str> = by_agent.keys().map(String::as_str).collect();
         let group = agent_scope::claim_names(c, &names, "").await?.unwrap_or(lookup::DEFAULT_GROUP);
         // Lock agents first, then counters and rows in ID order, like every other writer.
+        let rows: Vec<Agent> = names.iter().map(|name| Agent { group, ..default_agent(name, now) }).collect();
+        let ids = insert_agents(c, &rows, "the console", now).await?;
         let mut agents: BTreeMap<AgentId, (String, Vec<usize>)> = BTreeMap::new();
-        for (name, list) in by_agent {
-            let id =
-                insert_agent(c, &Agent { group, ..default_agent(&name, now) }, "the console", now).await?;
+        for (id, (name, list)) in ids.into_iter().zip(by_agent) {
             agents.entry(id).or_insert_with(|| (name, Vec::new())).1.extend(list);
         }
         // Another writer may have created one of the agents in the meantime.
         agent_scope::require_ids(c, &agents.keys().copied().collect::<Vec<_>>()).await?;
-        // Lock all counters before the first agent's row, in the same order as a batch.
-        for id in agents.keys() {
-            sqlx::query(COUNT_ROW).bind(id.0).execute(&mut *c).await?;
-        }
+        let modules: Vec<Vec<Module>> = agents
+            .values()
+            .map(|(_, list)| list.iter().map(|i| checks[*i].module.clone()).collect())
+            .collect();
+        let requests: Vec<(AgentId, &[Module])> =
+            agents.keys().copied().zip(modules.iter().map(Vec::as_slice)).collect();
+        let stored = add_modules_to(c, &requests, now).await?;
         let mut added: Vec<Option<(Module, bool)>> = vec![None; checks.len()];
         let mut affected = Vec::new();
-        for (id, (agent, list)) in agents {
-            let modules: Vec<Module> = list.iter().map(|i| checks[*i].module.clone()).collect();
-            for (i, (module, new)) in list.into_iter().zip(add_modules(c, id, &modules, now).await?) {
+        for ((agent, list), stored) in agents.into_values().zip(stored) {
+            for (i, (module, new)) in list.into_iter().zip(stored) {
                 if !new && !is_same(&module, &checks[i].module) {
                     return Err(name_conflict(&module).into());
                 }
@@ -156,11 +198,7 @@ impl Command for CopyChecks {
         let (from, to) = (lookup::agent(c, &self.from).await?, lookup::agent(c, &self.to).await?);
         let from = crate::monitoring::agents::commands::lock_agent(c, from).await?;
         let to = crate::monitoring::agents::commands::lock_agent(c, to).await?;
-        let rows = sqlx::query(AGENT_CHECKS).bind(from.id.0).fetch_all(&mut *c).await?;
-        let checks =
-            rows.iter().map(|row| crate::db::columns::module(&mut crate::db::columns::Reader::new(row)));
-        let mut checks: Vec<Module> = checks.collect::<Result<_, _>>()?;
-        crate::db::encryption::modules::decrypt_modules(c, checks.iter_mut().collect()).await?;
+        let mut checks = read_checks(c, std::slice::from_ref(&from)).await?;
         for module in &mut checks {
             let Some(check) = module.check.as_mut() else { continue };
             check.forced = false;

@@ -4,7 +4,7 @@ use super::{Config, ConfigAgent, MAX_MODULES};
 use elpis_monitor::{SettingValues, normalize_name};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// The number of modules that an agent counts as, because it needs several statements of its own.
+/// The number of modules that an agent counts as, because it has rows in several tables, and locking it delays its samples.
 const AGENT_WEIGHT: usize = 10;
 
 impl Config {

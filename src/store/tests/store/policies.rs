@@ -373,6 +373,25 @@ async fn a_limited_user_reaches_only_their_agents_templates_and_credentials() {
 }
 
 #[tokio::test]
+async fn a_policy_creates_and_changes_the_checks_of_many_agents_together() {
+    use super::bulk::{AGENTS, statement_count};
+    let mut f = Fixture::new().await;
+    let requests: Vec<_> =
+        (0..2 * AGENTS).map(|n| agent_request(&format!("web-{n}"), "10.0.0.1", GroupId(10))).collect();
+    f.admin.create(&f.writer, &requests, NOW).await.unwrap();
+    f.run(&policy("Web", &[("snmp_community", "lab")])).await.unwrap();
+    for threshold in [91, 95] {
+        f.run(&template(&SERVER.replace("90..", &format!("{threshold}..")))).await.unwrap();
+        let before = statement_count(&f.db).await;
+        f.settle().await;
+        let count = statement_count(&f.db).await - before;
+        assert!(count < 2 * requests.len(), "{count} statements");
+        let sql = format!("SELECT COUNT(*) FROM tagent_module WHERE min_critical={threshold}");
+        assert_eq!(f.db.rows(&sql).await.unwrap(), [(2 * requests.len()).to_string()]);
+    }
+}
+
+#[tokio::test]
 #[ignore = "a benchmark"]
 async fn a_template_change_across_5000_agents() {
     const AGENTS: usize = 5000;

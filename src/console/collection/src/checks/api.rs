@@ -15,12 +15,12 @@ use elpis_console_core::http::json::{ApiResult, json_response, parse_body};
 use elpis_console_core::http::paging::page_response;
 use elpis_console_core::http::query::Query;
 use elpis_monitor::effective_interval;
-use elpis_store::{AgentFilter, ModuleFilter, ModuleRow, ServerKind};
+use elpis_store::{AddChecks, AgentFilter, Command, ModuleFilter, ModuleRow, ServerKind};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Maximum number of checks in one bulk request.
-const MAX_BULK_CHECKS: usize = 5_000;
+const MAX_BULK_CHECKS: usize = 10_000;
 
 pub(crate) async fn list(
     caller: Caller,
@@ -63,6 +63,10 @@ pub(crate) async fn add_many(caller: Caller, State(app): State<Arc<App>>, body: 
         )));
     }
     let (checks, missing) = parse_requests(&caller.store(&app)?, request.checks).await?;
+    AddChecks(&checks).check()?;
+    if request.validate_only {
+        return Ok(json_response(&AddedChecks::default()));
+    }
     let stored = insert_checks(&caller, &app, &checks).await?;
     let new = stored.iter().filter(|(_, new)| *new).count();
     Ok(json_response(&AddedChecks {

@@ -4,21 +4,17 @@
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::definition::OMITTED_TEXT;
 use elpis_monitor::setting::may_contain_secret;
-use elpis_monitor::{AgentId, Module, normalize_name};
-use elpis_store::{ModuleFilter, ScopedStore, ServerKind};
+use elpis_monitor::{Module, normalize_name};
+use elpis_store::ScopedStore;
 use std::collections::HashMap;
 
 /// The stored checks by agent name and normalized module name.
 pub type StoredChecks = HashMap<(String, String), Module>;
 
-pub async fn stored_checks(store: &ScopedStore) -> Result<StoredChecks, ApiError> {
-    let filter = ModuleFilter { kind: Some(ServerKind::Network), ..ModuleFilter::default() };
-    let (rows, agents) = tokio::try_join!(store.modules(&filter), store.agent_names())?;
-    let names: HashMap<AgentId, String> = agents.into_iter().map(|(id, name, _)| (id, name)).collect();
-    let checks = rows.into_iter().filter_map(|row| {
-        Some(((names.get(&row.module.agent)?.clone(), normalize_name(&row.module.name)), row.module))
-    });
-    Ok(checks.collect())
+/// Reads the checks of the agents with these names.
+pub async fn stored_checks(store: &ScopedStore, agents: &[String]) -> Result<StoredChecks, ApiError> {
+    let checks = store.checks_of_agents(agents).await?.into_iter();
+    Ok(checks.map(|(agent, module)| ((agent, normalize_name(&module.name)), module)).collect())
 }
 
 fn send_text(module: &Module) -> &str {

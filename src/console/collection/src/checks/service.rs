@@ -6,6 +6,7 @@ use crate::mibs::names::OidResolver;
 use elpis_api::checks::{AddCheckRequest, AddedCheck};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
+use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ParseDuration;
 use elpis_monitor::check::definition;
@@ -36,6 +37,26 @@ pub(super) fn parse_request(request: &AddCheckRequest, interval_s: u32) -> Resul
     Ok(module)
 }
 
+/// Reads the agents that the checks refer to. Only an alias, an ID or a name that may be mistyped requires reading all.
+async fn read_agents(
+    store: &ScopedStore,
+    checks: &[(AddCheckRequest, Module)],
+) -> Result<AgentIndex, ApiError> {
+    let names: Vec<String> = checks
+        .iter()
+        .filter_map(|(request, module)| {
+            request.agent.clone().or_else(|| Some(module.check.as_ref()?.target.clone()))
+        })
+        .collect();
+    let found = store.agents_with_names(&names).await?;
+    let index = AgentIndex::new(found.into_iter().map(|agent| (agent.id, agent.name, agent.alias)).collect());
+    let is_complete = checks
+        .iter()
+        .filter_map(|(request, _)| request.agent.as_deref())
+        .all(|key| index.contains(key) && !key.starts_with("id:"));
+    Ok(if is_complete { index } else { AgentIndex::new(store.agent_names().await?) })
+}
+
 /// Parses check requests and resolves their agents. The companions of URLs follow all requested checks, unless the agent already
 /// has a check of their name. Also returns the agents that do not exist, by name.
 pub(super) async fn parse_requests(
@@ -43,10 +64,7 @@ pub(super) async fn parse_requests(
     requests: Vec<AddCheckRequest>,
 ) -> Result<(Vec<NewCheck>, BTreeMap<String, MissingAgent>), ApiError> {
     let is_bulk = requests.len() > 1;
-    let (agents, mut missing) = (AgentIndex::new(store.agent_names().await?), BTreeMap::new());
-    let (mut checks, mut unnamed) = (Vec::with_capacity(requests.len()), Vec::new());
-    let mut companions = Vec::new();
-    let mut oids = OidResolver::new(store);
+    let (mut parsed, mut oids) = (Vec::with_capacity(requests.len()), OidResolver::new(store));
     for (number, mut request) in (1..).zip(requests) {
         let interval_s =
             request.interval_s.duration("interval_s", Unit::Seconds, 0..=definition::MAX_INTERVAL_S)?;
@@ -56,6 +74,12 @@ pub(super) async fn parse_requests(
                 let invalid = Invalid::from(why);
                 ApiError::from(if is_bulk { invalid.within(&format!("check {number}")) } else { invalid })
             })?;
+        parsed.push((request, module));
+    }
+    let (agents, mut missing) = (read_agents(store, &parsed).await?, BTreeMap::new());
+    let (mut checks, mut unnamed, mut companions) =
+        (Vec::with_capacity(parsed.len()), Vec::new(), Vec::new());
+    for (request, module) in parsed {
         let is_named = request.agent.is_some();
         let agent = agents.resolve_for(request.agent, &module)?;
         if !agents.contains(&agent) {
@@ -75,7 +99,8 @@ pub(super) async fn parse_requests(
         checks.push(NewCheck { agent: Some(agent), module });
     }
     if !(unnamed.is_empty() && companions.is_empty()) {
-        let stored = stored_checks(store).await?;
+        let agents: Vec<String> = checks.iter().filter_map(|new| new.agent.clone()).collect();
+        let stored = stored_checks(store, &agents).await?;
         let mut names = DefaultNames::new(&stored);
         for (index, agent) in unnamed {
             names.assign(&agent, &mut checks[index].module);
@@ -134,8 +159,19 @@ pub(crate) async fn insert_checks(
     checks: &[NewCheck],
 ) -> Result<Vec<(Module, bool)>, ApiError> {
     let mut stored = Vec::with_capacity(checks.len());
-    for batch in checks.chunks(AddChecks::MAX_CHECKS) {
-        stored.extend(caller.execute(app, &AddChecks(batch)).await?.output);
+    let mut batches = Batches::new(checks.len(), AddChecks::MAX_CHECKS);
+    while let Some(batch) = batches.pending() {
+        match batches.execute(caller, app, &AddChecks(&checks[batch])).await {
+            Ok(result) => stored.extend(result.into_iter().flat_map(|result| result.output)),
+            Err(error) if stored.is_empty() => return Err(error),
+            Err(error) => {
+                let (done, total) = (stored.len(), checks.len());
+                let text = format!(
+                    "{error}. The first {done} of this request's {total} checks were added; repeating it is safe"
+                );
+                return Err(ApiError::new(error.status, text));
+            }
+        }
     }
     Ok(stored)
 }

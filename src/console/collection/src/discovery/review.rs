@@ -4,6 +4,7 @@ use super::{ACCEPT, IGNORE, UNIGNORE};
 use elpis_api::discovery::{HostSelection, HostsChanged};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
+use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{count_of, ellipsize};
 use elpis_store::discovery::{AcceptHosts, Host, HostState, IgnoreHosts};
@@ -47,10 +48,11 @@ pub(super) async fn apply(
 ) -> Result<HostsChanged, ApiError> {
     let mut changed = 0;
     if caller.performs(&ACCEPT) {
-        for batch in ids.chunks(AcceptHosts::BATCH_SIZE) {
-            let command = AcceptHosts { task: task.to_owned(), hosts: batch.to_vec() };
-            match Box::pin(caller.execute(app, &command)).await {
-                Ok(accepted) => changed += accepted.output.created,
+        let mut batches = Batches::new(ids.len(), AcceptHosts::BATCH_SIZE);
+        while let Some(batch) = batches.pending() {
+            let command = AcceptHosts { task: task.to_owned(), hosts: ids[batch].to_vec() };
+            match batches.execute(caller, app, &command).await {
+                Ok(accepted) => changed += accepted.map_or(0, |accepted| accepted.output.created),
                 Err(error) if changed == 0 => return Err(error),
                 Err(error) => {
                     let text =

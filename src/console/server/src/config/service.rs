@@ -6,6 +6,7 @@ use elpis_api::common::{Changes, ChangesWithNotice};
 use elpis_api::config::{ConfigExport, DOCUMENT_VERSION, Document, ExportQuery};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
+use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::config::export::too_large;
 use elpis_console_core::config::{Exporter, Object, Plan, sections};
 use elpis_console_core::http::error::ApiError;
@@ -111,9 +112,10 @@ pub(crate) async fn apply(
         return Ok(ChangesWithNotice { changes: Changes { changed, objects, undo }, notice });
     }
     changes.clear();
-    for steps in &transactions {
-        let result =
-            caller.execute(app, &ApplySteps(steps)).await.map_err(|error| partly_applied(error, &changes))?;
+    let mut batches = Batches::new(transactions.len(), 1);
+    while let Some(batch) = batches.pending() {
+        let result = batches.execute(caller, app, &ApplySteps(&transactions[batch.start])).await;
+        let Some(result) = result.map_err(|error| partly_applied(error, &changes))? else { continue };
         undo = Some(result.undo_id()).filter(|_| transactions.len() == 1);
         add_new(&mut changes, result.affected);
     }

@@ -90,6 +90,32 @@ async fn adds_lists_runs_and_deletes_checks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bulk_request_retries_with_smaller_transactions_and_says_where_it_stopped() {
+    let world = World::start().await;
+    let post = async |body: Value| call(&world.api_socket(), "POST", "/api/v1/checks/bulk", body).await;
+    let mut checks: Vec<Value> =
+        (0..8).map(|n| json!({"check": format!("ping 127.1.0.{n}"), "name": "up"})).collect();
+    assert_eq!(post(json!({"checks": checks, "validate_only": true})).await.0, 200);
+    assert_eq!(world.db.rows("SELECT COUNT(*) FROM tagent").await.unwrap(), ["0"]);
+
+    // Large transactions fail, as on an overloaded node.
+    world.db.execute("ALTER TABLE taudit ADD CONSTRAINT few_objects CHECK (objects<=4)").await.unwrap();
+    let (status, added) = post(json!({"checks": checks})).await;
+    assert_eq!((status, &added["added"], &added["new"]), (200, &json!(8), &json!(8)), "{added}");
+    let audited = "SELECT objects FROM taudit WHERE operation='check add many' ORDER BY id_audit";
+    assert_eq!(world.db.rows(audited).await.unwrap(), ["2", "4", "2"]);
+
+    checks.resize(500, checks[0].clone());
+    checks.push(json!({"check": "tcp 127.1.0.1:1", "name": "up"}));
+    let (status, response) = post(json!({"checks": checks})).await;
+    let error = response["error"].as_str().unwrap();
+    assert!(
+        status == 409 && error.contains("The first 500 of this request's 501 checks were added"),
+        "{error}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn errors_explain_how_to_fix_the_request() {
     let world = World::start().await;
     let socket = world.api_socket();

@@ -1,5 +1,9 @@
 //! `elpis check …`.
 
+mod bulk;
+
+pub(crate) use bulk::add_checks_in_bulk;
+
 use super::api::parse;
 use super::check_test::print_notice;
 use super::table::print_outcome;
@@ -7,7 +11,7 @@ use super::{check_test, edit, text_file};
 use crate::cli::{Check, CheckAdd, CheckFiles, GlobalOptions};
 use crate::locate::ClusterClient;
 use anyhow::Result;
-use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, TestCheckRequest};
+use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, TestCheckRequest};
 use elpis_monitor::format::count_of;
 use elpis_monitor::time::format_duration;
 use elpis_node_api::Method;
@@ -16,9 +20,6 @@ use std::path::Path;
 
 /// Maximum size of a file of checks in bytes.
 const MAX_CHECKS_FILE_BYTES: u64 = 4 << 20;
-
-/// Maximum number of checks in one bulk request.
-const MAX_CHECKS_PER_REQUEST: usize = 5_000;
 
 pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, command: Check) -> Result<()> {
     match command {
@@ -101,23 +102,6 @@ fn read_check_files(files: &CheckFiles) -> Result<AddCheckRequest> {
 /// Formats the parsed `--interval` as a suffix for a confirmation message.
 fn interval_suffix(interval_s: Option<u32>) -> String {
     interval_s.map_or_else(String::new, |seconds| format!(", to run every {}", format_duration(seconds)))
-}
-
-/// Adds checks in bulk. Returns how many of them now exist, and how many of those are new.
-pub(crate) async fn add_checks_in_bulk(
-    cluster: &ClusterClient,
-    checks: Vec<AddCheckRequest>,
-) -> Result<AddedChecks> {
-    let mut total = AddedChecks::default();
-    for batch in checks.chunks(MAX_CHECKS_PER_REQUEST) {
-        let body = json!(BulkAddRequest { checks: batch.to_vec() });
-        let AddedChecks { added, new, created_agents } =
-            parse(&cluster.call_api(Method::POST, "/api/v1/checks/bulk", Some(&body)).await?)?;
-        total.added += added;
-        total.new += new;
-        total.created_agents.extend(created_agents);
-    }
-    Ok(total)
 }
 
 /// Reads checks from a file, one per line. Empty lines and lines that start with `#` are skipped.

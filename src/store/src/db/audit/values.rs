@@ -67,8 +67,10 @@ pub(crate) async fn of_agents(c: &mut MySqlConnection, ids: &[u32]) -> Result<Ha
     }
     let ids = json_ids(ids.iter().copied());
     let mut overrides = crate::db::agent_overrides::load_by_ids(c, &ids).await?;
-    let mut values = HashMap::new();
-    for row in sqlx::query(AGENTS).bind(&ids).fetch_all(&mut *c).await? {
+    let rows = sqlx::query(AGENTS).bind(&ids).fetch_all(&mut *c).await?;
+    let (mut values, mut keep_alive) = (HashMap::new(), KeepAlive::start());
+    for row in rows {
+        keep_alive.tick(c).await?;
         let mut reader = Reader::new(&row);
         let (group, parent) = (reader.take()?, reader.take()?);
         let (agent, _) = columns::agent(&mut reader)?;

@@ -1,6 +1,7 @@
 //! Looks up agents, modules and groups by the names that users enter, within a transaction. Those outside the view of
 //! the running command are not found.
 
+use super::json_ids;
 use super::scope::CommandScope;
 use crate::StoreError;
 use crate::db::reference::parse_id_reference;
@@ -9,6 +10,7 @@ use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use elpis_monitor::{AgentId, GroupId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
+use std::collections::HashMap;
 
 /// Maximum number of ancestors that the cycle check follows.
 const MAX_DEPTH: usize = 100;
@@ -22,9 +24,12 @@ statements! {
     BY_ALIAS = concat!("SELECT id_agent, id_group FROM tagent WHERE alias=? AND ", in_scope!("id_group"), " LIMIT 2");
     GROUP_TREE = "SELECT id_group, parent, name FROM tgroup";
     GROUP_NAMES = "SELECT id_group, name FROM tgroup ORDER BY name";
-    AGENT_MODULES = "SELECT id_agent_module, name FROM tagent_module WHERE id_agent=? AND delete_pending=0";
-    AGENT_PARENT = "SELECT id_parent FROM tagent WHERE id_agent=?";
-    GROUP_PARENT = "SELECT parent FROM tgroup WHERE id_group=?";
+    AGENT_MODULES = "SELECT m.id_agent, m.id_agent_module, m.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent_module m ON m.id_agent=v.id WHERE m.delete_pending=0";
+    AGENT_PARENTS = "SELECT a.id_agent, a.id_parent FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
+    GROUP_PARENTS = "SELECT g.id_group, g.parent FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tgroup g ON g.id_group=v.id";
 }
 
 /// Resolves an agent from `id:12`, its name, or an alias that no other agent has. The caller must be allowed to change it.
@@ -60,7 +65,24 @@ pub(crate) async fn modules(
     c: &mut MySqlConnection,
     agent_id: AgentId,
 ) -> Result<Vec<(u32, String)>, sqlx::Error> {
-    sqlx::query_as(AGENT_MODULES).bind(agent_id.0).fetch_all(&mut *c).await
+    Ok(modules_by_agent(c, &[agent_id]).await?.remove(&agent_id).unwrap_or_default())
+}
+
+/// Like [`modules`] for many agents. Those without modules are omitted.
+pub(crate) async fn modules_by_agent(
+    c: &mut MySqlConnection,
+    agents: &[AgentId],
+) -> Result<HashMap<AgentId, Vec<(u32, String)>>, sqlx::Error> {
+    let mut modules: HashMap<AgentId, Vec<(u32, String)>> = HashMap::new();
+    if !agents.is_empty() {
+        let ids = json_ids(agents.iter().map(|agent| agent.0));
+        let rows: Vec<(u32, u32, String)> =
+            sqlx::query_as(AGENT_MODULES).bind(ids).fetch_all(&mut *c).await?;
+        for (agent, id, name) in rows {
+            modules.entry(AgentId(agent)).or_default().push((id, name));
+        }
+    }
+    Ok(modules)
 }
 
 /// Returns the ID and name of every group, including those outside the command's view.
@@ -124,24 +146,32 @@ pub(crate) async fn with_default_group(
     Ok(values)
 }
 
-/// Fails if `parent` is a descendant of `child`, or the hierarchy is too deep. `parent_sql` selects the
-/// parent of an ID.
+/// Fails if a new parent is a descendant of its child, or the hierarchy is too deep. `links` has the child, the parent and
+/// the child's description. `parents_sql` selects the parents of a list of IDs, and runs once per level.
 pub(crate) async fn ensure_no_cycle(
     c: &mut MySqlConnection,
-    parent_sql: &'static str,
-    (child, parent): (u32, u32),
-    subject: &str,
+    parents_sql: &'static str,
+    mut links: Vec<(u32, u32, String)>,
 ) -> Result<(), TxAbort> {
-    let mut ancestor = parent;
-    for _ in 0..MAX_DEPTH {
-        if ancestor == 0 {
+    let mut depth = 0;
+    loop {
+        if let Some((.., subject)) =
+            links.iter().find(|(child, ancestor, _)| child == ancestor || depth == MAX_DEPTH)
+        {
+            let text =
+                format!("{subject}: the new parent would create a cycle, or the hierarchy is too deep");
+            return Err(StoreError::invalid(text).into());
+        }
+        links.retain(|(_, ancestor, _)| *ancestor != 0);
+        if links.is_empty() {
             return Ok(());
         }
-        if ancestor == child {
-            break;
+        let ids = json_ids(links.iter().map(|(_, ancestor, _)| *ancestor));
+        let rows: Vec<(u32, u32)> = sqlx::query_as(parents_sql).bind(ids).fetch_all(&mut *c).await?;
+        let parents: HashMap<u32, u32> = rows.into_iter().collect();
+        for (_, ancestor, _) in &mut links {
+            *ancestor = parents.get(ancestor).copied().unwrap_or(0);
         }
-        ancestor = sqlx::query_scalar(parent_sql).bind(ancestor).fetch_optional(&mut *c).await?.unwrap_or(0);
+        depth += 1;
     }
-    let text = format!("{subject}: the new parent would create a cycle, or the hierarchy is too deep");
-    Err(StoreError::invalid(text).into())
 }

@@ -2,6 +2,7 @@
 
 use crate::StoreError;
 use crate::db::agent_overrides;
+use crate::db::bulk::KEYS_PER_QUERY;
 use crate::db::changes::write::record_change;
 use crate::db::columns::{self, Reader};
 use crate::db::command::lookup::{self, ensure_no_cycle};
@@ -9,10 +10,11 @@ use crate::db::command::{
     Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, agent_scope,
     denied, json_ids,
 };
+use crate::db::keep_alive::KeepAlive;
 use crate::db::renames::Renames;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::monitoring::agents::create::{LOCK, insert_agent};
+use crate::monitoring::agents::create::{LOCK, agents_by_name, insert_agent};
 use crate::monitoring::custom_fields;
 use crate::monitoring::modules::commands::AGENTS;
 use crate::monitoring::traps::EnteredAddresses;
@@ -24,7 +26,7 @@ use elpis_monitor::{
 };
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// The setting whose override is stored in a column of its own (`fixed_ip`).
 const ADDRESS: &str = "address";
@@ -170,8 +172,10 @@ pub(crate) async fn update_agents(
         changes.iter().map(|change| (change.id, change)).collect();
     let (mut agents, mut affected, mut changed_overrides) = (Vec::new(), Vec::new(), Vec::new());
     let (mut toggled, mut entered) = (Vec::new(), EnteredAddresses::default());
-    let mut resolved_parents: HashMap<String, (AgentId, String)> = HashMap::new();
+    let mut resolved_parents = parents_by_name(c, changes).await?;
+    let (mut links, mut references, mut keep_alive) = (Vec::new(), Vec::new(), KeepAlive::start());
     for agent in current {
+        keep_alive.tick(c).await?;
         let Some(update) = by_id.get(&agent.id) else { continue };
         let parent = parents.get(&agent.parent.0);
         let is_parent_hidden = parent.is_some_and(|(_, group)| !scope.view.contains(*group));
@@ -238,8 +242,7 @@ pub(crate) async fn update_agents(
             if after.parent.is_empty() {
                 after.agent.parent = AgentId(0);
             }
-            ensure_no_cycle(c, lookup::AGENT_PARENT, (after.agent.id.0, after.agent.parent.0), &subject)
-                .await?;
+            links.push((after.agent.id.0, after.agent.parent.0, subject.clone()));
         }
         crate::admin::pinning::validate_change(
             &subject,
@@ -247,21 +250,21 @@ pub(crate) async fn update_agents(
             &after.overrides.pinned_nodes,
         )?;
         if after.overrides.safe_mode != before.overrides.safe_mode {
-            let add_hint = "add it first";
-            ensure_module_exists(c, after.agent.id, &after.overrides.safe_mode, (&subject, add_hint)).await?;
+            references.push(ModuleReference {
+                agent: after.agent.id,
+                name: after.overrides.safe_mode.clone(),
+                owner: subject.clone(),
+                hint: "add it first",
+            });
         }
         let cascade_source = |a: &AgentSettings| (a.agent.parent, a.overrides.cascade_module.clone());
         if !after.parent.is_empty() && cascade_source(&after) != cascade_source(&before) {
-            let module_owner = format!("{subject}: its parent {}", after.parent);
-            let cascade_hint =
-                "set cascade_module to one of the parent's modules, or leave it empty for any module";
-            ensure_module_exists(
-                c,
-                after.agent.parent,
-                &after.overrides.cascade_module,
-                (&module_owner, cascade_hint),
-            )
-            .await?;
+            references.push(ModuleReference {
+                agent: after.agent.parent,
+                name: after.overrides.cascade_module.clone(),
+                owner: format!("{subject}: its parent {}", after.parent),
+                hint: "set cascade_module to one of the parent's modules, or leave it empty for any module",
+            });
         }
         if after.overrides != before.overrides {
             changed_overrides.push((after.agent.id, after.overrides));
@@ -278,6 +281,8 @@ pub(crate) async fn update_agents(
         }
         agents.push(after.agent);
     }
+    ensure_no_cycle(c, lookup::AGENT_PARENTS, links).await?;
+    ensure_modules_exist(c, references).await?;
     crate::admin::credentials::usage::require_usable_by_agents(c, &readdressed).await?;
     if !agents.is_empty() {
         let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
@@ -302,23 +307,50 @@ pub(crate) async fn update_agents(
     Ok(affected)
 }
 
-/// Fails if the agent has no module with this name. An agent without any modules is accepted, because it gets
-/// them later.
-async fn ensure_module_exists(
+/// Returns the ID and name of the parents that the updates give by name and that the caller may change. All others are
+/// left to [`lookup::agent`].
+async fn parents_by_name(
     c: &mut MySqlConnection,
+    changes: &[SettingsUpdate<AgentId>],
+) -> Result<HashMap<String, (AgentId, String)>, sqlx::Error> {
+    let mut names: Vec<&str> =
+        changes.iter().filter_map(|one| Some(one.values.get("parent")?.trim())).collect();
+    names.retain(|name| !name.is_empty() && !name.starts_with("id:"));
+    names.sort_unstable();
+    names.dedup();
+    let (mut parents, scope) = (agents_by_name(c, &names).await?, CommandScope::current());
+    parents.retain(|_, parent| scope.view.contains(parent.group.0) && scope.write.contains(parent.group.0));
+    Ok(parents.into_iter().map(|(key, parent)| (key, (parent.id, parent.name))).collect())
+}
+
+/// A module that a setting names.
+struct ModuleReference {
     agent: AgentId,
-    name: &str,
-    (module_owner, hint): (&str, &str),
+    name: String,
+    /// The agent's description and the advice, for the error.
+    owner: String,
+    hint: &'static str,
+}
+
+/// Fails if one of the modules does not exist. An agent without any modules is accepted, because it gets them later.
+async fn ensure_modules_exist(
+    c: &mut MySqlConnection,
+    mut references: Vec<ModuleReference>,
 ) -> Result<(), TxAbort> {
-    if name.is_empty() {
-        return Ok(());
+    let mut seen = HashSet::new();
+    references.retain(|one| !one.name.is_empty() && seen.insert((one.agent, one.name.clone())));
+    for part in references.chunks(KEYS_PER_QUERY) {
+        let agents: Vec<AgentId> = part.iter().map(|one| one.agent).collect();
+        let modules = lookup::modules_by_agent(c, &agents).await?;
+        for ModuleReference { agent, name, owner, hint } in part {
+            let wanted = normalize_name(name);
+            if modules.get(agent).is_some_and(|all| all.iter().all(|(_, one)| normalize_name(one) != wanted))
+            {
+                return Err(StoreError::invalid(format!("{owner} has no module {name:?}; {hint}")).into());
+            }
+        }
     }
-    let modules = lookup::modules(c, agent).await?;
-    let exists = modules.iter().any(|(_, one)| normalize_name(one) == normalize_name(name));
-    match modules.is_empty() || exists {
-        true => Ok(()),
-        false => Err(StoreError::invalid(format!("{module_owner} has no module {name:?}; {hint}")).into()),
-    }
+    Ok(())
 }
 
 /// Turns changed settings that the next report would overwrite into overrides, and removes the `cleared`

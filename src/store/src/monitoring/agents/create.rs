@@ -9,6 +9,7 @@ use crate::db::columns::{
 };
 use crate::db::encryption::modules::{decrypt_modules, encrypt_modules};
 use crate::db::error::{DUPLICATE, number};
+use crate::db::keep_alive::KeepAlive;
 use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::db::transaction::{MAX_CONFLICT_RETRIES, TxAbort, fenced};
@@ -17,6 +18,7 @@ use elpis_monitor::{
     Agent, AgentId, Event, EventType, Module, ModuleId, ModuleState, Severity, Shard, StatusCounts,
     effective_interval, normalize_name,
 };
+use elpis_regex::Budget;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Executor};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -256,7 +258,8 @@ pub(crate) async fn insert_agents(
     by: &str,
     now: i64,
 ) -> Result<Vec<AgentId>, TxAbort> {
-    let mut existing = agents_by_name(c, agents).await?;
+    let requested: Vec<&str> = agents.iter().map(|agent| agent.name.as_str()).collect();
+    let mut existing = agents_by_name(c, &requested).await?;
     let mut new = Vec::new();
     for attempt in 0.. {
         let mut names = HashSet::new();
@@ -272,11 +275,11 @@ pub(crate) async fn insert_agents(
             // Another writer has just created one of these agents and committed.
             Err(error) if number(&error) == Some(DUPLICATE) && attempt < MAX_CONFLICT_RETRIES => {
                 c.execute("ROLLBACK TO agents").await?;
-                existing = agents_by_name(c, agents).await?;
+                existing = agents_by_name(c, &requested).await?;
             }
             result => {
                 result?;
-                existing = agents_by_name(c, agents).await?;
+                existing = agents_by_name(c, &requested).await?;
                 break;
             }
         }
@@ -294,20 +297,21 @@ pub(crate) async fn insert_agents(
 }
 
 /// Removes trailing spaces, which the database ignores when it compares names.
-fn name_key(name: &str) -> &str {
+pub(crate) fn name_key(name: &str) -> &str {
     name.trim_end_matches(' ')
 }
 
-async fn agents_by_name(
+/// Returns the agents with these names, in any group, by [`name_key`].
+pub(crate) async fn agents_by_name(
     c: &mut MySqlConnection,
-    agents: &[Agent],
-) -> Result<HashMap<String, Agent>, TxAbort> {
+    names: &[&str],
+) -> Result<HashMap<String, Agent>, sqlx::Error> {
     let mut existing = HashMap::new();
-    for part in agents.chunks(KEYS_PER_QUERY) {
+    for part in names.chunks(KEYS_PER_QUERY) {
         let keys = if part.len() <= SHORT_LIST_KEYS { SHORT_LIST_KEYS } else { KEYS_PER_QUERY };
         let mut query = sqlx::query(AssertSqlSafe(in_list_sql(BY_NAME, "", keys)));
-        for agent in pad_keys(part, keys) {
-            query = query.bind(&agent.name);
+        for name in pad_keys(part, keys) {
+            query = query.bind(*name);
         }
         for row in query.fetch_all(&mut *c).await? {
             let (agent, _) = columns::agent(&mut Reader::new(&row))?;
@@ -375,8 +379,13 @@ pub(crate) async fn add_modules_to(
         agents.insert(agent.id, (agent, position));
     }
     let existing = ExistingModules::read(c, &ids).await?;
-    let (mut names, mut new) = (HashSet::new(), Vec::new());
-    for (id, modules) in requests.iter().filter(|(_, modules)| !modules.is_empty()) {
+    let (mut names, mut new, mut keep_alive) = (HashSet::new(), Vec::new(), KeepAlive::start());
+    for (id, modules) in requests {
+        if modules.is_empty() {
+            continue;
+        }
+        keep_alive.tick(c).await?;
+        let mut budget = Budget::default();
         let (agent, position) =
             agents.get_mut(id).ok_or_else(|| StoreError::NotFound(format!("agent {id}")))?;
         let stored = existing.get(id);
@@ -387,7 +396,7 @@ pub(crate) async fn add_modules_to(
         for module in modules.iter().filter(is_missing) {
             let invalid =
                 |why| StoreError::invalid_in(&format!("check {} of {}", module.name, agent.alias), why);
-            module.validate_check().map_err(invalid)?;
+            budget.run(|| module.validate_check()).map_err(invalid)?;
             new.push(Module { agent: *id, position: *position, ..module.clone() });
             *position = position.checked_add(1).ok_or_else(|| {
                 StoreError::invalid(format!(

@@ -4,7 +4,7 @@ use super::renames::{ModuleRename, follow_in_overrides, rename_metrics};
 use crate::StoreError;
 use crate::db::agent_overrides;
 use crate::db::audit::values::{HIDDEN_VALUE, displayed};
-use crate::db::bulk::Bulk;
+use crate::db::bulk::{Bulk, KEYS_PER_QUERY};
 use crate::db::changes::write::{record_change, schedule};
 use crate::db::columns::{
     self, MODULE_PLACEHOLDERS_WITH_ID, Reader, agent_columns, bind_module, module_columns, module_names,
@@ -275,10 +275,7 @@ pub(crate) async fn update_modules(
     }
     Box::pin(rename_metrics(c, &mut renamed, &mut rows, &locked.overrides)).await?;
     overrides_changed_for.extend(follow_in_overrides(&renamed, &locked.agents, &mut locked.overrides));
-    let renamed_on: HashSet<AgentId> = renamed.iter().map(|one| one.agent).collect();
-    for agent in renamed_on {
-        ensure_unique_names(c, agent, &rows).await?;
-    }
+    ensure_unique_names(c, &renamed, &rows).await?;
     if !counts.is_empty() {
         let to_recount = json_ids(counts.keys().map(|agent| agent.0));
         let counts: Vec<(AgentId, StatusCounts)> = counts.into_iter().collect();
@@ -321,24 +318,27 @@ pub(crate) async fn update_modules(
     Ok(affected)
 }
 
-/// Fails if two of the agent's modules would have the same name.
+/// Fails if the renames would give two modules of an agent the same name.
 async fn ensure_unique_names(
     c: &mut MySqlConnection,
-    agent: AgentId,
+    renamed: &[ModuleRename],
     rows: &[Module],
 ) -> Result<(), TxAbort> {
-    let existing = lookup::modules(c, agent).await?;
-    let new: HashMap<u32, &str> = rows
-        .iter()
-        .filter(|module| module.agent == agent)
-        .map(|module| (module.id.0, module.name.as_str()))
-        .collect();
-    let mut names = HashSet::new();
-    for (id, name) in &existing {
-        let name = new.get(id).copied().unwrap_or(name);
-        if !names.insert(normalize_name(name)) {
-            let text = format!("the agent would have two modules named {name:?}; nothing was changed");
-            return Err(StoreError::Conflict(text).into());
+    let mut agents: Vec<AgentId> = renamed.iter().map(|one| one.agent).collect();
+    agents.sort_unstable();
+    agents.dedup();
+    let new: HashMap<u32, &str> = rows.iter().map(|module| (module.id.0, module.name.as_str())).collect();
+    for part in agents.chunks(KEYS_PER_QUERY) {
+        for existing in lookup::modules_by_agent(c, part).await?.into_values() {
+            let mut names = HashSet::new();
+            for (id, name) in &existing {
+                let name = new.get(id).copied().unwrap_or(name);
+                if !names.insert(normalize_name(name)) {
+                    let text =
+                        format!("the agent would have two modules named {name:?}; nothing was changed");
+                    return Err(StoreError::Conflict(text).into());
+                }
+            }
         }
     }
     Ok(())

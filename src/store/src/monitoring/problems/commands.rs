@@ -26,9 +26,13 @@ statements! {
         SELECT v.m, v.a, v.s, ?, ?, ?, ? FROM JSON_TABLE(?, '$[*]' COLUMNS (m INT UNSIGNED PATH '$[0]', \
         a INT UNSIGNED PATH '$[1]', s TINYINT UNSIGNED PATH '$[2]')) v ON DUPLICATE KEY UPDATE status=VALUES(status), utimestamp=VALUES(utimestamp), \
         until=VALUES(until), id_user=VALUES(id_user), note=VALUES(note)";
-    UNACKNOWLEDGE = "DELETE FROM tproblem WHERE id_agent_module=?";
+    LOCK_ACKNOWLEDGED = "SELECT p.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tproblem p ON p.id_agent_module=v.id FOR UPDATE /*!80000 OF p */";
+    UNACKNOWLEDGE = "DELETE p FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tproblem p ON p.id_agent_module=v.id";
     /// Resets the firing count, so that the rule's channels are notified again.
-    RESET_FIRINGS = "UPDATE talert_template_modules SET times_fired=0 WHERE id_agent_module=?";
+    RESET_FIRINGS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN talert_template_modules w ON w.id_agent_module=v.id SET w.times_fired=0";
 }
 
 /// The columns of `READ_PROBLEMS`.
@@ -177,18 +181,21 @@ impl Command for Unacknowledge {
 
     async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
         let problems = read_problems(c, &self.0).await?;
-        let mut affected = Vec::new();
-        for one in &problems {
-            let deleted =
-                sqlx::query(UNACKNOWLEDGE).bind(one.module.0).execute(&mut *c).await?.rows_affected();
-            if deleted > 0 {
-                sqlx::query(RESET_FIRINGS).bind(one.module.0).execute(&mut *c).await?;
-                affected.push(
-                    AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)
-                        .with_agent(&one.agent.alias),
-                );
-            }
-        }
+        let ids = json_ids(problems.iter().map(|one| one.module.0));
+        let acknowledged: Vec<u32> =
+            sqlx::query_scalar(LOCK_ACKNOWLEDGED).bind(ids).fetch_all(&mut *c).await?;
+        let acknowledged: HashSet<u32> = acknowledged.into_iter().collect();
+        let ids = json_ids(acknowledged.iter().copied());
+        sqlx::query(UNACKNOWLEDGE).bind(&ids).execute(&mut *c).await?;
+        sqlx::query(RESET_FIRINGS).bind(&ids).execute(&mut *c).await?;
+        let affected = problems
+            .iter()
+            .filter(|one| acknowledged.contains(&one.module.0))
+            .map(|one| {
+                AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)
+                    .with_agent(&one.agent.alias)
+            })
+            .collect();
         record_agent_changes(c, &problems).await?;
         Ok(Applied { output: (), affected })
     }

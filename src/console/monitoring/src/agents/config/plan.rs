@@ -21,8 +21,11 @@ const MODULE_LISTS: [&str; 2] = ["modules", "checks"];
 
 pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let list = Plan::list(value)?;
-    let stored =
-        if needs_stored_checks(&list) { stored_checks(&plan.store).await? } else { StoredChecks::new() };
+    let stored = if needs_stored_checks(&list) {
+        stored_checks(&plan.store, &agent_names(&list)).await?
+    } else {
+        StoredChecks::new()
+    };
     let mut default_names = DefaultNames::new(&stored);
     let compounds = plan.remaining.get("compounds").and_then(Value::as_array).into_iter().flatten();
     let compounds: HashSet<String> =
@@ -112,6 +115,12 @@ fn companions_of(item: &Value, module: &ConfigModule) -> Vec<ConfigModule> {
         companion.values.retain(|name, _| !matches!(name.as_str(), "warning" | "critical") && !is_kept(name));
     }
     companions
+}
+
+/// Returns the names of the file's agents. YAML may have read one as a number.
+fn agent_names(agents: &[Value]) -> Vec<String> {
+    let text = |name: &Value| name.as_str().map_or_else(|| name.to_string(), str::to_owned);
+    agents.iter().filter_map(|agent| agent.get("name")).map(text).collect()
 }
 
 /// Returns whether a module has a reference to a secret, or a default name that depends on the existing checks.
