@@ -269,6 +269,7 @@ impl Lane {
                 Some(message) = self.from_sources.recv(), if accepts_messages => self.handle_source_message(message),
                 () = tokio::time::sleep_until(until) => {}
             }
+            self.subscriptions.send_changes();
             self.tick();
             self.subscriptions.reassign_pinned(&self.cache, |shard| self.shards.is_active(shard));
             self.submit_batch();
@@ -653,7 +654,7 @@ impl Lane {
         self.cache.remove(agent);
     }
 
-    /// Caches the current version of an agent and sends its checks to the subscribed sources.
+    /// Caches the current version of an agent and queues its checks for the subscribed sources.
     pub(super) fn update_agent(&mut self, loaded: LoadedAgent) {
         let id = loaded.agent.id;
         let had_checks = self.cache.get(id).is_some_and(|cached| !agent_checks(cached).checks.is_empty());
@@ -661,7 +662,7 @@ impl Lane {
         self.cache_agent(loaded);
         let Some(cached) = self.cache.get(id) else { return };
         if had_checks || !agent_checks(cached).checks.is_empty() {
-            self.subscriptions.send_agent_checks(cached, &previous_nodes);
+            self.subscriptions.queue_agent_checks(cached, &previous_nodes);
         }
     }
 

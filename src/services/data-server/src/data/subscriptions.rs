@@ -26,9 +26,28 @@ struct Subscriber {
     /// Shards that the source has been asked to drain.
     draining: BTreeSet<u16>,
     in_flight: HashSet<ModuleId>,
+    /// The changed agents that [`Subscriptions::send_changes`] has yet to send.
+    changed: Vec<AgentChecks>,
 }
 
 impl Subscriber {
+    /// Sends the checks of agents in few messages. With one per agent, a bulk change would fill the queue of a busy
+    /// source, which would be disconnected and then need all its checks again.
+    fn send_agents(&self, agents: impl IntoIterator<Item = AgentChecks>) {
+        let (mut message, mut checks) = (Vec::new(), 0);
+        for agent in agents {
+            checks += agent.checks.len() + 1;
+            message.push(agent);
+            if checks >= CHECKS_PER_MESSAGE {
+                self.sender.send(&ToSource::Agents(std::mem::take(&mut message)));
+                checks = 0;
+            }
+        }
+        if !message.is_empty() {
+            self.sender.send(&ToSource::Agents(message));
+        }
+    }
+
     fn can_run(&self, module_type: ModuleType, check: &Check) -> bool {
         match self.sender.version {
             v1::VERSION => v1::supports(module_type, check),
@@ -56,8 +75,9 @@ pub(super) struct Subscriptions {
 impl Subscriptions {
     pub(super) fn add(&mut self, id: u64, sender: SourceSender, owned: Vec<u16>) {
         sender.send(&ToSource::Accepting(owned));
-        let (check_types, shards, offer, draining, in_flight) = Default::default();
-        self.sources.insert(id, Subscriber { sender, check_types, shards, offer, draining, in_flight });
+        let (check_types, shards, offer, draining, in_flight, changed) = Default::default();
+        self.sources
+            .insert(id, Subscriber { sender, check_types, shards, offer, draining, in_flight, changed });
     }
 
     pub(super) fn remove(&mut self, id: u64) {
@@ -182,20 +202,29 @@ impl Subscriptions {
         }
     }
 
-    /// Sends the checks of a changed agent to the sources that may run them, or did so under its `previous_nodes`.
-    pub(super) fn send_agent_checks(&self, cached: &CachedAgent, previous_nodes: &[String]) {
-        for (id, subscriber) in
-            self.sources.iter().filter(|(_, one)| one.is_concerned(cached, previous_nodes))
-        {
-            subscriber.sender.send(&ToSource::Agents(vec![self.checks_for((*id, subscriber), cached)]));
+    /// Queues the checks of a changed agent for the sources that may run them, or did so under its `previous_nodes`.
+    pub(super) fn queue_agent_checks(&mut self, cached: &CachedAgent, previous_nodes: &[String]) {
+        let assigned = |(id, one): (&u64, &Subscriber)| {
+            one.is_concerned(cached, previous_nodes).then(|| self.checks_for((*id, one), cached))
+        };
+        let assigned: Vec<_> = self.sources.iter().map(assigned).collect();
+        for (subscriber, checks) in self.sources.values_mut().zip(assigned) {
+            subscriber.changed.extend(checks);
         }
     }
 
-    /// Withdraws the checks of a deleted agent.
-    pub(super) fn withdraw_agent_checks(&self, cached: &CachedAgent) {
-        let no_checks = ToSource::Agents(vec![AgentChecks { checks: Vec::new(), ..agent_checks(cached) }]);
-        for subscriber in self.sources.values().filter(|one| one.is_concerned(cached, &[])) {
-            subscriber.sender.send(&no_checks);
+    /// Queues the withdrawal of a deleted agent's checks.
+    pub(super) fn withdraw_agent_checks(&mut self, cached: &CachedAgent) {
+        for subscriber in self.sources.values_mut().filter(|one| one.is_concerned(cached, &[])) {
+            subscriber.changed.push(AgentChecks { checks: Vec::new(), ..agent_checks(cached) });
+        }
+    }
+
+    /// Sends what is queued. Call it before any other assignment is sent, which the older one would otherwise replace.
+    pub(super) fn send_changes(&mut self) {
+        for subscriber in self.sources.values_mut() {
+            let changed = std::mem::take(&mut subscriber.changed);
+            subscriber.send_agents(changed);
         }
     }
 

@@ -3,12 +3,12 @@
 use crate::fake_node::{query_number, wait_until};
 use crate::ingest::Fixture;
 use elpis_monitor::check::{CHECK_TYPES, definition};
-use elpis_monitor::{Agent, Check, Module, ModuleId, ModuleType};
+use elpis_monitor::{Agent, Check, Module, ModuleId, ModuleType, Shard};
 use elpis_source_api::{
     AgentChecks, CheckResult, DataServerClient, FrameReader, Reading, Route, SourceEvent, ToDataServer,
     ToSource, data_server_socket_path, encode_frame, v1,
 };
-use elpis_store::Writer;
+use elpis_store::{NewCheck, Writer};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
@@ -171,6 +171,31 @@ async fn check_that_no_source_runs_turns_unknown_and_recovers() {
     let (mut udp_source, _) = subscribe(&fixture, shard, &["udp"]).await;
     deliver(&mut udp_source, shard, udp).await;
     assert_eq!(status_and_error(&fixture, udp).await, "0|");
+    stop.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_checks_of_many_new_agents_reach_a_source_in_one_message() {
+    let fixture = Fixture::new().await;
+    let (shard, _) = create_checks(&fixture, ["tcp"]).await;
+    let (server, stop) = fixture.start();
+    let (mut client, _) = subscribe(&fixture, shard, &["tcp"]).await;
+    let names = (0..).map(|n| format!("host-{n}")).filter(|name| Shard::of_agent(name).number() == shard);
+    let module = definition::parse("tcp 127.0.0.1:1", None, 60).unwrap();
+    let checks: Vec<_> =
+        names.take(10).map(|name| NewCheck { agent: Some(name), module: module.clone() }).collect();
+    let operator = Writer { name: "n5/console".into(), session: 1, incarnation: 1 };
+    let added = fixture.db.store().await.unwrap().add_checks(&operator, &checks, 0).await.unwrap();
+    loop {
+        if let SourceEvent::Agents(agents) = timeout(TIMEOUT, client.next_event()).await.unwrap() {
+            let assigned = assigned_modules(&[(shard, agents)]);
+            if assigned.contains(&added[0].id) {
+                assert!(added.iter().all(|module| assigned.contains(&module.id)), "{assigned:?}");
+                break;
+            }
+        }
+    }
     stop.cancel();
     server.await.unwrap();
 }

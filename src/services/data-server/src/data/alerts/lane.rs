@@ -69,8 +69,9 @@ impl Lane {
         }
         while let Some(agent) = self.alerts.changed_checks.pop_first() {
             if let Some(cached) = self.cache.get(agent) {
-                self.subscriptions.send_agent_checks(cached, &[]);
+                self.subscriptions.queue_agent_checks(cached, &[]);
             }
         }
+        self.subscriptions.send_changes();
     }
 }

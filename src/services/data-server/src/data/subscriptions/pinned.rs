@@ -1,13 +1,12 @@
 //! Assigns pinned checks. Each goes to one available source on its pinned nodes, and never to the shard's prober
 //! as such.
 
-use super::{CHECKS_PER_MESSAGE, Subscriber, Subscriptions};
+use super::{Subscriber, Subscriptions};
 use crate::agent_cache::{AgentCache, CachedAgent};
 use crate::unknown_detection::Coverage;
 use elpis_monitor::pinning::node_weight;
 use elpis_monitor::{AgentId, Check, Module, ModuleType};
 use elpis_node_api::ClusterMap;
-use elpis_source_api::ToSource;
 use std::collections::BTreeSet;
 
 /// A source sends a heartbeat every second. It loses its pinned checks after missing this many.
@@ -85,19 +84,8 @@ impl Subscriptions {
             let is_offered = |cached: &CachedAgent| {
                 subscriber.offer.shards.contains(&cached.shard) && subscriber.is_on_any(&cached.pinned_nodes)
             };
-            let (mut message, mut checks) = (Vec::new(), 0);
-            for cached in agents.iter().filter(|cached| is_offered(cached)) {
-                let assigned = self.checks_for((*id, subscriber), cached);
-                checks += assigned.checks.len() + 1;
-                message.push(assigned);
-                if checks >= CHECKS_PER_MESSAGE {
-                    subscriber.sender.send(&ToSource::Agents(std::mem::take(&mut message)));
-                    checks = 0;
-                }
-            }
-            if !message.is_empty() {
-                subscriber.sender.send(&ToSource::Agents(message));
-            }
+            let offered = agents.iter().filter(|cached| is_offered(cached));
+            subscriber.send_agents(offered.map(|cached| self.checks_for((*id, subscriber), cached)));
         }
     }
 
