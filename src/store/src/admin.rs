@@ -5,6 +5,7 @@ pub mod api_tokens;
 pub mod approval;
 pub mod audit_integrity;
 pub(crate) mod certificate;
+pub(crate) mod compaction;
 pub mod credentials;
 pub(crate) mod database;
 pub(crate) mod groups;
@@ -16,6 +17,7 @@ pub mod news;
 pub mod pinning;
 pub mod plugins;
 pub(crate) mod retention;
+pub mod rollback_window;
 mod scoped;
 pub mod secrets;
 pub(crate) mod servers;
@@ -40,6 +42,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     news::ENTITY,
     pinning::ENTITY,
     plugins::ENTITY,
+    rollback_window::ENTITY,
     secrets::ENTITY,
     sign_in::ENTITY,
     sql::access::ENTITY,
@@ -53,9 +56,10 @@ const CORE: Entity = Entity {
         Worker: jobs::STATEMENTS, retention::purge::STATEMENTS, retention::purge::module_ranges::STATEMENTS,
             retention::purge::deleted_modules::STATEMENTS, retention::purge::manual::job::STATEMENTS,
             retention::downsample::STATEMENTS, retention::downsample::settings::READ_SETTINGS,
-            retention::purge::partitions::LIST, retention::READ_RETENTION, retention::lag::STATEMENTS,
+            retention::purge::partitions::STATEMENTS, crate::db::samples::expiry::STATEMENTS,
+            retention::READ_RETENTION, retention::lag::STATEMENTS,
             history::settings::READ_HISTORY_SETTINGS, history::settings::READ_HISTORY_PASSWORD,
-            servers::STATEMENTS, history::archiver::test_statements(), retention::downsample::sql_texts(),
+            servers::STATEMENTS, history::archiver::test_statements(),
             retention::purge::sql_texts(), servers::sql_texts(), settings::remote::STATEMENTS;
         Console: settings::STATEMENTS, groups::STATEMENTS, history::settings::STATEMENTS,
             jobs::commands::STATEMENTS, users::commands::STATEMENTS, users::STATEMENTS,

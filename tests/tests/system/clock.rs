@@ -173,7 +173,7 @@ fn three_wrong_clocks_spare_backups_archives_and_schedules() {
     let module = dev.count("SELECT id_agent_module FROM tagent_module WHERE name='backlog-size'");
     let history = dev.sql(HISTORY);
     dev.sql(&format!(
-        "INSERT INTO tagent_data SELECT {module}, UNIX_TIMESTAMP()-40*86400+seq, 0, seq FROM seq_1_to_50"
+        "INSERT INTO tsample_row SELECT {module}, UNIX_TIMESTAMP()-40*86400+seq, 0, seq FROM seq_1_to_50"
     ));
     cluster.run("history set --here --days 30 --keep 100");
     cluster.run_job("history");

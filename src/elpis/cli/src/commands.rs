@@ -168,8 +168,8 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::Database(cli::Database::Migrate(database_args)) => {
             block_on(database::run_migrate(&database_args, scope.json))?
         }
-        Command::Database(cli::Database::Show { modules }) => {
-            block_on(database::show(&locate()?, scope, modules))?
+        Command::Database(cli::Database::Show { modules, interval }) => {
+            block_on(database::show(&locate()?, scope, modules, interval))?
         }
         Command::Database(cli::Database::Switchover { node }) => {
             block_on(cluster::switchover(&locate()?, scope, &node))?

@@ -33,6 +33,8 @@ pub struct DatabaseQuery {
     /// Predict the disk usage for this many numeric modules; by default, for the current number.
     #[schemars(with = "Option<u32>")]
     pub modules: Option<String>,
+    /// Predict the disk usage for this interval, such as `60` or `5m`; by default, for the current modules' intervals.
+    pub interval: Option<String>,
 }
 
 /// The size of the history database.
@@ -51,13 +53,13 @@ pub struct HistorySize {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct StorageForecast {
-    /// Number of numeric modules.
+    /// Number of numeric modules, without those of self-monitoring.
     pub modules: u32,
-    /// Samples per module and day, from the current modules' intervals; 288 if there are none.
+    /// Samples per module and day, from `interval` or the current modules' intervals; 288 if there are none.
     pub samples_per_module_day: f64,
-    /// Fraction of the samples that need no row; null if not measured yet, in which case 0 is assumed.
+    /// Fraction of the samples that are unchanged and not stored; null if not measured yet, in which case 0 is assumed.
     pub saved: Option<f64>,
-    /// Disk space per row, in bytes.
+    /// Disk space per stored sample, in bytes.
     pub bytes_per_row: f64,
     /// Growth per day, in bytes.
     pub bytes_per_day: f64,
@@ -97,18 +99,18 @@ pub struct TableSize {
 pub struct SampleGrowth {
     /// Time of the oldest sample, in Unix seconds.
     pub oldest: Option<i64>,
-    /// Rows stored per day.
+    /// Samples stored per day.
     #[serde(rename = "rows_a_day")]
     pub rows_per_day: Option<f64>,
     /// Bytes stored per day.
     #[serde(rename = "bytes_a_day")]
     pub bytes_per_day: Option<f64>,
-    /// Samples expected per day, from the modules' intervals.
+    /// Samples expected per day, from the modules' intervals, without those of self-monitoring.
     #[serde(rename = "due_a_day")]
     pub expected_per_day: f64,
-    /// Numeric samples received in the last seven days.
+    /// Numeric samples received in the last seven days, without those of self-monitoring.
     pub received: u64,
-    /// Fraction of the received samples that were unchanged and needed no row.
+    /// Fraction of the received samples that were unchanged and not stored.
     pub saved: Option<f64>,
     /// When retention deletes the oldest month, in Unix seconds.
     pub next_purge: Option<i64>,

@@ -15,8 +15,11 @@ use sqlx::mysql::MySqlConnection;
 
 /// Maximum retention in days: a hundred years.
 const MAX_RETENTION_DAYS: u32 = 36_500;
+/// The retention of numeric samples in a database that stores none: the default of the releases up to 0.3.0.
+const UNSET_SAMPLE_DAYS: u32 = 45;
 
 statements! {
+    INITIALIZE = "INSERT IGNORE INTO tconfig (token, value) VALUES ('days_purge', ?), ('days_compact', '0'), ('step_compact', '1')";
     READ_RETENTION = "SELECT token, value FROM tconfig WHERE token IN ('days_purge', 'string_purge', 'event_purge', \
         'status_purge')";
     SAVE_RETENTION = "INSERT INTO tconfig (token, value) VALUES ('days_purge', ?), ('string_purge', ?), ('event_purge', ?), \
@@ -38,8 +41,13 @@ pub struct Retention {
 
 impl Default for Retention {
     fn default() -> Self {
-        Retention { samples: 45, texts: 7, events: 7, statuses: 400 }
+        Retention { samples: 400, texts: 7, events: 7, statuses: 400 }
     }
+}
+
+/// Stores the defaults of a new database.
+pub(crate) async fn initialize(c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+    sqlx::query(INITIALIZE).bind(Retention::default().samples.to_string()).execute(c).await.map(drop)
 }
 
 async fn read(c: &mut MySqlConnection) -> Result<Retention, sqlx::Error> {
@@ -50,7 +58,7 @@ async fn read(c: &mut MySqlConnection) -> Result<Retention, sqlx::Error> {
     };
     let default = Retention::default();
     Ok(Retention {
-        samples: days("days_purge", default.samples),
+        samples: days("days_purge", UNSET_SAMPLE_DAYS),
         texts: days("string_purge", default.texts),
         events: days("event_purge", default.events),
         statuses: days("status_purge", default.statuses),

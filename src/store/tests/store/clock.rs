@@ -16,7 +16,7 @@ async fn setup() -> (TestDb, Store, Writer, i64) {
     let rows = format!(
         "INSERT INTO tagent (id_agent, name, alias, shard, id_group) VALUES (1, 'a', 'a', 0, 10);
          INSERT INTO tagent_module (id_agent_module, id_agent, position, name, id_type_module) VALUES (1, 1, 0, 'n', 1);
-         INSERT INTO tagent_data SELECT 1, {now} - seq, 0, seq FROM seq_1_to_20;
+         INSERT INTO tsample_row SELECT 1, {now} - seq, 0, seq FROM seq_1_to_20;
          INSERT INTO tagent_data_string VALUES (1, {now}, 0, 'x');
          INSERT INTO tevent (id_agent, id_group, utimestamp, event_type, event) VALUES (1, 10, {now}, 'x', 'x');
          INSERT INTO treport_done VALUES (REPEAT('k', 32), {now});
@@ -27,6 +27,10 @@ async fn setup() -> (TestDb, Store, Writer, i64) {
     let (store, job) = (db.store().await.unwrap(), Writer::for_job("purge", 1));
     store.acquire_job(&job, "Deletes", "n1").await.unwrap();
     store.record_time(&job, now).await.unwrap();
+    let periods = SetRetention(Retention { samples: 45, ..Retention::default() });
+    let policy = SetRetentionPolicy { periods, downsampling: Some(SetCompaction { days: 30, step_h: 1 }) };
+    store.run_command(&job, &policy, now).await.unwrap();
+    store.compact_samples(&job, now, Duration::from_secs(60)).await.unwrap();
     (db, store, job, now)
 }
 
@@ -59,9 +63,11 @@ async fn months_that_a_clock_has_skipped_get_their_partitions() {
     store.purge(&job, now + YEAR).await.unwrap();
     let later = now + 150 * DAY;
     store.purge(&job, later).await.unwrap();
-    db.execute(&format!("INSERT INTO tagent_data VALUES (1, {later}, 0, 1)")).await.unwrap();
+    db.execute(&format!("INSERT INTO tsample_row VALUES (1, {later}, 0, 1)")).await.unwrap();
+    store.compact_samples(&job, later, Duration::from_secs(60)).await.unwrap();
     store.run_command(&job, &ConfirmTime, later + 80 * DAY).await.unwrap();
-    store.purge(&job, later + 80 * DAY).await.unwrap();
+    let purged = store.purge(&job, later + 80 * DAY).await.unwrap();
+    assert_eq!(purged.rows.get("tagent_data"), None, "the sample must go with its partition");
     assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["0"]);
 }
 

@@ -16,8 +16,7 @@ const SELECT_SAMPLES: &str = "SELECT id_agent_module, utimestamp, n, data FROM t
 
 /// Creates five modules with samples. Modules 1 and 2 are numeric, with one sample every five minutes and
 /// every minute. Module 3 is boolean, 4 is asynchronous and 5 is deleted.
-async fn setup() -> (TestDb, Store, Writer) {
-    let db = TestDb::fresh().await.unwrap();
+async fn setup(db: TestDb) -> (TestDb, Store, Writer) {
     let store = db.store().await.unwrap();
     db.execute("INSERT INTO tagent (id_agent, name, alias, shard) VALUES (1, 'a', 'a', 0)").await.unwrap();
     db.execute(
@@ -29,7 +28,7 @@ async fn setup() -> (TestDb, Store, Writer) {
     for (module, interval_s, days) in [(1, 300, 60), (2, 60, 35), (3, 600, 40), (4, 600, 40), (5, 600, 40)] {
         let count = days * DAY / interval_s;
         db.execute(&format!(
-            "INSERT INTO tagent_data SELECT {module}, {NOW} - seq * {interval_s}, 0, \
+            "INSERT INTO tsample_row SELECT {module}, {NOW} - seq * {interval_s}, 0, \
              IF(seq % 97 = 0, 1000, (seq * 7919) % 101 / 3 - 5) FROM seq_1_to_{count}"
         ))
         .await
@@ -37,6 +36,9 @@ async fn setup() -> (TestDb, Store, Writer) {
     }
     let job = Writer::for_job(COMPACTION_JOB, 1);
     store.acquire_job(&job, "Thins out", "n1").await.unwrap();
+    store.compact_samples(&job, NOW, TIME_LIMIT).await.unwrap();
+    assert_eq!(store.compaction().await.unwrap().skip_reason(), Some(CompactionSkipReason::Disabled));
+    store.run_command(&job, &SetCompaction { days: 30, step_h: 1 }, NOW).await.unwrap();
     (db, store, job)
 }
 
@@ -72,7 +74,7 @@ async fn is_estimate(store: &Store, id: u32, module_type: &str, days: (i64, i64)
 
 #[tokio::test]
 async fn downsampling_preserves_long_range_graphs() {
-    let (db, store, job) = setup().await;
+    let (db, store, job) = setup(TestDb::fresh().await.unwrap()).await;
     let others = "id_agent_module>2 OR utimestamp>=";
     let untouched = count(&db, &format!("{others}{}", NOW - 30 * DAY)).await;
     let queries = [(1, (60, 0), 24), (1, (59, 29), 1), (2, (35, 25), 6)];
@@ -124,15 +126,15 @@ async fn downsampling_preserves_long_range_graphs() {
 
 #[tokio::test]
 async fn interrupted_downsampling_resumes_without_repeating_work() {
-    let (reference, store, job) = setup().await;
+    let (reference, store, job) = setup(TestDb::row_layout().await.unwrap()).await;
     store.compact(&job, NOW, TIME_LIMIT).await.unwrap();
-    let (db, store, _) = setup().await;
+    let (db, store, _) = setup(TestDb::fresh().await.unwrap()).await;
     let mut killed = 0;
     for epoch in 1.. {
         // Dropping the future leaves an unfinished transaction, just as a killed worker does.
         let job = Writer::for_job(COMPACTION_JOB, epoch);
         store.acquire_job(&job, "Thins out", "n1").await.unwrap();
-        let limit = Duration::from_millis(20 + epoch * 7);
+        let limit = Duration::from_millis(epoch * epoch * 7);
         match tokio::time::timeout(limit, store.compact(&job, NOW, TIME_LIMIT)).await {
             Ok(result) => {
                 assert!(!result.unwrap().has_more);
@@ -149,14 +151,8 @@ async fn interrupted_downsampling_resumes_without_repeating_work() {
 
 #[tokio::test]
 async fn downsampling_follows_its_settings_and_is_off_while_archiving() {
-    let (db, store, job) = setup().await;
+    let (db, store, job) = setup(TestDb::fresh().await.unwrap()).await;
     let rows = db.rows(SELECT_SAMPLES).await.unwrap();
-    let settings = store.compaction().await.unwrap();
-    assert_eq!(
-        (settings.days, settings.step_h, settings.skip_reason()),
-        (30, 1, None),
-        "defaults of a new database"
-    );
     let off_reason = async || store.compact(&job, NOW, TIME_LIMIT).await.unwrap().skip_reason;
     db.execute("INSERT INTO tconfig (token, value) VALUES ('history_db_enabled', '1')").await.unwrap();
     assert_eq!(off_reason().await, Some(CompactionSkipReason::Archiving));
@@ -165,7 +161,7 @@ async fn downsampling_follows_its_settings_and_is_off_while_archiving() {
     let console = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
     store.register(&console).await.unwrap();
     for (days, expected) in
-        [(45, CompactionSkipReason::RetentionTooShort), (0, CompactionSkipReason::Disabled)]
+        [(400, CompactionSkipReason::RetentionTooShort), (0, CompactionSkipReason::Disabled)]
     {
         store.run_command(&console, &SetCompaction { days, step_h: 2 }, NOW).await.unwrap();
         assert_eq!(off_reason().await, Some(expected));

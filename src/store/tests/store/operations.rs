@@ -396,9 +396,13 @@ async fn run_history_check_detects_a_gap_and_a_duplicate() {
 #[tokio::test]
 async fn purge_drops_old_partitions_and_creates_future_ones() {
     let (db, store, w) = setup().await;
+    store
+        .run_command(&w, &SetRetention(Retention { samples: 45, ..Retention::default() }), NOW)
+        .await
+        .unwrap();
     let clock: i64 = db.rows("SELECT UNIX_TIMESTAMP()").await.unwrap()[0].parse().unwrap();
     let module = store.add_check(&w, &ping("10.0.0.1"), clock).await.unwrap();
-    let partitions = "SELECT COUNT(*) FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name='tagent_data'";
+    let partitions = "SELECT COUNT(*) FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name='tsample_block'";
     assert_eq!(db.rows(partitions).await.unwrap(), ["4"]);
     let mut batch = Batch::new(writer("n1/network-server"));
     batch.flush = Some(Flush { number: 1, executions: Vec::new(), now: clock - 8 * 86_400 });
@@ -437,6 +441,10 @@ async fn purge_drops_old_partitions_and_creates_future_ones() {
 #[tokio::test]
 async fn partition_changes_wait_for_locked_statistics_tables() {
     let (db, store, w) = setup().await;
+    store
+        .run_command(&w, &SetRetention(Retention { samples: 45, ..Retention::default() }), NOW)
+        .await
+        .unwrap();
     let clock: i64 = db.rows("SELECT UNIX_TIMESTAMP()").await.unwrap()[0].parse().unwrap();
     let module = store.add_check(&w, &ping("10.0.0.1"), clock).await.unwrap();
     let mut batch = Batch::new(writer("n1/network-server"));
@@ -449,7 +457,7 @@ async fn partition_changes_wait_for_locked_statistics_tables() {
         let store = store.clone();
         tokio::spawn(async move { store.purge(&writer("job/purge"), clock + 31 * 86_400).await.unwrap() })
     };
-    let waiting_sql = "SELECT COUNT(*) FROM information_schema.processlist WHERE db=DATABASE() AND info LIKE 'ALTER TABLE tagent_data %'";
+    let waiting_sql = "SELECT COUNT(*) FROM information_schema.processlist WHERE db=DATABASE() AND info LIKE 'ALTER TABLE tsample_block %'";
     // MySQL can finish without that lock.
     let must_wait = db.rows("SELECT VERSION()").await.unwrap()[0].contains("MariaDB");
     while must_wait && db.rows(waiting_sql).await.unwrap() == ["0"] {
@@ -473,7 +481,7 @@ async fn shorter_retention_applies_at_the_next_purge() {
     let (db, store, w) = setup().await;
     assert_eq!(
         store.retention().await.unwrap(),
-        Retention { samples: 45, texts: 7, events: 7, statuses: 400 }
+        Retention { samples: 400, texts: 7, events: 7, statuses: 400 }
     );
     let old = NOW - 3 * 86_400;
     db.execute(&format!("INSERT INTO tagent_data_string VALUES (1, {old}, 0, 'x')")).await.unwrap();
@@ -498,6 +506,8 @@ async fn shorter_retention_applies_at_the_next_purge() {
         Retention { texts: 7, ..retention },
         "an invalid value should fall back to the default"
     );
+    db.execute("DELETE FROM tconfig WHERE token='days_purge'").await.unwrap();
+    assert_eq!(store.retention().await.unwrap().samples, 45, "an earlier release's default must stay");
 }
 
 #[tokio::test]
@@ -521,18 +531,18 @@ async fn agent_lookup_by_id_requires_the_id_prefix() {
 
 #[tokio::test]
 async fn estimates_sample_growth_from_partition_sizes() {
-    let db = TestDb::fresh().await.unwrap();
+    let db = TestDb::row_layout().await.unwrap();
     let store = db.store().await.unwrap();
     let none = store.sample_sizes().await.unwrap();
     assert!(none.oldest.is_none() && none.growth(NOW).is_none() && none.months.len() > 1, "{none:?}");
-    db.execute("INSERT INTO tagent (id_agent, name, alias, shard, `interval`) VALUES (1, 'a', 'a', 0, 300)")
+    db.execute("INSERT INTO tagent (id_agent, name, alias, shard, `interval`) VALUES (1, 'a', 'a', 0, 300), (2, 'elpis-self-monitoring', 's', 0, 30)")
         .await
         .unwrap();
     // A numeric module with a five-minute interval, one with a one-minute interval, a text module and an
-    // asynchronous module.
+    // asynchronous module. Self-monitoring does not count.
     db.execute(
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, name, id_type_module, module_interval) VALUES \
-         (1, 1, 0, 'n', 1, 0), (2, 1, 1, 'm', 1, 60), (3, 1, 2, 't', 3, 0), (4, 1, 3, 'x', 22, 0)",
+         (1, 1, 0, 'n', 1, 0), (2, 1, 1, 'm', 1, 60), (3, 1, 2, 't', 3, 0), (4, 1, 3, 'x', 22, 0), (5, 2, 0, 's', 1, 0)",
     )
     .await
     .unwrap();
@@ -552,4 +562,13 @@ async fn estimates_sample_growth_from_partition_sizes() {
         (2, None),
         "a module without data saves nothing"
     );
+
+    db.switch_to_blocks().await.unwrap();
+    let job = Writer::for_job(COMPACTION_JOB, 1);
+    store.acquire_job(&job, "Compacts", "n1").await.unwrap();
+    store.compact_samples(&job, NOW, std::time::Duration::from_secs(60)).await.unwrap();
+    db.execute("ANALYZE TABLE tsample_block, tsample_row").await.unwrap();
+    let blocks = store.sample_sizes().await.unwrap();
+    assert_eq!((blocks.oldest, blocks.growth(NOW).unwrap().rows), (sizes.oldest, 144.0));
+    assert_eq!([sizes, blocks].map(|sizes| GrowthModel::of(&sizes, None).bytes_per_sample), [55.0, 4.0]);
 }

@@ -1,22 +1,27 @@
-//! Tests for manual purges ahead of the retention period, and for on-demand housekeeping.
+//! Tests for the expiry of samples, manual purges and on-demand housekeeping.
 
-use elpis_monitor::{AgentId, GroupId, ModuleType};
+use elpis_monitor::{AgentId, GroupId, ModuleId, ModuleType, Value};
 use elpis_store::testdb::TestDb;
 use elpis_store::*;
+use std::time::Duration;
 
 const DAY: i64 = 86_400;
 const NOW: i64 = 1_795_000_000;
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// Creates agents 1 and 2 in groups 10 and 11. Each has a numeric module (1, 3), a text module (2, 4), 3,000
 /// numeric samples, 20 text samples and 4 events.
 async fn setup() -> (TestDb, Store, Writer, Writer) {
-    let db = TestDb::fresh().await.unwrap();
+    fill(TestDb::fresh().await.unwrap()).await
+}
+
+async fn fill(db: TestDb) -> (TestDb, Store, Writer, Writer) {
     for sql in [
         "INSERT INTO tagent (id_agent, name, alias, shard, id_group) VALUES (1, 'a', 'a', 0, 10), (2, 'b', 'b', 0, 11)".to_owned(),
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, name, id_type_module) VALUES \
          (1, 1, 0, 'n', 1), (2, 1, 1, 't', 3), (3, 2, 0, 'n', 7), (4, 2, 1, 't', 3)"
             .to_owned(),
-        format!("INSERT INTO tagent_data SELECT m.seq, {NOW} - s.seq * 864, 0, 1 FROM seq_1_to_3_step_2 m JOIN seq_1_to_3000 s"),
+        format!("INSERT INTO tsample_row SELECT m.seq, {NOW} - s.seq * 864, 0, 1 FROM seq_1_to_3_step_2 m JOIN seq_1_to_3000 s"),
         format!("INSERT INTO tagent_data_string SELECT m.seq, {NOW} - s.seq * 86400, 0, 'x' FROM seq_2_to_4_step_2 m JOIN seq_1_to_20 s"),
         format!(
             "INSERT INTO tevent (id_agent, id_agent_module, id_group, utimestamp, event_type, event) \
@@ -33,6 +38,7 @@ async fn setup() -> (TestDb, Store, Writer, Writer) {
     // Disable automatic retention.
     let retention = Retention { samples: 0, texts: 0, events: 0, statuses: 0 };
     store.run_command(&console, &SetRetention(retention), NOW).await.unwrap();
+    store.compact_samples(&job, NOW, TIME_LIMIT).await.unwrap();
     (db, store, console, job)
 }
 
@@ -107,7 +113,7 @@ async fn manual_purge_deletes_exactly_the_counted_rows() {
     assert_eq!(remaining_rows(&db).await, ["1000|10|3", "3000|20|4"]);
 
     // A manual purge runs only once: samples that arrive later for the same period are kept.
-    db.execute(&format!("INSERT INTO tagent_data VALUES (1, {NOW} - 20 * {DAY}, 0, 1)")).await.unwrap();
+    db.execute(&format!("INSERT INTO tsample_row VALUES (1, {NOW} - 20 * {DAY}, 0, 1)")).await.unwrap();
     store
         .run_command(
             &console,
@@ -182,4 +188,87 @@ async fn purge_covers_every_range_of_module_ids() {
     );
     let history = db.rows("SELECT id_agent_module, status FROM tstatus_change ORDER BY 1, 2").await.unwrap();
     assert_eq!(history, ["20090|0", "20090|1", "20092|0", "20092|1"]);
+}
+
+/// Appends samples to the log.
+async fn append(store: &Store, w: &Writer, number: u64, samples: &[(u32, i64)]) {
+    let mut batch = Batch::new(w.clone());
+    batch.flush = Some(Flush { number, executions: Vec::new(), now: NOW });
+    let row = |&(id, utimestamp): &(u32, i64)| Row {
+        module: ModuleId(id),
+        utimestamp,
+        n: 1,
+        value: Value::Number(2.0),
+    };
+    batch.rows.extend(samples.iter().map(row));
+    store.commit(&batch).await.unwrap();
+}
+
+/// Purges with this retention, and returns the number of samples that did not go with a partition.
+async fn expire(store: &Store, job: &Writer, days: u32) -> u64 {
+    store
+        .run_command(job, &SetRetention(Retention { samples: days, ..Retention::default() }), NOW)
+        .await
+        .unwrap();
+    let purged = store.purge(job, NOW).await.unwrap();
+    assert!(!purged.has_more);
+    purged.rows.get("tagent_data").copied().unwrap_or(0)
+}
+
+#[tokio::test]
+async fn backfilled_and_logged_samples_expire_with_their_month() {
+    let (db, store, console, job) = setup().await;
+    assert_eq!(expire(&store, &job, 100).await, 0);
+    append(&store, &console, 1, &[(1, NOW - 900 * DAY), (1, NOW - 90 * DAY)]).await;
+    store.compact_samples(&job, NOW, TIME_LIMIT).await.unwrap();
+    // The second sample is older than the retention, but its month has not expired.
+    append(&store, &console, 2, &[(3, NOW - 800 * DAY), (3, NOW - 101 * DAY), (3, NOW)]).await;
+    assert_eq!(expire(&store, &job, 100).await, 2);
+    assert_eq!(expire(&store, &job, 45).await, 1, "a backfilled block must have its own partition");
+    assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["6001"]);
+
+    db.execute("UPDATE tagent_module SET delete_pending=1 WHERE id_agent_module=3").await.unwrap();
+    assert_eq!(expire(&store, &job, 45).await, 3001);
+    let left = "SELECT (SELECT COUNT(*) FROM tsample_log), MAX(id_agent_module) FROM tsample_block";
+    assert_eq!(db.rows(left).await.unwrap(), ["0|1"]);
+}
+
+#[tokio::test]
+async fn conversion_keeps_the_months_and_frees_the_row_table_once() {
+    let (db, store, _, job) = fill(TestDb::row_layout().await.unwrap()).await;
+    let months = "ALTER TABLE tagent_data PARTITION BY RANGE (utimestamp) (PARTITION p202610 VALUES LESS THAN (1793491200), \
+        PARTITION p202611 VALUES LESS THAN (1796083200), PARTITION pmax VALUES LESS THAN MAXVALUE)";
+    db.execute(months).await.unwrap();
+    db.switch_to_blocks().await.unwrap();
+    let convert = async || store.compact_samples(&job, NOW, TIME_LIMIT).await.unwrap().converted;
+    assert_eq!(convert().await, 6000);
+    let files = "SELECT partition_name, data_length+data_free<100000 FROM information_schema.partitions \
+        WHERE table_schema=DATABASE() AND table_name='tsample_row'";
+    assert_eq!(db.rows(files).await.unwrap(), ["pmax|1"]);
+    let october = "SELECT CAST(SUM(sample_count) AS SIGNED) FROM tsample_block PARTITION (p202610)";
+    assert_eq!(db.rows(october).await.unwrap(), ["2508"]);
+
+    // Rows can return, for example with a restore.
+    db.execute(&format!("INSERT INTO tsample_row SELECT 1, {NOW} + seq, 0, 1 FROM seq_1_to_30000"))
+        .await
+        .unwrap();
+    assert_eq!(convert().await, 30_000);
+    assert_eq!(db.rows(files).await.unwrap(), ["pmax|1"]);
+    let alterations = async || db.rows("SHOW GLOBAL STATUS LIKE 'Com_alter_table'").await.unwrap();
+    let before = alterations().await;
+    assert_eq!((convert().await, alterations().await), (0, before));
+
+    assert_eq!(expire(&store, &job, 10).await, 0);
+    assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), [(36_000 - 2508).to_string()]);
+}
+
+#[tokio::test]
+async fn samples_are_purged_during_the_rollback_window() {
+    let (db, store, _, job) = fill(TestDb::row_layout().await.unwrap()).await;
+    db.execute("UPDATE tagent_module SET delete_pending=1 WHERE id_agent_module=3").await.unwrap();
+    assert_eq!(expire(&store, &job, 45).await, 3000);
+    assert!(
+        store.purge(&job, jiff::Timestamp::now().as_second().max(NOW) + 90 * DAY).await.unwrap().months > 0
+    );
+    assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["0"]);
 }

@@ -57,7 +57,7 @@ pub(super) async fn render_page(
                         (number("texts", "Text data (days)", "0 = forever.", days.texts))
                         (number("events", "Events (days)", "0 = forever.", days.events))
                         (number("statuses", "Status history (days)", "Limits how far back availability reports reach. 0 = forever.", days.statuses))
-                        (number("compact_after", "Downsample numeric data after (days)", "0 = never.", compaction.days))
+                        (number("compact_after", "Downsample numeric data after (days)", "Irreversible, and frees no disk space. 0 = never.", compaction.days))
                         (number("compact_step", "Downsampling interval (hours)", "Min, max and avg are retained for each interval.", compaction.step_h.max(1)))
                     }))
                     (downsampling_note(&compaction, modules))

@@ -18,6 +18,8 @@ pub(crate) async fn show(
 ) -> ApiResult {
     let modules = forecast::parse_modules(query.modules.as_deref())
         .map_err(|why| ApiError::bad_request(format!("modules: {why}")))?;
+    let interval_s = forecast::parse_interval(query.interval.as_deref())
+        .map_err(|why| ApiError::bad_request(format!("interval: {why}")))?;
     let (storage, now) = (Storage::read(&caller, &app).await?, app.now());
     let growth = storage.samples.growth(now);
     let samples = SampleGrowth {
@@ -29,7 +31,7 @@ pub(crate) async fn show(
         saved: storage.samples.counts.saved_fraction(),
         next_purge: storage.next_purge().map(|(_, at)| at),
     };
-    let forecast = forecast::predict(&storage, modules);
+    let forecast = forecast::predict(&storage, modules, interval_s);
     let table = |table: elpis_store::TableSize| TableSize {
         name: table.name,
         rows: table.rows,

@@ -5,10 +5,12 @@ use elpis_api::database::{PredictedSize, StorageForecast};
 use elpis_console_core::ui::form::FormState;
 use elpis_monitor::format::format_size;
 use elpis_monitor::setting::parse_u32;
+use elpis_monitor::time::{Unit, parse_duration_in};
 use elpis_reports::storage::predict_sizes;
 use maud::{Markup, html};
 
 const MAX_MODULES: u32 = 100_000_000;
+const MAX_INTERVAL_S: u32 = 31 * 86_400;
 
 /// Parses the number of modules to predict the size for; `None` = the current number.
 pub(super) fn parse_modules(input: Option<&str>) -> Result<Option<u32>, String> {
@@ -16,8 +18,14 @@ pub(super) fn parse_modules(input: Option<&str>) -> Result<Option<u32>, String> 
     input.map(|text| parse_u32(text, 1, MAX_MODULES)).transpose()
 }
 
-pub(super) fn predict(storage: &Storage, modules: Option<u32>) -> StorageForecast {
-    predict_sizes(&storage.samples, storage.main_days, storage.history_days, modules)
+/// Parses the interval to predict the size for, in seconds; `None` = the current modules' intervals.
+pub(super) fn parse_interval(input: Option<&str>) -> Result<Option<u32>, String> {
+    let input = input.filter(|text| !text.trim().is_empty());
+    input.map(|text| parse_duration_in(text, Unit::Seconds, 1..=MAX_INTERVAL_S)).transpose()
+}
+
+pub(super) fn predict(storage: &Storage, modules: Option<u32>, interval_s: Option<u32>) -> StorageForecast {
+    predict_sizes(&storage.samples, storage.main_days, storage.history_days, modules, interval_s)
 }
 
 pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {
@@ -26,9 +34,10 @@ pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {
         false => format!("up to {}", format_size(size.bytes)),
     };
     html! { section.panel #forecast {
-        header { h2 { "Forecast" } span.muted { "numeric samples, from the current intervals and retention" } }
+        header { h2 { "Forecast" } span.muted { "numeric samples, with the current retention and without self-monitoring" } }
         form.pad method="get" action="/cluster/storage#forecast" {
             (form.field("modules", "Numeric modules").placeholder(&forecast.modules.to_string()).number())
+            (form.field("interval", "Interval").hint("Such as 60s or 5m. Leave empty to use the current modules' intervals.").text())
             button.button { "Predict disk usage" }
         }
         dl.facts.pad {
@@ -41,7 +50,7 @@ pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {
                     Some(saved) => { (format!("{:.0} % of them unchanged", saved * 100.0)) }
                     None => { "all of them stored" }
                 }
-                (format!(", and {:.0} bytes per row", forecast.bytes_per_row))
+                (format!(", and {:.1} bytes per stored sample", forecast.bytes_per_row))
             }
         }
     } }

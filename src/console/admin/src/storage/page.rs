@@ -30,6 +30,8 @@ pub(crate) async fn show(
     let mut form = FormState::default();
     form.set("modules", query.modules.as_deref().unwrap_or_default());
     let modules = form.check("modules", forecast::parse_modules(query.modules.as_deref())).flatten();
+    form.set("interval", query.interval.as_deref().unwrap_or_default());
+    let interval_s = form.check("interval", forecast::parse_interval(query.interval.as_deref())).flatten();
     let storage = Storage::read(&view.caller, &app).await?;
     let backups = BackupOverview::read(&view.caller, &app).await?;
     let total_bytes: i64 = storage.info.tables.iter().map(table_bytes).sum();
@@ -46,7 +48,7 @@ pub(crate) async fn show(
                     } } }
                 } }
             } }
-            (forecast::panel(&forecast::predict(&storage, modules), &form))
+            (forecast::panel(&forecast::predict(&storage, modules, interval_s), &form))
             (tables_panel("Tables", &storage.info.tables))
             @if let Some((_, history)) = &storage.history {
                 @if !history.tables.is_empty() { (tables_panel("Tables of the history database", &history.tables)) }
@@ -89,15 +91,16 @@ fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes
             } } }
         }
         div { dt { "Numeric data growth" } dd { @match samples.growth(now) {
-            Some(growth) => { (format!("{:.0}", growth.rows)) " rows per day" small { (format_size(growth.bytes)) " of disk space" } }
+            Some(growth) => { (format!("{:.0}", growth.rows)) " samples per day" small { (format_size(growth.bytes)) " of disk space" } }
             None => { "not known yet" small { "measuring the growth rate takes a day" } }
         } } }
         @if let Some(saved) = samples.counts.saved_fraction() {
-            div { dt { "Space saved" } dd { (format!("{:.0} %", saved * 100.0)) small { "of the " (samples.counts.received) " numeric samples received in the last 7 days were unchanged and needed no row" } } }
+            div { dt { "Space saved" } dd { (format!("{:.0} %", saved * 100.0)) small { "of the " (samples.counts.received) " numeric samples received in the last 7 days were unchanged and not stored" } } }
         }
         div { dt { "Next deletion" } dd { @match storage.next_purge() {
             _ if storage.is_archiving => { "after archiving" small { a href="/settings/history" { "the history database" } " receives old numeric data" } }
             Some((until, at)) => { (view.format_time(at, "%Y-%m-%d")) small { "numeric data from " (format_utc(until - 1, "%B %Y")) ", when the whole month has expired" } }
+            None if storage.main_days > 0 => { "not scheduled yet" small { "numeric data is retained for " (count_of(i64::from(storage.main_days), "day")) } }
             None => { "none" small { "numeric data is retained forever" } }
         } } }
         div { dt { a href="/cluster/backups" { "Backups" } } dd {

@@ -462,12 +462,12 @@ async fn adds_a_check_and_changes_retention_via_pages() {
     );
     assert!(web.get("/agents/10.0.0.1").await.text.contains("ping 10.0.0.1"));
 
-    assert!(web.get("/cluster/keep").await.text.contains("value=\"45\""));
+    assert!(web.get("/cluster/keep").await.text.contains("value=\"400\""));
     let done = web.post("/cluster/keep", &format!("csrf={csrf}&samples=45&texts=2&events=0")).await;
     assert!(done.status == 200 && done.text.contains("Saved. Expired data"), "{} {}", done.status, done.text);
     let empty = web.post("/cluster/keep", &format!("csrf={csrf}&samples=&texts=3&events=0")).await;
     assert!(empty.status == 400 && empty.text.contains("retention must not be empty"), "{}", empty.text);
-    let retention = json!({ "samples": 45, "texts": 2, "events": 0, "statuses": 400, "compact_after": 30, "compact_step": 1 });
+    let retention = json!({ "samples": 45, "texts": 2, "events": 0, "statuses": 400, "compact_after": 0, "compact_step": 1 });
     let response = web.get("/api/v1/keep").await.text;
     assert_eq!(serde_json::from_str::<serde_json::Value>(&response).unwrap(), retention);
     let token = [("x-csrf-token", csrf.as_str())];
@@ -480,6 +480,6 @@ async fn adds_a_check_and_changes_retention_via_pages() {
     let partial = web.send("POST", "/api/v1/keep", &json!({ "events": 9 }).to_string(), &token).await;
     assert_eq!(
         serde_json::from_str::<serde_json::Value>(&partial.text).unwrap(),
-        json!({ "samples": 45, "texts": 2, "events": 9, "statuses": 400, "compact_after": 30, "compact_step": 1 })
+        json!({ "samples": 45, "texts": 2, "events": 9, "statuses": 400, "compact_after": 0, "compact_step": 1 })
     );
 }

@@ -108,7 +108,7 @@ async fn configures_tests_and_disables_a_history_database() {
     // Once the history database holds samples, switching to another one requires explicit confirmation.
     let (store, job) = (world.db.store().await.unwrap(), Writer::for_job("history", 1));
     store.acquire_job(&job, "Moves", "n2").await.unwrap();
-    let old_sample = format!("INSERT INTO tagent_data VALUES (7, {}, 0, 1.5)", world.now() - 100 * 86_400);
+    let old_sample = format!("INSERT INTO tsample_row VALUES (7, {}, 0, 1.5)", world.now() - 100 * 86_400);
     world.db.execute(&old_sample).await.unwrap();
     let moved = store.archive_history(&job, world.now(), Duration::from_secs(9)).await.unwrap().unwrap();
     assert_eq!((moved.copied, status().await["rows"].clone()), (1, json!(1)));
@@ -125,7 +125,7 @@ async fn configures_tests_and_disables_a_history_database() {
     // 9 days and the overlap in the main database, 991 in the history database, and an incomplete month in each.
     world.db.execute("INSERT INTO tsample_count VALUES (0, 400, 300)").await.unwrap();
     let storage = call("GET", "/api/v1/database?modules=1000", &Value::Null).await.1;
-    let (forecast, per_day) = (&storage["forecast"], 1000.0 * 288.0 * 0.25 * 55.0);
+    let (forecast, per_day) = (&storage["forecast"], 1000.0 * 288.0 * 0.25 * 4.0);
     assert_eq!(
         [&storage["samples"]["saved"], &forecast["main"]["bytes"], &forecast["history"]["bytes"]],
         [0.75, per_day * 41.0, per_day * 1022.0]
@@ -136,7 +136,7 @@ async fn configures_tests_and_disables_a_history_database() {
     for part in [
         "Tables of the history database",
         "75 % of them unchanged",
-        "<dt>History database</dt><dd>up to 3.8 GiB",
+        "<dt>History database</dt><dd>up to 281 MiB",
     ] {
         assert!(page.contains(part), "{part}: {page}");
     }

@@ -74,7 +74,7 @@ async fn reports_database_storage_usage() {
     fixtures::fill(&world, 12).await;
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/cluster/storage").await.text;
-    for part in ["tagent_data", "Next deletion", ">Retention and purge</a>"] {
+    for part in ["tsample_block", "Next deletion", ">Retention and purge</a>"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let response: Value = serde_json::from_str(&web.get("/api/v1/database").await.text).unwrap();
@@ -83,6 +83,11 @@ async fn reports_database_storage_usage() {
         response["samples"]["due_a_day"].as_f64().unwrap() > 0.0 && response["disks"].is_array(),
         "{response}"
     );
+    let response: Value =
+        serde_json::from_str(&web.get("/api/v1/database?modules=1000&interval=1m").await.text).unwrap();
+    assert_eq!(response["forecast"]["main"]["bytes"], 1000.0 * 1440.0 * 4.0 * 431.0);
+    assert!(web.get("/cluster/storage?interval=30").await.text.contains("2880 samples per module and day"));
+    assert_eq!(web.get("/api/v1/database?interval=0").await.status, 400);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
         "INSERT INTO tagent (id_agent, name, alias, shard) VALUES (901, 'old <b>', 'old', 0)".to_owned(),
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) VALUES (901, 901, 0, 'n')"
             .to_owned(),
-        format!("INSERT INTO tagent_data SELECT 901, {now} - seq * 86400 - 3600, 0, seq FROM seq_1_to_40"),
+        format!("INSERT INTO tsample_row SELECT 901, {now} - seq * 86400 - 3600, 0, seq FROM seq_1_to_40"),
     ] {
         world.db.execute(&sql).await.unwrap();
     }
@@ -87,7 +87,7 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
     let (_, retention) = call("POST", "/api/v1/keep", json!({ "texts": 3 })).await;
     assert_eq!(
         (&retention["texts"], &retention["compact_after"], &retention["compact_step"]),
-        (&json!(3), &json!(30), &json!(1))
+        (&json!(3), &json!(0), &json!(1))
     );
     let (_, retention) = call("POST", "/api/v1/keep", json!({ "compact_after": 20 })).await;
     assert_eq!((&retention["texts"], &retention["compact_after"]), (&json!(3), &json!(20)));

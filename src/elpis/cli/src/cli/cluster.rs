@@ -81,6 +81,12 @@ pub(crate) enum Update {
     },
     /// Stop the update. No further node is updated, and the current one takes work again
     Stop,
+    /// End the rollback window now and convert the stored data. Older versions cannot be used afterwards
+    Finish {
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -249,6 +255,9 @@ pub(crate) enum Database {
         /// Predict the disk usage for N numeric modules; by default, for the current number
         #[arg(long, value_name = "N")]
         modules: Option<String>,
+        /// Predict it for this interval, such as 60s or 5m; by default, for the current modules' intervals
+        #[arg(long, value_name = "DURATION")]
+        interval: Option<String>,
     },
     /// Promote another node's replica to primary. Writes pause briefly; no data is lost
     Switchover {

@@ -35,8 +35,9 @@ pub(super) async fn show(
     cluster: &ClusterClient,
     scope: &GlobalOptions,
     modules: Option<String>,
+    interval: Option<String>,
 ) -> Result<()> {
-    let path = with_query("/api/v1/database", &DatabaseQuery { modules });
+    let path = with_query("/api/v1/database", &DatabaseQuery { modules, interval });
     let diagnostics = cluster.call_api(Method::GET, &path, None).await?;
     if scope.json {
         output::print_json(&diagnostics);
@@ -64,13 +65,13 @@ fn format_diagnostics(info: &DatabaseInfo) -> String {
     text.push_str(&match samples.rows_per_day {
         Some(rows) => {
             let bytes = format::format_size(samples.bytes_per_day.unwrap_or_default());
-            format!("numeric data grows by {rows} rows per day, {bytes}")
+            format!("numeric data grows by {rows} samples per day, {bytes}")
         }
         None => "the growth of numeric data will be known after one day".to_owned(),
     });
     if let Some(saved) = samples.saved {
         text.push_str(&format!(
-            "; {:.0} % of the samples received were unchanged and needed no row",
+            "; {:.0} % of the samples received were unchanged and not stored",
             saved * 100.0
         ));
     }
@@ -187,7 +188,7 @@ mod tests {
         diagnostics["disks"][0]["days_left"] = 12.into();
         let text = format_diagnostics(&parse(&diagnostics).unwrap());
         for part in [
-            "numeric data grows by 1000 rows per day, 50 KiB; 72 % of the samples",
+            "numeric data grows by 1000 samples per day, 50 KiB; 72 % of the samples",
             "the oldest month will be deleted at 1970-01-02",
             "n1: 5.0 GiB free, 12 days until full",
         ] {

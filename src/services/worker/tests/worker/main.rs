@@ -459,7 +459,7 @@ async fn email_includes_graph_but_does_not_wait_for_it() {
     // The first sample is from long before the start of the graph.
     for (hours, value) in [(20, 10), (3, 60), (1, 95)] {
         let at = now - hours * 3600;
-        world.db.execute(&format!("INSERT INTO tagent_data VALUES (7, {at}, 0, {value})")).await.unwrap();
+        world.db.execute(&format!("INSERT INTO tsample_row VALUES (7, {at}, 0, {value})")).await.unwrap();
     }
     queue_critical_alert(&world, 1).await;
     wait_until("an email arrives", async || smtp_server.received().len() == 1).await;
@@ -468,7 +468,7 @@ async fn email_includes_graph_but_does_not_wait_for_it() {
     assert!(first.contains("last 6 h: 10 to 95") && first.contains("bgcolor=\"#"), "{first}");
 
     // While the samples table is locked, the next email still arrives promptly.
-    let lock = world.db.lock_table("tagent_data").await.unwrap();
+    let lock = world.db.lock_table("tsample_block").await.unwrap();
     let started = Instant::now();
     queue_critical_alert(&world, 2).await;
     wait_until("a second email arrives", async || smtp_server.received().len() == 2).await;
@@ -486,7 +486,7 @@ async fn archives_old_samples_to_history_database() {
     let url = old.endpoint().url.replace("mysql://", "mysql://root@");
     let mut history = HistorySettings::default().with_values(&[("url".to_owned(), url)].into()).unwrap();
     (history.id, history.enabled) = (create_history_schema(&history).await.unwrap(), true);
-    world.db.execute("INSERT INTO tagent_data VALUES (7, 1000000000, 0, 1.5)").await.unwrap();
+    world.db.execute("INSERT INTO tsample_row VALUES (7, 1000000000, 0, 1.5)").await.unwrap();
     world.execute(&SetHistory { history, expected: None, remote_changes: Vec::new() }).await.unwrap();
     world.request_run("history").await.unwrap();
     wait_until("the job has run", async || world.row("history").await.state == JobState::Done).await;

@@ -1,8 +1,8 @@
-//! Downsamples old numeric samples in place, so that years of data fit on a small disk.
+//! Downsamples old numeric samples in place.
 //! [`elpis_monitor::downsample`] decides which rows remain.
 //!
 //! A *pass* visits every module once and processes the samples that have become old enough since the previous
-//! pass. It works in batches: one transaction reads and locks rows, replaces them, and saves the progress.
+//! pass. It works in batches: one transaction locks and reads samples, replaces them, and saves the progress.
 //! Nothing is therefore processed twice after an interruption, and a late sample is written either before or
 //! after the batch.
 
@@ -11,8 +11,9 @@ pub(crate) mod settings;
 pub use settings::{CompactionSettings, CompactionSkipReason, SetCompaction};
 
 use crate::admin::jobs::SAVE_JOB_STATE;
-use crate::db::bulk::{Bulk, delete_samples_sql, finite};
+use crate::db::bulk::finite;
 use crate::db::pool::read;
+use crate::db::samples::{self, Edit, Sample};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
@@ -21,7 +22,6 @@ use elpis_monitor::clock::ClockHistory;
 use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, downsample_rows};
 use elpis_monitor::{Module, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
-use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -30,34 +30,20 @@ const DAY: i64 = 86_400;
 /// Number of modules fetched per query.
 const MODULES_PER_QUERY: u32 = 200;
 /// Number of rows fetched per query.
-const ROWS_PER_QUERY: usize = 1000;
+const ROWS_PER_QUERY: u32 = 1000;
 /// Approximate number of rows that one batch replaces, and the maximum time it spends reading. Other writers
 /// may be waiting for its locks.
-const ROWS_PER_BATCH: usize = 500;
+const ROWS_PER_BATCH: usize = 2000;
 const MAX_LOCK_TIME: Duration = Duration::from_millis(30);
 
 statements! {
     /// Without the hint, MariaDB may read the index on `delete_pending` from its start.
     NEXT_MODULES = "SELECT id_agent_module, id_type_module FROM tagent_module FORCE INDEX (PRIMARY) \
         WHERE id_agent_module>=? AND delete_pending=0 ORDER BY id_agent_module LIMIT ?";
-    OLD_NUMBERS = "SELECT utimestamp, n, data FROM tagent_data WHERE id_agent_module=? AND utimestamp>=? AND utimestamp<? \
-        ORDER BY utimestamp, n LIMIT ? FOR UPDATE";
 }
 
 /// Lets readers find out which samples have been downsampled.
 pub(crate) const READ_PROGRESS: &str = "SELECT value FROM tjob_memory WHERE name='compaction'";
-
-const INSERT_DOWNSAMPLED: Bulk = Bulk {
-    head: "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES ",
-    row: "(?,?,?,?)",
-    tail: "",
-    idempotent: false,
-};
-
-#[cfg(feature = "testdb")]
-pub(crate) fn sql_texts() -> Vec<String> {
-    vec![INSERT_DOWNSAMPLED.sql(2), delete_samples_sql("tagent_data")]
-}
 
 /// The progress of downsampling. Stored as JSON: fields may be added, but never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,29 +197,31 @@ async fn compact_batch(
         return Ok(Err(skip_reason));
     }
     let mut progress = progress.clone();
-    let mut deleted: Vec<(u32, i64, u16)> = Vec::new();
-    let mut inserted: Vec<(u32, NumericRow)> = Vec::new();
+    let (mut edits, mut deleted, mut inserted) = (Vec::<Edit>::new(), 0, 0);
     let Some(pass) = &mut progress.pass else {
         return Ok(Ok(BatchOutcome { progress, deleted: 0, inserted: 0 }));
     };
+    let ids: Vec<ModuleId> = modules.iter().map(|module| ModuleId(module.0)).collect();
+    samples::lock(c, &ids).await?;
     let started = Instant::now();
     'block: for (module, id_type) in modules {
         if *module != pass.module {
             (pass.module, pass.at) = (*module, 0);
         }
         while ModuleType::from_id(*id_type).is_some_and(can_downsample) {
-            if deleted.len() >= ROWS_PER_BATCH || started.elapsed() >= MAX_LOCK_TIME {
+            if deleted >= ROWS_PER_BATCH || started.elapsed() >= MAX_LOCK_TIME {
                 break 'block;
             }
             let from = pass.at.max(progress.downsampled_before).max(config.held_before);
-            let query = sqlx::query_as(OLD_NUMBERS).bind(module).bind(from).bind(pass.cutoff);
-            let rows: Vec<(i64, u16, f64)> = query.bind(ROWS_PER_QUERY as u64).fetch_all(&mut *c).await?;
-            let mut rows: Vec<NumericRow> = rows.into_iter().map(|(at, n, data)| ((at, n), data)).collect();
+            let module = ModuleId(*module);
+            let old = samples::first(c, module, from..pass.cutoff, ROWS_PER_QUERY).await?;
+            let mut rows: Vec<NumericRow> =
+                old.into_iter().map(|sample| (sample.key(), sample.value)).collect();
             let resume_at = resume_point(&mut rows, config.step_s());
-            let DownsampleChanges { deleted: old, inserted: replacements } =
-                downsample_rows(&rows, config.step_s());
-            deleted.extend(old.into_iter().map(|(at, n)| (*module, at, n)));
-            inserted.extend(replacements.into_iter().map(|row| (*module, row)));
+            let changes = downsample_rows(&rows, config.step_s());
+            deleted += changes.deleted.len();
+            inserted += changes.inserted.len();
+            add_edit(&mut edits, module, changes);
             match resume_at {
                 Some(at) => pass.at = at,
                 None => break,
@@ -244,26 +232,36 @@ async fn compact_batch(
     if modules.is_empty() {
         progress = Progress { downsampled_before: pass.cutoff, pass: None };
     }
-    if !deleted.is_empty() {
-        let json = serde_json::to_string(&deleted).unwrap_or_default();
-        sqlx::query(AssertSqlSafe(delete_samples_sql("tagent_data"))).bind(json).execute(&mut *c).await?;
-    }
-    let bind = |q: &mut crate::db::bulk::Binder, (module, ((at, n), value)): &(u32, NumericRow)| {
-        q.add(*module);
-        q.add(*at);
-        q.add(*n);
-        q.add(finite(*value));
-    };
-    INSERT_DOWNSAMPLED.run(c, &inserted, |_| 32, bind).await?;
+    samples::edit(c, edits).await?;
     let memory = serde_json::to_string(&progress).unwrap_or_default();
     sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(memory).execute(&mut *c).await?;
-    Ok(Ok(BatchOutcome { progress, deleted: deleted.len(), inserted: inserted.len() }))
+    Ok(Ok(BatchOutcome { progress, deleted, inserted }))
+}
+
+/// Adds the changes to the module's edit. It names single keys, because a range could remove a sample that was appended
+/// after the others were read.
+fn add_edit(edits: &mut Vec<Edit>, module: ModuleId, changes: DownsampleChanges) {
+    if changes.deleted.is_empty() {
+        return;
+    }
+    let mut edit = edits.pop_if(|edit| edit.module == module).unwrap_or(Edit {
+        module,
+        remove: Vec::new(),
+        insert: Vec::new(),
+    });
+    edit.remove.extend(changes.deleted.into_iter().map(|key| key..=key));
+    edit.insert.extend(changes.inserted.into_iter().map(|((at, n), value)| Sample {
+        at,
+        n,
+        value: finite(value),
+    }));
+    edits.push(edit);
 }
 
 /// Returns the time at which to resume if the module may have more rows. The rows of the last step are left
 /// for the next query, unless all rows belong to that step. Performs no I/O.
 fn resume_point(rows: &mut Vec<NumericRow>, step_s: i64) -> Option<i64> {
-    let last = rows.last().filter(|_| rows.len() >= ROWS_PER_QUERY)?.0.0;
+    let last = rows.last().filter(|_| rows.len() >= ROWS_PER_QUERY as usize)?.0.0;
     let step_start = last.div_euclid(step_s) * step_s;
     let complete_rows = rows.partition_point(|row| row.0.0 < step_start);
     if complete_rows == 0 {
@@ -315,11 +313,11 @@ mod tests {
     #[test]
     fn full_result_resumes_at_its_last_step() {
         let every =
-            |s: i64| (0..ROWS_PER_QUERY as i64).map(|at| ((at * s, 0), 1.0)).collect::<Vec<NumericRow>>();
+            |s: i64| (0..i64::from(ROWS_PER_QUERY)).map(|at| ((at * s, 0), 1.0)).collect::<Vec<NumericRow>>();
         let mut rows = every(60);
         assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(16 * 3600), 960));
         assert_eq!((resume_point(&mut rows, 3600), rows.len()), (None, 960));
         let mut rows = every(1);
-        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(1000), ROWS_PER_QUERY));
+        assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(1000), 1000));
     }
 }

@@ -32,10 +32,14 @@ impl Store {
         let cutoffs = self.retention_cutoffs(now).await?;
         let [texts, events] =
             [cutoffs.texts, cutoffs.events].map(|range| range.unwrap_or(i64::MAX..i64::MAX));
-        let (oldest, months): (Vec<(String, Option<i64>)>, _) =
+        let (oldest, month_end): (Vec<(String, Option<i64>)>, _) =
             read!(self, "measuring the retention lag", |c| {
                 let query = sqlx::query_as(OLDEST_ROWS).bind(texts.start).bind(events.start);
-                Ok((query.fetch_all(&mut *c).await?, partitions::list(c).await?))
+                let month_end = match &cutoffs.numbers {
+                    Some(expired) => partitions::first_expired(c, expired).await?,
+                    None => None,
+                };
+                Ok((query.fetch_all(&mut *c).await?, month_end))
             })?;
         let cutoff = |table: &str| match table {
             "tagent_data_string" => texts.end,
@@ -48,9 +52,9 @@ impl Store {
         let rows = oldest
             .into_iter()
             .filter_map(|(table, time)| Some(RetentionLag { seconds: cutoff(&table) - time?, table }));
-        let month = cutoffs.numbers.and_then(|expired| {
-            let (_, end) = partitions::first_expired(&months, &expired)?;
-            Some(RetentionLag { seconds: expired.end - end, table: "tagent_data".to_owned() })
+        let month = cutoffs.numbers.zip(month_end).map(|(expired, end)| RetentionLag {
+            seconds: expired.end - end,
+            table: "tagent_data".to_owned(),
         });
         Ok(rows.chain(month).fold(RetentionLag::default(), Ord::max))
     }

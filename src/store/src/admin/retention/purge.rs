@@ -8,10 +8,10 @@ use crate::db::transaction::fenced;
 use crate::registry::entities;
 use crate::{CommitError, Store, Writer, boxed};
 use std::collections::HashMap;
-use std::ops::Range;
 
 mod archived;
 pub(crate) mod deleted_modules;
+mod expired_samples;
 pub(crate) mod manual;
 pub(crate) mod module_ranges;
 pub(crate) mod partitions;
@@ -105,13 +105,13 @@ statements! {
 /// Returns the built statements that run on the main database.
 #[cfg(feature = "testdb")]
 pub(crate) fn sql_texts() -> Vec<String> {
-    rows::SAMPLES.iter().flat_map(|rows| [rows.owners_sql(), rows.next_owner_sql()]).collect()
+    vec![rows::TEXTS.owners_sql(), rows::TEXTS.next_owner_sql()]
 }
 
 /// The result of a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PurgeOutcome {
-    /// The number of deleted rows, by table.
+    /// The number of deleted rows, by table. Each numeric sample counts as a row of `tagent_data`.
     pub rows: HashMap<&'static str, u64>,
     /// The number of rows deleted from the history database.
     pub archived_rows: u64,
@@ -213,26 +213,15 @@ impl Store {
         failures.defer(Box::pin(self.purge_remote_sessions(w, &clock, &mut purged)).await)?;
         purged.recounted = failures.defer(self.recount(w, now).await)?;
         purged.has_more |= purged.recounted == ROWS_PER_DELETE;
-        purged.months = failures.defer(self.maintain_partitions(w, clock.horizon(), numbers).await)?;
+        purged.months =
+            failures.defer(self.maintain_partitions(w, clock.horizon(), numbers.as_ref()).await)?;
+        if let Some(expired) = &numbers {
+            failures.defer(Box::pin(self.purge_stray_samples(w, expired, &mut purged)).await)?;
+        }
         failures
             .defer(Box::pin(self.purge_deleted_modules(w, progress.highest_module, &mut purged)).await)?;
         failures.defer(Box::pin(self.purge_archived(w, &history, &mut progress, &mut purged)).await)?;
         failures.0.into_iter().next().map_or(Ok(purged), Err)
-    }
-
-    /// Creates the upcoming partitions, and returns how many expired ones it has dropped.
-    async fn maintain_partitions(
-        &self,
-        w: &Writer,
-        now: i64,
-        expired: Option<Range<i64>>,
-    ) -> Result<u32, CommitError> {
-        // List the partitions under the fence, like any write, because dropping one cannot be undone.
-        let months = fenced!(self, w, "listing partitions", |c| Ok(partitions::list(c).await?))?;
-        let mut conn = self.acquire().await.map_err(CommitError::NotCommitted)?;
-        run!(conn, "maintaining partitions", |c| partitions::maintain(c, &months, now, expired.as_ref())
-            .await)
-        .map_err(CommitError::NotCommitted)
     }
 
     /// Deletes rows in small batches. Returns `false` if rows remain for the next call.

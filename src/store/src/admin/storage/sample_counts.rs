@@ -33,7 +33,7 @@ pub(crate) const ENTITY: Entity = Entity {
     ..Entity::EMPTY
 };
 
-/// Counts of the numeric samples of modules that store their history.
+/// Counts of the numeric samples of modules that store their history, without self-monitoring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SampleCounts {
     /// The number of samples received.

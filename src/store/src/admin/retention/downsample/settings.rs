@@ -42,7 +42,7 @@ impl Default for CompactionSettings {
         CompactionSettings {
             days: 0,
             step_h: 1,
-            retention_days: crate::Retention::default().samples,
+            retention_days: crate::admin::retention::UNSET_SAMPLE_DAYS,
             is_archiving: false,
             held_before: 0,
         }

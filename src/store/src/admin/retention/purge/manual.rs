@@ -1,12 +1,13 @@
 //! Manual purges: an operator deletes old samples and events of selected modules before their retention ends.
 //! The request is stored in `tconfig` until the `purge` job has executed it, in small idempotent deletes.
 
-use super::rows::{AGENT_EVENTS, Database, MODULE_EVENTS, OwnedRows, SAMPLES};
+use super::rows::{AGENT_EVENTS, Database, MODULE_EVENTS, OwnedRows, SAMPLES, module_ids};
 use super::{DAY, PurgeOutcome};
 use crate::admin::jobs::SAVE_JOB_STATE;
 use crate::admin::jobs::commands::REQUEST_JOB_RUN;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command};
 use crate::db::pool::{read, run};
+use crate::db::samples;
 use crate::db::schema_state::{is_schema_outdated, or_default_before_migration};
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
@@ -24,6 +25,8 @@ pub const MAX_COUNTED_ROWS: u64 = 1_000_000;
 const MAX_PENDING_REQUESTS: usize = 50;
 /// Number of modules fetched per query.
 const MODULES_PER_QUERY: u32 = 200;
+/// Number of modules whose numeric samples are counted together.
+const MODULES_PER_COUNT: u32 = 10_000;
 /// Time limit for manual purges in one run, so that the rest of the purge also gets to run.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 /// The job that executes the requests.
@@ -62,15 +65,12 @@ pub(crate) mod job {
         /// Takes the same parameters as `SELECTED_MODULES`, but matches nothing if a module type is selected.
         SELECTED_AGENTS = "SELECT id_agent FROM tagent WHERE (?=0 OR id_agent=?) AND (?=0 OR id_group=?) AND ?=0 AND ?=0 \
             AND id_agent>? ORDER BY id_agent LIMIT ?";
-        NUMBERS = "DELETE FROM tagent_data WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
         TEXTS = "DELETE FROM tagent_data_string WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
         EVENTS = of_events!("DELETE d FROM (SELECT e.id_event AS id", "LIMIT ?) old STRAIGHT_JOIN tevent d ON d.id_event=old.id");
     }
 }
 
 statements! {
-    COUNT_NUMBERS = of_modules!("SELECT COUNT(*) FROM (SELECT 1",
-        "STRAIGHT_JOIN tagent_data d ON d.id_agent_module=m.id_agent_module", "AND d.utimestamp<? LIMIT ?) few");
     COUNT_TEXTS = of_modules!("SELECT COUNT(*) FROM (SELECT 1",
         "STRAIGHT_JOIN tagent_data_string d ON d.id_agent_module=m.id_agent_module", "AND d.utimestamp<? LIMIT ?) few");
     COUNT_EVENTS = of_events!("SELECT COUNT(*) FROM (SELECT 1", "LIMIT ?) few");
@@ -241,8 +241,8 @@ impl Store {
     #[boxed]
     pub async fn count_purge(&self, selection: &PurgeSelection) -> Result<PurgeCount, StoreError> {
         let mut conn = self.acquire().await?;
-        let mut counts = [0; 3];
-        for (rows, sql) in counts.iter_mut().zip([COUNT_NUMBERS, COUNT_TEXTS, COUNT_EVENTS]) {
+        let mut counts = [0; 2];
+        for (rows, sql) in counts.iter_mut().zip([COUNT_TEXTS, COUNT_EVENTS]) {
             *rows = run!(conn, "counting the rows to delete", |c| {
                 let row = bound!(sql, selection)
                     .bind(selection.before)
@@ -253,7 +253,7 @@ impl Store {
             })?;
         }
         drop(conn);
-        let [numbers, texts, events] = counts;
+        let (numbers, [texts, events]) = (self.count_numbers(selection).await?, counts);
         let archived = Box::pin(self.count_archived(selection)).await?;
         let main = PurgeCount { numbers, texts, events, ..PurgeCount::default() };
         Ok(match selection.includes_archived {
@@ -264,6 +264,20 @@ impl Store {
             },
             false => PurgeCount { leaves_archived: archived != Some(0), ..main },
         })
+    }
+
+    async fn count_numbers(&self, selection: &PurgeSelection) -> Result<u64, StoreError> {
+        let (mut total, mut after) = (0, 0);
+        while total < MAX_COUNTED_ROWS {
+            let ids = self.selected_ids(job::SELECTED_MODULES, selection, after, MODULES_PER_COUNT).await?;
+            let Some(last) = ids.last() else { break };
+            let limit = MAX_COUNTED_ROWS - total;
+            total += read!(self, "counting the samples to delete", |c| {
+                Ok(samples::count(c, &module_ids(&ids), i64::MIN..selection.before, limit).await?)
+            })?;
+            after = *last;
+        }
+        Ok(total)
     }
 
     /// Returns why the `purge` job has postponed deletions from the history database, if it has.

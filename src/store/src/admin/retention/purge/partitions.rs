@@ -1,14 +1,22 @@
-//! The monthly partitions of `tagent_data`, which are created in advance and dropped whole.
+//! The monthly partitions of the sample blocks and of the row table, which are created in advance and dropped whole.
+//!
+//! Nothing here queues for a table's lock, because all writers would be blocked behind it. If a long-running reader
+//! holds the lock, the change is left to the next call.
 
-use crate::db::error::LOCK_WAIT;
+mod plan;
+
+pub(crate) use plan::{start_of_month, whole_months};
+
+use crate::db::ddl::alter;
+use crate::db::error::{LOCK_WAIT, number};
+use crate::db::samples::{self, Layout};
+use crate::db::statements::statements;
 use crate::{Dialect, StoreError};
+use plan::{Change, Month};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Executor};
 use std::ops::Range;
 use std::time::Duration;
-
-/// Number of months created beyond the current one, so that the catch-all partition stays empty.
-const MONTHS_AHEAD: i64 = 2;
 
 /// Maximum number of retries. Normal statements lock the table only briefly, so a lock that lasts a second
 /// belongs to a long-running reader.
@@ -17,114 +25,239 @@ const MAX_RETRIES: u32 = 10;
 /// first.
 const DUPLICATE_PARTITION: u16 = 1517;
 const NO_SUCH_PARTITION: u16 = 1507;
-/// Maximum number of rows in two partitions that are merged, so that copying them is quick.
+const UNKNOWN_PARTITION: u16 = 1735;
+/// Maximum number of rows in partitions that are merged, so that copying them is quick.
 const MAX_MERGE_ROWS: i64 = 1000;
-/// Maximum number of rows in a partition that is split. Writers wait while they are copied.
+/// Maximum number of single samples, and of blocks, in a partition that is split. Writers wait while they are copied.
 const MAX_SPLIT_ROWS: i64 = 200_000;
+const MAX_SPLIT_BLOCKS: i64 = 20_000;
+/// An empty row table is rebuilt if it occupies more than this many bytes.
+const MAX_EMPTY_BYTES: i64 = 1 << 20;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+const BLOCKS: &str = "tsample_block";
 
-pub(crate) const LIST: &str = "SELECT partition_name, COALESCE(CAST(NULLIF(partition_description, 'MAXVALUE') AS SIGNED), 0) \
-    FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name='tagent_data' \
-    AND partition_name IS NOT NULL ORDER BY partition_ordinal_position";
-
-/// Returns the partitions in order, as (name, exclusive end in Unix seconds). The catch-all partition has the
-/// end 0.
-pub(crate) async fn list(c: &mut MySqlConnection) -> Result<Vec<(String, i64)>, StoreError> {
-    Ok(sqlx::query_as(LIST).fetch_all(&mut *c).await?)
+statements! {
+    LIST = "SELECT partition_name, COALESCE(CAST(NULLIF(partition_description, 'MAXVALUE') AS SIGNED), 0) \
+        FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name=? \
+        AND partition_name IS NOT NULL ORDER BY partition_ordinal_position";
+    /// In a shared tablespace, the free space is not the table's own.
+    ROW_TABLE_BYTES = "SELECT CAST(COALESCE(SUM(data_length+IF(@@innodb_file_per_table, data_free, 0)), 0) AS SIGNED) \
+        FROM information_schema.partitions WHERE table_schema=DATABASE() AND table_name='tsample_row'";
 }
 
-/// Creates the upcoming partitions. Used by migrations and by the purge.
+/// Returns a table's partitions in order; none for a view, or for a table whose migration is pending.
+async fn months_of(c: &mut MySqlConnection, table: &str) -> Result<Vec<Month>, StoreError> {
+    Ok(sqlx::query_as(LIST).bind(table).fetch_all(c).await?)
+}
+
+/// Returns the tables whose partitions may be changed. The row table is renamed during the switch.
+fn tables(layout: Layout) -> Vec<&'static str> {
+    if layout == Layout::Switching { vec![BLOCKS] } else { vec![layout.row_table(), BLOCKS] }
+}
+
+/// Returns the months of both tables in order.
+pub(crate) async fn list(c: &mut MySqlConnection) -> Result<Vec<Month>, StoreError> {
+    let rows = samples::layout(c).await?.row_table();
+    Ok(plan::union([months_of(c, rows).await?, months_of(c, BLOCKS).await?].concat()))
+}
+
+/// Returns the end of the oldest partition that has samples and is due to be dropped.
+pub(crate) async fn first_expired(
+    c: &mut MySqlConnection,
+    expired: &Range<i64>,
+) -> Result<Option<i64>, StoreError> {
+    let mut ends = Vec::new();
+    // The row table has either name during the switch.
+    for table in [Layout::Rows.row_table(), Layout::Blocks.row_table(), BLOCKS] {
+        let (months, mut rest) = (months_of(c, table).await?, expired.clone());
+        while let Some((name, end)) = plan::first_expired(&months, &rest) {
+            if exceeds(c, table, &format!("`{}`", name.replace('`', "``")), 0).await? {
+                ends.push(*end);
+                break;
+            }
+            rest.start = *end;
+        }
+    }
+    Ok(ends.into_iter().min())
+}
+
+/// Creates the upcoming partitions.
 pub(crate) async fn create_upcoming(c: &mut MySqlConnection, now: i64) -> Result<(), StoreError> {
-    let months = list(c).await?;
-    maintain(c, &months, now, None).await.map(|_| ())
+    maintain(c, now, None).await.map(drop)
 }
 
-/// Creates missing partitions up to two months ahead and drops those entirely within `expired`. Returns the
-/// number dropped.
-///
-/// Never queues for the table's lock, because all writers would be blocked behind it. If a long-running
-/// reader holds the lock, this gives up until the next call.
+/// Creates the missing partitions and drops those entirely within `expired`. Returns the number of months dropped.
 pub(crate) async fn maintain(
     c: &mut MySqlConnection,
-    months: &[(String, i64)],
     now: i64,
     expired: Option<&Range<i64>>,
 ) -> Result<u32, StoreError> {
-    let (mut months, mut dropped, mut retries_left) = (months.to_vec(), 0, max_retries(c).await?);
-    while let Some(sql) = next_change(c, &months, now, expired).await? {
-        match alter(c, sql).await.map_err(|error| (crate::db::error::number(&error), error)) {
-            Ok(()) => {}
-            Err((Some(LOCK_WAIT | DUPLICATE_PARTITION | NO_SUCH_PARTITION), _)) if retries_left > 0 => {
-                retries_left -= 1;
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-            Err((Some(LOCK_WAIT), _)) => {
-                tracing::info!(
-                    "the sample table is in use; partition maintenance is postponed until the next \
-                     purge"
-                );
-                break;
-            }
-            Err((_, error)) => return Err(error.into()),
+    let layout = samples::layout(c).await?;
+    let mut dropped = 0;
+    for table in tables(layout) {
+        // This also fills the gaps that a clock which was ahead has left. Blocks get the retained past months while
+        // the table is still small, so that backfilled samples expire with their own month.
+        let retained =
+            expired.map(|expired| plan::calendar(if table == BLOCKS { expired.end } else { now }, now));
+        let upcoming = plan::upcoming(&months_of(c, table).await?, now);
+        let created = create(c, layout, table, [upcoming, retained.unwrap_or_default()].concat()).await;
+        if let (Some(_), Some(expired)) = (unless_busy(created)?, expired) {
+            let result =
+                apply(c, table, 0, &|months| Vec::from_iter(plan::drop_expired(months, expired))).await;
+            dropped = dropped.max(unless_busy(result)?.unwrap_or(0));
         }
-        let remaining = list(c).await?;
-        dropped +=
-            months.iter().map(|month| u32::from(month.1 > 0 && !remaining.contains(month))).sum::<u32>();
-        months = remaining;
     }
     Ok(dropped)
 }
 
-/// Creates the partitions that another database has and this one lacks, so that each of its rows has a
+/// Creates the later partitions that another database has and this one lacks, so that each of its samples has a
 /// matching partition here.
-pub(crate) async fn mirror(c: &mut MySqlConnection, other: &[(String, i64)]) -> Result<(), StoreError> {
-    let mut retries_left = max_retries(c).await?;
-    while let Some(sql) = mirror_statement(&list(c).await?, other) {
-        match alter(c, sql).await.map_err(|error| (crate::db::error::number(&error), error)) {
-            // A reader or the server's statistics thread holds the lock briefly. The statement may have taken
-            // effect anyway.
-            Err((Some(LOCK_WAIT | DUPLICATE_PARTITION | NO_SUCH_PARTITION), _)) if retries_left > 0 => {
-                retries_left -= 1;
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-            result => result.map_err(|(_, error)| error)?,
-        }
+pub(crate) async fn mirror(c: &mut MySqlConnection, other: &[Month]) -> Result<(), StoreError> {
+    let layout = samples::layout(c).await?;
+    for table in tables(layout) {
+        let wanted = plan::after_last(&months_of(c, table).await?, other.to_vec());
+        create(c, layout, table, wanted).await?;
     }
     Ok(())
 }
 
+/// Gives the blocks the row table's months, so that converted samples expire when their rows would have. Returns
+/// `false` if the table is in use, in which case the conversion must wait.
+pub(crate) async fn prepare_conversion(c: &mut MySqlConnection, now: i64) -> Result<bool, StoreError> {
+    let layout = samples::layout(c).await?;
+    if layout != Layout::Blocks || months_of(c, layout.row_table()).await?.len() <= 1 {
+        return Ok(true);
+    }
+    let upcoming = plan::upcoming(&months_of(c, BLOCKS).await?, now);
+    Ok(unless_busy(create(c, layout, BLOCKS, upcoming).await)?.is_some())
+}
+
+/// Returns the disk space of the row table once conversion has emptied it, by rebuilding it as one partition. A row
+/// that is inserted meanwhile is copied.
+pub(crate) async fn shrink_row_table(c: &mut MySqlConnection) -> Result<(), StoreError> {
+    let layout = samples::layout(c).await?;
+    if layout != Layout::Blocks {
+        return Ok(());
+    }
+    let months = months_of(c, layout.row_table()).await?;
+    let bytes: i64 = sqlx::query_scalar(ROW_TABLE_BYTES).fetch_one(&mut *c).await?;
+    let Some(last) = months.last().filter(|_| months.len() > 1 || bytes > MAX_EMPTY_BYTES) else {
+        return Ok(());
+    };
+    let merge_all = |months: &[Month]| Vec::from_iter(plan::reorganize(months, std::slice::from_ref(last)));
+    unless_busy(apply_one(c, layout.row_table(), 0, &merge_all).await).map(drop)
+}
+
 /// Merges nearly empty partitions that end at or before `oldest` into their successors. Unlike dropping them,
-/// this cannot lose a row that is inserted concurrently. Returns the number of partitions removed.
+/// this cannot lose a row that is inserted concurrently. Returns the number of months removed.
 pub(crate) async fn merge_empty(c: &mut MySqlConnection, oldest: i64) -> Result<u32, StoreError> {
-    let (mut merged, mut retries_left) = (0, max_retries(c).await?);
+    let mut merged = 0;
+    for table in tables(samples::layout(c).await?) {
+        let result =
+            apply(c, table, MAX_MERGE_ROWS, &|months| Vec::from_iter(plan::merge(months, oldest))).await;
+        merged = merged.max(unless_busy(result)?.unwrap_or(0));
+    }
+    Ok(merged)
+}
+
+/// Creates the missing months of `wanted`. Blocks also get those of the row table, which itself gets new ones only while
+/// it receives samples.
+async fn create(
+    c: &mut MySqlConnection,
+    layout: Layout,
+    table: &str,
+    mut wanted: Vec<Month>,
+) -> Result<u32, StoreError> {
+    if table == BLOCKS {
+        wanted.extend(months_of(c, layout.row_table()).await?);
+    } else if layout != Layout::Rows {
+        return Ok(0);
+    }
+    let max_rows = if table == BLOCKS { MAX_SPLIT_BLOCKS } else { MAX_SPLIT_ROWS };
+    apply(c, table, max_rows, &|months| plan::splits(months, &wanted)).await
+}
+
+/// Returns the changes that a table with these partitions needs.
+type Planner<'a> = &'a (dyn Fn(&[Month]) -> Vec<Change> + Sync);
+
+/// Repeats [`apply_one`] until nothing is left to do. Returns the number of changes.
+async fn apply(
+    c: &mut MySqlConnection,
+    table: &str,
+    max_rows: i64,
+    planner: Planner<'_>,
+) -> Result<u32, StoreError> {
+    let mut applied = 0;
+    while apply_one(c, table, max_rows, planner).await? {
+        applied += 1;
+    }
+    Ok(applied)
+}
+
+/// Applies the first planned change that copies at most `max_rows`. Returns whether there was one.
+async fn apply_one(
+    c: &mut MySqlConnection,
+    table: &str,
+    max_rows: i64,
+    planner: Planner<'_>,
+) -> Result<bool, StoreError> {
+    let mut retries = 0;
     loop {
-        let months = list(c).await?;
-        let Some((sql, count)) = merge_statements(&months, oldest) else { return Ok(merged) };
-        let row_count: i64 = sqlx::query_scalar(AssertSqlSafe(count)).fetch_one(&mut *c).await?;
-        if row_count > MAX_MERGE_ROWS {
-            return Ok(merged);
+        let changes = planner(&months_of(c, table).await?);
+        let Some(clause) = first_small(c, table, max_rows, changes).await? else { return Ok(retries > 0) };
+        let Err(error) = alter(c, format!("ALTER TABLE {table} {clause}")).await else { return Ok(true) };
+        // A reader or the server's statistics thread holds the lock briefly. The statement may have taken effect anyway.
+        let is_conflict = matches!(number(&error), Some(LOCK_WAIT | DUPLICATE_PARTITION | NO_SUCH_PARTITION));
+        if !is_conflict || retries >= max_retries(c).await? {
+            return Err(error.into());
         }
-        match alter(c, sql).await {
-            Ok(()) => merged += 1,
-            // The table is in use, or a concurrent statement ran first. After each merge, the server's statistics
-            // thread briefly locks the table.
-            Err(error)
-                if matches!(
-                    crate::db::error::number(&error),
-                    Some(LOCK_WAIT | DUPLICATE_PARTITION | NO_SUCH_PARTITION)
-                ) =>
-            {
-                if retries_left == 0 {
-                    tracing::info!(
-                        "the sample table is in use; merging partitions is postponed until the next pass"
-                    );
-                    return Ok(merged);
-                }
-                retries_left -= 1;
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-            Err(error) => return Err(error.into()),
+        retries += 1;
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+async fn first_small(
+    c: &mut MySqlConnection,
+    table: &str,
+    max_rows: i64,
+    changes: Vec<Change>,
+) -> Result<Option<String>, StoreError> {
+    for Change { clause, copied } in changes {
+        let Some(partitions) = copied else { return Ok(Some(clause)) };
+        if !exceeds(c, table, &partitions, max_rows).await? {
+            return Ok(Some(clause));
         }
+        tracing::info!(
+            table,
+            partitions,
+            "partitions are too large to reorganize; their disk space is freed later"
+        );
+    }
+    Ok(None)
+}
+
+/// Returns whether the partitions have more than `max_rows` rows. One that was dropped meanwhile has none.
+async fn exceeds(
+    c: &mut MySqlConnection,
+    table: &str,
+    partitions: &str,
+    max_rows: i64,
+) -> Result<bool, StoreError> {
+    let sql = format!("SELECT 1 FROM {table} PARTITION ({partitions}) LIMIT 1 OFFSET {max_rows}");
+    match c.fetch_optional(AssertSqlSafe(sql)).await {
+        Err(error) if number(&error) == Some(UNKNOWN_PARTITION) => Ok(false),
+        row => Ok(row?.is_some()),
+    }
+}
+
+/// Returns `None` if the table's lock could not be acquired.
+fn unless_busy<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+    match result {
+        Err(error) if error.number() == Some(LOCK_WAIT) => {
+            tracing::info!("a sample table is in use; partition maintenance is postponed until the next run");
+            Ok(None)
+        }
+        result => result.map(Some),
     }
 }
 
@@ -134,240 +267,4 @@ async fn max_retries(c: &mut MySqlConnection) -> Result<u32, StoreError> {
         Dialect::MariaDb => MAX_RETRIES,
         Dialect::MySql => 1,
     })
-}
-
-/// Executes one partitioning statement. The table's metadata lock is acquired immediately or not at all (on
-/// MySQL within a second, its shortest timeout), but InnoDB's internal locks are awaited without a timeout.
-///
-/// `ALTER TABLE NOWAIT` would limit both, which is unsafe. MariaDB's background thread occasionally locks the
-/// statistics tables. If MariaDB 10.11 fails to lock them, it aborts between the old and the new files, and
-/// the whole table is lost ("doesn't exist in engine"). While the statement waits for those locks, all users
-/// of the table wait too. The wait is brief unless a client reads MariaDB's statistics tables with locks.
-async fn alter(c: &mut MySqlConnection, sql: String) -> Result<(), sqlx::Error> {
-    let (innodb,): (u32,) = sqlx::query_as("SELECT CAST(@@SESSION.innodb_lock_wait_timeout AS UNSIGNED)")
-        .fetch_one(&mut *c)
-        .await?;
-    c.execute(
-        "SET SESSION lock_wait_timeout=/*M! 0 */ /*!80000 1 */, SESSION innodb_lock_wait_timeout=100000000",
-    )
-    .await?;
-    let result = c.execute(AssertSqlSafe(sql)).await;
-    let restore_sql =
-        format!("SET SESSION lock_wait_timeout=DEFAULT, SESSION innodb_lock_wait_timeout={innodb}");
-    match c.execute(AssertSqlSafe(restore_sql)).await {
-        Ok(_) => result.map(|_| ()),
-        // The connection must not be reused with these settings. This error type closes it.
-        Err(error) => Err(sqlx::Error::Protocol(format!(
-            "failed to restore the session settings: {error} ({result:?})"
-        ))),
-    }
-}
-
-/// Returns the next maintenance statement, built only from numbers and validated names. Performs no I/O.
-fn next_statement(months: &[(String, i64)], now: i64, expired: Option<&Range<i64>>) -> Option<String> {
-    let (catch_all, 0) = months.last()? else { return None };
-    if !months.iter().all(|(name, _)| is_valid_name(name)) {
-        return None;
-    }
-    let last = months.iter().map(|(_, end)| *end).max().unwrap_or(0);
-    let new = missing_partitions(last, now);
-    if !new.is_empty() {
-        let parts: Vec<String> =
-            new.iter().map(|(name, end)| format!("PARTITION {name} VALUES LESS THAN ({end})")).collect();
-        return Some(format!(
-            "ALTER TABLE tagent_data REORGANIZE PARTITION {catch_all} INTO ({}, PARTITION {catch_all} VALUES LESS THAN MAXVALUE)",
-            parts.join(", ")
-        ));
-    }
-    first_expired(months, expired?).map(|(name, _)| format!("ALTER TABLE tagent_data DROP PARTITION {name}"))
-}
-
-/// Returns the oldest partition that is entirely within `expired`.
-pub(crate) fn first_expired<'a>(
-    months: &'a [(String, i64)],
-    expired: &Range<i64>,
-) -> Option<&'a (String, i64)> {
-    // A partition starts where the previous one ends.
-    let starts = std::iter::once(i64::MIN).chain(months.iter().map(|(_, end)| *end));
-    let old = starts
-        .zip(months)
-        .find(|(start, (_, end))| *end > 0 && *start >= expired.start && *end <= expired.end);
-    old.map(|(_, month)| month)
-}
-
-/// Returns the statement that splits an upcoming month off a longer partition, which a clock that was ahead has left, and
-/// the query that counts that partition's rows. Performs no I/O.
-fn split_statements(months: &[(String, i64)], now: i64) -> Option<(String, String)> {
-    let (name, end) =
-        missing_partitions(0, now).into_iter().find(|new| months.iter().all(|old| old.1 != new.1))?;
-    let (long, until) = months.iter().find(|month| month.1 > end).filter(|month| is_valid_name(&month.0))?;
-    Some((
-        format!(
-            "ALTER TABLE tagent_data REORGANIZE PARTITION {long} INTO \
-             (PARTITION {name} VALUES LESS THAN ({end}), PARTITION {long} VALUES LESS THAN ({until}))"
-        ),
-        format!(
-            "SELECT COUNT(*) FROM (SELECT 1 FROM tagent_data PARTITION ({long}) LIMIT {}) few",
-            MAX_SPLIT_ROWS + 1
-        ),
-    ))
-}
-
-/// Like [`next_statement`], but also splits a partition that is too long, unless that would hold up the writers.
-async fn next_change(
-    c: &mut MySqlConnection,
-    months: &[(String, i64)],
-    now: i64,
-    expired: Option<&Range<i64>>,
-) -> Result<Option<String>, StoreError> {
-    let next = next_statement(months, now, expired);
-    let Some((sql, count)) = split_statements(months, now).filter(|_| next.is_none() && expired.is_some())
-    else {
-        return Ok(next);
-    };
-    let rows: i64 = sqlx::query_scalar(AssertSqlSafe(count)).fetch_one(c).await?;
-    if rows > MAX_SPLIT_ROWS {
-        tracing::warn!(
-            sql,
-            "samples will expire late, because a partition spans several months and is too large to split"
-        );
-    }
-    Ok((rows <= MAX_SPLIT_ROWS).then_some(sql))
-}
-
-/// Returns the statement that creates the partitions of `other` that are missing here, built only from
-/// numbers and validated names. Performs no I/O.
-fn mirror_statement(months: &[(String, i64)], other: &[(String, i64)]) -> Option<String> {
-    let (catch_all, 0) = months.last()? else { return None };
-    let last = months.iter().map(|(_, end)| *end).max().unwrap_or(0);
-    let new: Vec<String> = other
-        .iter()
-        .filter(|(name, end)| *end > last && is_valid_name(name) && months.iter().all(|(one, _)| one != name))
-        .map(|(name, end)| format!("PARTITION {name} VALUES LESS THAN ({end})"))
-        .collect();
-    (!new.is_empty() && is_valid_name(catch_all)).then(|| {
-        format!(
-            "ALTER TABLE tagent_data REORGANIZE PARTITION {catch_all} INTO ({}, PARTITION {catch_all} VALUES LESS THAN MAXVALUE)",
-            new.join(", ")
-        )
-    })
-}
-
-/// Returns the statement that merges the first two partitions, and the query that counts their rows. Performs
-/// no I/O.
-fn merge_statements(months: &[(String, i64)], oldest: i64) -> Option<(String, String)> {
-    let [(first, end), (second, until), ..] = months else { return None };
-    let old = *end > 0 && *until > 0 && *until <= oldest && is_valid_name(first) && is_valid_name(second);
-    old.then(|| {
-        (
-            format!(
-                "ALTER TABLE tagent_data REORGANIZE PARTITION {first}, {second} INTO \
-                 (PARTITION {second} VALUES LESS THAN ({until}))"
-            ),
-            format!(
-                "SELECT COUNT(*) FROM (SELECT 1 FROM tagent_data PARTITION ({first}, {second}) LIMIT {}) few",
-                MAX_MERGE_ROWS + 1
-            ),
-        )
-    })
-}
-
-fn is_valid_name(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
-}
-
-/// Returns the partitions to create after the one that ends at `last` (0 = none yet), as names (`pYYYYMM`)
-/// and ends in Unix seconds (UTC).
-fn missing_partitions(last: i64, now: i64) -> Vec<(String, i64)> {
-    let (year, month) = year_month(now.clamp(0, 253_402_300_799));
-    let current = year * 12 + month - 1;
-    // Skipped months get one empty partition, which is quick to split if the clock turns out to be ahead.
-    (current - i64::from(last > 0)..=current + MONTHS_AHEAD)
-        .map(|m| (format!("p{:04}{:02}", m / 12, m % 12 + 1), month_start(m + 1)))
-        .filter(|(_, end)| *end > last)
-        .collect()
-}
-
-/// Returns the Unix time at which month `m` (year * 12 + month - 1) starts.
-fn month_start(m: i64) -> i64 {
-    let (year, month) = (m.div_euclid(12), m.rem_euclid(12) + 1);
-    // Civil calendar algorithm with 400-year eras and years that start in March.
-    let y = if month <= 2 { year - 1 } else { year };
-    let era = y.div_euclid(400);
-    let year_of_era = y - era * 400;
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    (era * 146_097 + day_of_era - 719_468) * 86_400
-}
-
-/// Returns the start of the month (UTC) that contains `time`, which must not be before 1970.
-pub(crate) fn start_of_month(time: i64) -> i64 {
-    let (year, month) = year_month(time);
-    month_start(year * 12 + month - 1)
-}
-
-/// Returns the year and month of `time`, which must not be before 1970.
-fn year_month(time: i64) -> (i64, i64) {
-    // Search from an estimate, which is never more than two months off.
-    let mut m = 1970 * 12 + time.div_euclid(2_629_746);
-    while month_start(m) > time {
-        m -= 1;
-    }
-    while month_start(m + 1) <= time {
-        m += 1;
-    }
-    (m.div_euclid(12), m.rem_euclid(12) + 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partitions_follow_calendar_months() {
-        assert_eq!(month_start(1970 * 12), 0);
-        assert_eq!(month_start(2000 * 12 + 2), 951_868_800); // 1 March 2000
-        assert_eq!(year_month(951_868_799), (2000, 2));
-        assert_eq!(year_month(951_868_800), (2000, 3));
-        assert_eq!(
-            (start_of_month(951_868_800), start_of_month(951_868_800 + 99)),
-            (951_868_800, 951_868_800)
-        );
-        let created = missing_partitions(0, 1_795_000_000); // November 2026
-        let names: Vec<_> = created.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!(names, ["p202611", "p202612", "p202701"]);
-        assert_eq!(missing_partitions(created[1].1, 1_795_000_000), created[2..]);
-        assert_eq!(missing_partitions(created[2].1, 1_795_000_000), []);
-        let months: Vec<_> = created.iter().cloned().chain([("pmax".to_owned(), 0)]).collect();
-        let next = |expired| next_statement(&months, 1_795_000_000, Some(&expired));
-        assert_eq!(
-            (super::next_statement(&months, 1_795_000_000, None), next(i64::MIN..created[0].1 - 1)),
-            (None, None)
-        );
-        assert!(next(i64::MIN..created[1].1).is_some_and(|sql| sql.ends_with("DROP PARTITION p202611")));
-        // A month with samples under the retention hold is kept; later ones expire.
-        assert!(
-            next(created[0].1 - 9..created[1].1).is_some_and(|sql| sql.ends_with("DROP PARTITION p202612"))
-        );
-    }
-
-    #[test]
-    fn mirrors_only_partitions_after_the_last_one() {
-        let months = |list: &[(&str, i64)]| -> Vec<(String, i64)> {
-            list.iter().map(|(name, end)| ((*name).to_owned(), *end)).collect()
-        };
-        let other = months(&[("p1", 10), ("p2", 20), ("p3", 30), ("pmax", 0)]);
-        let sql = mirror_statement(&months(&[("pmax", 0)]), &other).unwrap();
-        assert!(sql.contains("INTO (PARTITION p1 VALUES LESS THAN (10), PARTITION p2 VALUES"), "{sql}");
-        let sql = mirror_statement(&months(&[("p2", 20), ("pmax", 0)]), &other).unwrap();
-        assert!(sql.contains("INTO (PARTITION p3 VALUES LESS THAN (30), PARTITION pmax"), "{sql}");
-        assert_eq!(mirror_statement(&other, &other), None);
-
-        // Both partitions must be old enough, and the catch-all partition is never merged.
-        assert_eq!(merge_statements(&other, 19), None);
-        let (sql, count) = merge_statements(&other, 20).unwrap();
-        assert!(sql.ends_with("PARTITION p1, p2 INTO (PARTITION p2 VALUES LESS THAN (20))"), "{sql}");
-        assert!(count.contains("PARTITION (p1, p2) LIMIT 1001"), "{count}");
-        assert_eq!(merge_statements(&months(&[("p3", 30), ("pmax", 0)]), 99), None);
-    }
 }

@@ -2,43 +2,56 @@
 
 use super::manual::job;
 use super::{MAX_DELETES_PER_CALL, PurgeOutcome, ROWS_PER_DELETE};
-use crate::admin::history::HistoryTarget;
+use crate::admin::history::{HistoryTarget, history_transaction};
 use crate::db::error::{NO_TABLE, number};
 use crate::db::pool::run;
+use crate::db::samples;
+use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer};
+use elpis_monitor::ModuleId;
 use sqlx::AssertSqlSafe;
+use std::ops::Range;
 use tokio::time::{Instant, sleep};
+
+/// Maximum number of modules whose numeric samples one transaction locks.
+const MODULES_PER_DELETE: usize = 64;
+
+/// Data that belongs to a module or an agent.
+#[derive(Clone, Copy)]
+pub(super) enum OwnedRows {
+    Numbers,
+    Table(Table),
+}
 
 /// A table whose rows belong to the module or agent in `column`.
 #[derive(Clone, Copy)]
-pub(super) struct OwnedRows {
-    pub(super) table: &'static str,
+pub(super) struct Table {
+    table: &'static str,
     column: &'static str,
     /// Deletes the old rows of one owner.
     delete: &'static str,
 }
 
-pub(super) const SAMPLES: [OwnedRows; 2] = [
-    OwnedRows { table: "tagent_data", column: "id_agent_module", delete: job::NUMBERS },
-    OwnedRows { table: "tagent_data_string", column: "id_agent_module", delete: job::TEXTS },
-];
-pub(super) const MODULE_EVENTS: OwnedRows = OwnedRows {
+pub(super) const TEXTS: Table =
+    Table { table: "tagent_data_string", column: "id_agent_module", delete: job::TEXTS };
+pub(super) const SAMPLES: [OwnedRows; 2] = [OwnedRows::Numbers, OwnedRows::Table(TEXTS)];
+pub(super) const MODULE_EVENTS: OwnedRows = OwnedRows::Table(Table {
     table: "tevent",
     column: "id_agent_module",
     delete: "DELETE FROM tevent WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp, id_event LIMIT ?",
-};
-pub(super) const AGENT_EVENTS: OwnedRows = OwnedRows {
+});
+pub(super) const AGENT_EVENTS: OwnedRows = OwnedRows::Table(Table {
     table: "tevent",
     column: "id_agent",
     delete: "DELETE FROM tevent WHERE id_agent=? AND utimestamp<? ORDER BY id_event, utimestamp LIMIT ?",
-};
+});
 
 const ID_LIST: &str = "JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v";
 
-impl OwnedRows {
+impl Table {
     /// The subquery's `LIMIT` keeps the optimizer from turning it into a join that reads all rows.
     pub(super) fn owners_sql(&self) -> String {
-        let OwnedRows { table, column, .. } = self;
+        let Table { table, column, .. } = self;
         format!(
             "SELECT v.id FROM {ID_LIST} WHERE (SELECT 1 FROM {table} d WHERE d.{column}=v.id AND d.utimestamp<? \
              LIMIT 1) IS NOT NULL"
@@ -46,12 +59,12 @@ impl OwnedRows {
     }
 
     pub(super) fn next_owner_sql(&self) -> String {
-        let OwnedRows { table, column, .. } = self;
+        let Table { table, column, .. } = self;
         format!("SELECT MIN({column}) FROM {table} WHERE {column}>?")
     }
 
     fn count_sql(&self) -> String {
-        let OwnedRows { table, column, .. } = self;
+        let Table { table, column, .. } = self;
         format!(
             "SELECT COUNT(*) FROM (SELECT 1 FROM {ID_LIST} STRAIGHT_JOIN {table} d ON d.{column}=v.id \
              WHERE d.utimestamp<? LIMIT ?) few"
@@ -65,6 +78,10 @@ fn or_default_without_table<T: Default>(result: Result<T, sqlx::Error>) -> Resul
         Err(error) if number(&error) == Some(NO_TABLE) => Ok(T::default()),
         result => Ok(result?),
     }
+}
+
+pub(super) fn module_ids(ids: &[u32]) -> Vec<ModuleId> {
+    ids.iter().copied().map(ModuleId).collect()
 }
 
 fn to_json(ids: &[u32]) -> String {
@@ -93,10 +110,13 @@ impl Database<'_> {
         }
     }
 
-    /// Returns the lowest ID above `after` that has rows.
+    /// Returns the lowest ID above `after` that may have rows.
     pub(super) async fn next_owner(&self, rows: OwnedRows, after: u32) -> Result<Option<u32>, CommitError> {
         let mut conn = self.store().acquire().await.map_err(|error| self.commit_error(error))?;
         run!(conn, "reading which modules have samples", |c| {
+            let OwnedRows::Table(rows) = rows else {
+                return Ok(samples::next_module(c, after).await?.map(|module| module.0));
+            };
             Ok(sqlx::query_scalar(AssertSqlSafe(rows.next_owner_sql()))
                 .bind(after)
                 .fetch_one(&mut *c)
@@ -117,6 +137,15 @@ impl Database<'_> {
         }
         let mut conn = self.store().acquire().await.map_err(|error| self.commit_error(error))?;
         run!(conn, "finding the rows to delete", |c| {
+            let OwnedRows::Table(rows) = rows else {
+                let modules = module_ids(ids);
+                // Usually there are none, which is cheaper to find out.
+                if samples::count(c, &modules, i64::MIN..before, 1).await? == 0 {
+                    return Ok(Vec::new());
+                }
+                let newest = samples::last_each(c, &modules, i64::MIN..before).await?;
+                return Ok(newest.into_keys().map(|module| module.0).collect());
+            };
             let query = sqlx::query_scalar(AssertSqlSafe(rows.owners_sql())).bind(to_json(ids)).bind(before);
             or_default_without_table(query.fetch_all(&mut *c).await)
         })
@@ -133,6 +162,9 @@ impl Database<'_> {
     ) -> Result<u64, CommitError> {
         let mut conn = self.store().acquire().await.map_err(|error| self.commit_error(error))?;
         run!(conn, "counting the rows to delete", |c| {
+            let OwnedRows::Table(rows) = rows else {
+                return Ok(samples::count(c, &module_ids(ids), i64::MIN..before, limit).await?);
+            };
             let query = sqlx::query_scalar(AssertSqlSafe(rows.count_sql())).bind(to_json(ids)).bind(before);
             or_default_without_table(query.bind(limit).fetch_one(&mut *c).await).map(i64::unsigned_abs)
         })
@@ -148,6 +180,9 @@ impl Database<'_> {
         deadline: Instant,
         purged: &mut PurgeOutcome,
     ) -> Result<bool, CommitError> {
+        let OwnedRows::Table(rows) = rows else {
+            return self.delete_numbers(ids, &(i64::MIN..before), deadline, purged).await;
+        };
         for id in ids {
             let started = Instant::now();
             let is_done = started < deadline
@@ -167,11 +202,49 @@ impl Database<'_> {
         }
         Ok(true)
     }
+
+    /// Deletes the numeric samples of `ids` within `range`. Returns `false` if some remain for the next call.
+    pub(super) async fn delete_numbers(
+        &self,
+        ids: &[u32],
+        range: &Range<i64>,
+        deadline: Instant,
+        purged: &mut PurgeOutcome,
+    ) -> Result<bool, CommitError> {
+        for modules in module_ids(ids).chunks(MODULES_PER_DELETE) {
+            loop {
+                let started = Instant::now();
+                if started >= deadline {
+                    return Ok(false);
+                }
+                let (deleted, total) = match *self {
+                    Database::Main(store, w) => (
+                        fenced!(store, w, "deleting samples", |c| {
+                            Ok(samples::delete(c, modules, range.clone(), ROWS_PER_DELETE).await?)
+                        })?,
+                        purged.rows.entry("tagent_data").or_default(),
+                    ),
+                    Database::History(target) => (
+                        history_transaction!(target, "deleting archived samples", |c| {
+                            Ok(samples::delete(c, modules, range.clone(), ROWS_PER_DELETE).await?)
+                        })?,
+                        &mut purged.archived_rows,
+                    ),
+                };
+                *total += deleted.samples;
+                sleep(started.elapsed()).await;
+                if !deleted.has_more {
+                    break;
+                }
+            }
+        }
+        Ok(true)
+    }
 }
 
 async fn delete_archived(
     history: &Store,
-    rows: OwnedRows,
+    rows: Table,
     id: u32,
     before: i64,
     purged: &mut PurgeOutcome,
