@@ -29,6 +29,9 @@ pub struct CompactionStats {
 struct Progress {
     /// The start time of an unfinished pass, and its next bucket.
     pass: Option<(i64, u32)>,
+    /// Whether the latest pass has skipped a bucket.
+    #[serde(default)]
+    has_skipped: bool,
     /// The start time of the last pass that compacted every bucket.
     complete_until: Option<i64>,
 }
@@ -54,13 +57,13 @@ impl Store {
         };
         // The partitions of old months can be split off only while they are nearly empty.
         let can_convert = run.prepare_conversion().await;
-        let damage = run.compact(progress).await?;
+        let failure = run.compact(progress).await?;
         run.seal().await?;
         match can_convert? {
             true => run.convert().await?,
             false => run.stats.has_more = true,
         }
-        damage.map_or(Ok(run.stats), |error| Err(CommitError::NotCommitted(error)))
+        failure.map_or(Ok(run.stats), |error| Err(CommitError::NotCommitted(error)))
     }
 
     /// Returns for how many seconds samples may have been waiting in the log. `None` if no pass has finished yet.
@@ -102,10 +105,11 @@ impl Run<'_> {
         self.stats.has_more
     }
 
-    /// Continues the pass. A damaged row holds up only its own bucket; the first such error is returned as the result.
+    /// Continues the pass. It skips a bucket that is damaged or stays locked, and returns the first such error.
     async fn compact(&mut self, mut progress: Progress) -> Result<Option<StoreError>, TxAbort> {
         let (store, w, now) = (self.store, self.w, self.now);
-        let ((started, mut start), mut damage) = (progress.pass.take().unwrap_or((now, 0)), None);
+        progress.has_skipped &= progress.pass.is_some();
+        let ((started, mut start), mut failure) = (progress.pass.take().unwrap_or((now, 0)), None);
         while let Some(bucket) = self.next_bucket(start).await? {
             start = bucket + 1;
             match fenced!(store, w, "compacting samples", |c| Ok(
@@ -115,9 +119,10 @@ impl Run<'_> {
                     self.stats.compacted += count;
                     start -= u32::from(has_more);
                 }
-                Err(TxAbort::Error(error @ StoreError::Sql(sqlx::Error::ColumnDecode { .. }))) => {
+                Err(TxAbort::Error(error)) if error.is_damaged_samples() || error.is_lock_conflict() => {
                     tracing::warn!(bucket, %error, "cannot compact the samples of a bucket");
-                    damage.get_or_insert(error);
+                    failure.get_or_insert(error);
+                    progress.has_skipped = true;
                 }
                 Err(abort) => return Err(abort),
             }
@@ -126,14 +131,14 @@ impl Run<'_> {
                 break;
             }
         }
-        if progress.pass.is_none() && damage.is_none() {
+        if progress.pass.is_none() && !progress.has_skipped {
             progress.complete_until = Some(started);
         }
         let json = serde_json::json!(progress).to_string();
         fenced!(store, w, "saving the progress of the compaction", |c| {
             Ok(sqlx::query(SAVE_JOB_STATE).bind(PROGRESS).bind(&json).execute(&mut *c).await?)
         })?;
-        Ok(damage)
+        Ok(failure)
     }
 
     async fn next_bucket(&self, start: u32) -> Result<Option<u32>, StoreError> {

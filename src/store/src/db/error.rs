@@ -125,6 +125,11 @@ impl StoreError {
         }
     }
 
+    /// Returns whether stored samples cannot be decoded. That lasts until an operator repairs them.
+    pub fn is_damaged_samples(&self) -> bool {
+        matches!(self, StoreError::Sql(sqlx::Error::ColumnDecode { index, .. }) if index == DAMAGED_SAMPLES)
+    }
+
     /// Returns whether the data itself was rejected, so that a retry with the same content would fail again.
     pub fn is_permanent(&self) -> bool {
         match self {
@@ -137,7 +142,7 @@ impl StoreError {
                 is_data_error
                     || matches!(self.number(), Some(PACKET_TOO_LARGE | INCORRECT_VALUE | DATA_TRUNCATED))
             }
-            _ => false,
+            _ => self.is_damaged_samples(),
         }
     }
 
@@ -183,6 +188,9 @@ impl StoreError {
         }
     }
 }
+
+/// The column name in the error for damaged samples.
+pub(crate) const DAMAGED_SAMPLES: &str = "samples";
 
 pub(crate) const DEADLOCK: u16 = 1213;
 pub(crate) const LOCK_WAIT: u16 = 1205;

@@ -108,9 +108,23 @@ pub(super) fn start(
             sealed.protect_history(&server.clock.lock());
             if !sealed.occupied_seconds.is_empty() {
                 // All earlier batches are committed, so the query sees every row stored in these seconds.
-                let query = async || server.store.next_ordinals(&sealed.occupied_seconds).await;
+                let query = async || match server.store.next_ordinals(&sealed.occupied_seconds).await {
+                    Err(error) if error.is_damaged_samples() => Ok(Err(error)),
+                    result => result.map(Ok),
+                };
                 let next = query_with_retry(&server, "ordinals", query).await;
-                sealed.shift_ordinals(&next);
+                match next {
+                    Ok(next) => sealed.shift_ordinals(&next),
+                    Err(error) => {
+                        server.health.count_write_error();
+                        tracing::error!(%error, "cannot add a batch to the stored samples");
+                        let outcome = WriteOutcome::Rejected(error.to_string());
+                        if results.send((WriteJob { sealed, acks }, outcome)).await.is_err() {
+                            return;
+                        }
+                        continue;
+                    }
+                }
             }
             // Only a report key makes the batch idempotent. Without one, a retry could store the added event
             // twice.

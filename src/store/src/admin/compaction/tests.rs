@@ -53,6 +53,31 @@ async fn a_damaged_block_fails_the_job_but_holds_up_only_its_bucket() {
     assert_eq!(blocks(&db).await, ["1|1|1", "65|2|1", "129|2|1"]);
     assert_eq!(db.rows("SELECT bucket FROM tsample_log").await.unwrap(), ["0"]);
     assert_eq!(store.compaction_lag(NOW + 3600).await.unwrap(), Some(3600));
+
+    // A data server must not retry such a batch forever.
+    let insert = vec![Sample { at: NOW - 1, n: 0, value: 2.0 }];
+    let late = vec![samples::Edit { module: ModuleId(1), remove: Vec::new(), insert }];
+    let error = samples::write(&mut db.connection().await.unwrap(), &[], late).await.unwrap_err();
+    assert!(StoreError::Sql(error).is_permanent());
+}
+
+#[tokio::test]
+async fn a_locked_bucket_is_skipped_and_its_pass_does_not_reset_the_lag() {
+    let (db, store, job) = setup().await;
+    store.compact_samples(&job, NOW, MINUTE).await.unwrap();
+    append(&db, NOW + 300).await;
+    // Real lock waits would take eight seconds.
+    db.execute("CREATE TRIGGER busy BEFORE INSERT ON tsample_lock FOR EACH ROW SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO=1205")
+        .await
+        .unwrap();
+    store.compact_samples(&job, NOW + 3600, Duration::ZERO).await.unwrap_err();
+    db.execute("DROP TRIGGER busy").await.unwrap();
+    store.compact_samples(&job, NOW + 3660, MINUTE).await.unwrap();
+    assert_eq!(blocks(&db).await, ["1|1|1", "65|2|1", "129|2|1"]);
+    assert_eq!(store.compaction_lag(NOW + 3660).await.unwrap(), Some(3660));
+
+    store.compact_samples(&job, NOW + 7200, MINUTE).await.unwrap();
+    assert_eq!(store.compaction_lag(NOW + 7200).await.unwrap(), Some(0));
 }
 
 #[tokio::test]

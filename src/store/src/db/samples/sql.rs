@@ -1,6 +1,7 @@
 //! Builds statements with integer literals. The server reads one index range per module only for constants, and such
 //! lists have too many lengths to keep their statements prepared.
 
+use crate::db::error::DAMAGED_SAMPLES;
 use elpis_monitor::ModuleId;
 use sqlx::mysql::{MySqlArguments, MySqlConnection};
 use sqlx::query::Query;
@@ -37,7 +38,7 @@ pub(super) fn once<'q>(sql: String) -> Query<'q, MySql, MySqlArguments> {
 
 /// Returns the error for samples that cannot be decoded. It concerns only them: the connection stays usable.
 pub(super) fn damaged(message: String) -> sqlx::Error {
-    sqlx::Error::ColumnDecode { index: "samples".to_owned(), source: message.into() }
+    sqlx::Error::ColumnDecode { index: DAMAGED_SAMPLES.to_owned(), source: message.into() }
 }
 
 /// Runs a query for one signed integer that is never negative.
