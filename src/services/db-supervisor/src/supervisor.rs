@@ -8,6 +8,7 @@ mod fsync;
 mod log_rotation;
 mod mount_wait;
 mod observe;
+mod partial_rename;
 mod report_guard;
 mod restart_backoff;
 mod saved_state;

@@ -45,6 +45,10 @@ impl Supervisor {
             self.last_poll_ok = false;
             return;
         }
+        if is_new_instance && !self.repair_partial_rename().await {
+            self.last_poll_ok = false;
+            return;
+        }
         // Only this supervisor configures a source, and it saves the source first. The saved value may have
         // been lost, however.
         let replica = is_new_instance || self.has_source || self.source.node().is_some();
