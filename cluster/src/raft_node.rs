@@ -30,7 +30,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU64};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -89,6 +89,8 @@ pub(crate) struct Inner {
     /// `CLOCK_MONOTONIC` time of the last membership change seen by this node, in milliseconds. Initially the
     /// start time.
     membership_changed_ms: AtomicI64,
+    /// Compatibility level of the cluster, as reported by the master.
+    pub(crate) level: AtomicU16,
     /// Limits the joins that this node serves.
     pub(crate) join_limiter: crate::bootstrap::JoinLimiter,
     /// This machine's own join code, while it waits for an invitation from another cluster.
@@ -176,6 +178,7 @@ impl RaftNode {
             boot_ids: Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),
             membership_changed_ms: AtomicI64::new(now),
+            level: AtomicU16::default(),
             join_limiter: crate::bootstrap::JoinLimiter::default(),
             candidate: crate::bootstrap::CandidateState::default(),
             config,

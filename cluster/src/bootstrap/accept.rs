@@ -15,6 +15,7 @@ use crate::raft_node::RaftNode;
 use crate::state::{JoinCode, Secret};
 use crate::{join_code, tls};
 use elpis_tls::spki_pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Timeout for the machine's confirmation. The join continues without it.
@@ -82,6 +83,7 @@ pub async fn accept(
         now_ms,
         unreachable: None,
         has_leader: leader,
+        level: inner.level.load(Ordering::Relaxed),
     };
     let reasons = reasons(&inner.snapshot(), &input);
     if !reasons.is_empty() {

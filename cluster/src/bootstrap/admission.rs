@@ -18,6 +18,7 @@ use rustls::pki_types::ServerName;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -94,8 +95,9 @@ async fn handle_join(
     let state = inner.snapshot();
     let missing_code = JoinCode { verifier: Default::default(), expires_ms: 0, tries: 0, replaces: None };
     let join = state.joins.get(&code).unwrap_or(&missing_code);
+    let level = inner.level.load(Ordering::Relaxed);
     let input =
-        AdmissionInput { request: &request, spki: &spki, code: join, now_ms, unreachable, has_leader };
+        AdmissionInput { request: &request, spki: &spki, code: join, now_ms, unreachable, has_leader, level };
     let reasons = reasons(&state, &input);
     let is_active = join.tries > 0 && now_ms < join.expires_ms;
     if !reasons.is_empty() {

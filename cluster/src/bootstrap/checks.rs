@@ -22,6 +22,8 @@ pub(super) struct AdmissionInput<'a> {
     /// The error, if the node's cluster port was unreachable or did not present its key.
     pub(super) unreachable: Option<String>,
     pub(super) has_leader: bool,
+    /// The lowest compatibility level among the members; 0 if unknown.
+    pub(super) level: u16,
 }
 
 /// Finds the member for which this request is a retry after a lost response: it has the same key and address,
@@ -94,6 +96,14 @@ pub(super) fn reasons(state: &ClusterState, input: &AdmissionInput<'_>) -> Vec<S
              update it"
                 .to_owned(),
         );
+    }
+    if request.level < input.level {
+        reasons.push(format!(
+            "the new node's version ({}) is older than that of every member, and may be unable to use the stored data; \
+             update it to {}",
+            sanitize(&request.version, MAX_VERSION_LEN),
+            env!("CARGO_PKG_VERSION")
+        ));
     }
     if let Some(why) = &input.unreachable {
         reasons.push(why.clone());

@@ -20,8 +20,8 @@ use tokio::time::timeout;
 
 /// Encryption context of the admin password in the replicated state.
 const SEAL_CONTEXT: &str = "database";
-/// Timeout for testing the admin login.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a request that changes no accounts.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Error message for a node without a cluster key.
 const NO_KEY_ERROR: &str = "this node has no cluster key (cluster.key in its data directory): the cluster was created by a \
     version without database accounts, or the file was lost; recreate the cluster, or remove this node, \
@@ -44,6 +44,8 @@ pub struct ProvisionRequest {
     pub password: Secret,
     /// Whether to migrate the schema first.
     pub migrate: bool,
+    /// Whether this request only switches to the storage formats whose rollback window has ended.
+    pub switch_formats: bool,
     pub create: Vec<Account>,
     /// Names of the accounts to drop.
     pub drop: Vec<String>,
@@ -156,17 +158,34 @@ pub(super) async fn test_login(
     user: String,
     password: Secret,
 ) -> Result<(), String> {
+    call_without_accounts(daemon, AdminCredentials { url, user, password }, false).await
+}
+
+/// Switches to the storage formats whose rollback window has ended. No service's account may change the schema that far.
+pub(super) async fn switch_formats(daemon: &Daemon, member: &Member) -> Result<(), String> {
+    let admin =
+        admin_credentials(member.state().database.as_ref().ok_or("the cluster has no database")?, member)?;
+    call_without_accounts(daemon, admin, true).await
+}
+
+async fn call_without_accounts(
+    daemon: &Daemon,
+    admin: AdminCredentials,
+    switch_formats: bool,
+) -> Result<(), String> {
+    let AdminCredentials { url, user, password } = admin;
     let request = ProvisionRequest {
         url,
         user,
         password,
         migrate: false,
+        switch_formats,
         create: Vec::new(),
         drop: Vec::new(),
         existing: Vec::new(),
     };
-    let done = timeout(LOGIN_TIMEOUT, daemon.config.account_provisioner.call(request)).await;
-    done.map_err(|_| timeout_error(LOGIN_TIMEOUT))?
+    let done = timeout(REQUEST_TIMEOUT, daemon.config.account_provisioner.call(request)).await;
+    done.map_err(|_| timeout_error(REQUEST_TIMEOUT))?
 }
 
 fn timeout_error(elapsed: Duration) -> String {

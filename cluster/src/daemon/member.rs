@@ -14,7 +14,7 @@ use elpis_node_api::{DatabaseKind, Lease, NodeId, PerDatabase};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Notify, Semaphore, watch};
 
 /// Changes of the cluster time offset up to this size are attributed to network jitter and ignored.
@@ -36,8 +36,6 @@ pub(super) struct Member {
     pub(super) lease: watch::Sender<Lease>,
     /// Raft index that this node must apply before its lease is valid; `None` until a master has provided it.
     caught_up_at: Mutex<Option<u64>>,
-    /// Compatibility level of the cluster, as reported by the master.
-    level: AtomicU16,
     /// Triggers an immediate renewal when there is something to report to the master.
     pub(super) renew_now: Notify,
     /// Signals that the lease may have changed.
@@ -75,7 +73,6 @@ impl Member {
             offset_ms: Mutex::default(),
             lease: watch::Sender::new(Lease::default()),
             caught_up_at: Mutex::default(),
-            level: AtomicU16::default(),
             renew_now: Notify::new(),
             republish: Notify::new(),
             encoded_map: Mutex::default(),
@@ -191,7 +188,7 @@ impl Member {
             self.caught_up_at.lock().get_or_insert(leader_applied);
         }
         if grant.leader > 0 {
-            self.level.store(grant.level, Ordering::Relaxed);
+            self.node.inner().level.store(grant.level, Ordering::Relaxed);
         }
         self.holder.lock().accept_grant(sent, grant, &view);
         self.republish.notify_one();
@@ -220,7 +217,7 @@ impl Member {
             cluster_offset_ms: offset_ms.unwrap_or(0),
             term: view.term,
             master: view.leader,
-            level: self.level.load(Ordering::Relaxed),
+            level: self.node.inner().level.load(Ordering::Relaxed),
         };
         self.lease.send_if_modified(|old| {
             let changed = should_publish(old, &lease);

@@ -38,6 +38,7 @@ use async_recursion::async_recursion as boxed;
 pub use admin::audit_integrity::stream_settings::{
     AUDIT_STREAM_SETTINGS, AuditStreamSettings, SetAuditStream,
 };
+pub use admin::compaction::CompactionStats;
 pub use admin::database::accounts::{
     DbAccount, DbAccountError, count_agents, provision_accounts, upgrade_accounts,
 };
@@ -73,7 +74,7 @@ pub use admin::users::commands::{AddUser, DeleteUser, SetPassword, SetUserTimeZo
 pub use admin::users::{User, UserAccess, UserTimeZones};
 pub use admin::{
     access, api_tokens, approval, audit_integrity, credentials, identity_providers, menu_links, news,
-    pinning, plugins, secrets, sign_in, sql,
+    pinning, plugins, rollback_window, secrets, sign_in, sql,
 };
 pub use collection::checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use collection::export::commands::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget};
@@ -104,6 +105,7 @@ pub use db::pool::{LeaseCheck, Routing, Store};
 pub use db::record;
 pub use db::reference::parse_id_reference;
 pub use db::revision::ConfigRevision;
+pub use db::samples::Layout as SampleLayout;
 pub use db::schema_state::record_schema_complete;
 pub use db::scoped::{Scope, ScopedStore};
 pub use db::states::{LastSamples, States};
@@ -135,7 +137,10 @@ pub use monitoring::events::commands::{EventStatus, UpdateEvents};
 pub use monitoring::events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
 pub use monitoring::expiring::ExpiringToken;
 pub use monitoring::graphs::module_events::ModuleEvent;
-pub use monitoring::graphs::samples::{ModuleHistory, SampleReader, Samples};
+pub use monitoring::graphs::module_history::ModuleHistory;
+pub use monitoring::graphs::samples::SampleReader;
+pub use monitoring::graphs::samples::list::Samples;
+pub use monitoring::graphs::samples::scan::Scanned;
 pub use monitoring::module_alerts::ModuleAlert;
 pub use monitoring::module_alerts::commands::{AlertMode, ForceAlert, SetAlertMode};
 pub use monitoring::modules::commands::{SetModules, displayed_value};

@@ -54,12 +54,49 @@ impl TestDb {
         Ok(db)
     }
 
+    /// Like [`TestDb::fresh`], but within the rollback window, and so with one row per sample.
+    #[boxed]
+    pub async fn row_layout() -> Result<TestDb, String> {
+        let db = TestDb::fresh().await?;
+        db.revert_to_rows().await?;
+        Ok(db)
+    }
+
+    /// Undoes the switch to blocks, and reopens the rollback window. Only the samples in `tsample_row` remain visible.
+    #[boxed]
+    pub async fn revert_to_rows(&self) -> Result<(), String> {
+        self.execute(
+            "DROP VIEW tagent_data; RENAME TABLE tsample_row TO tagent_data; \
+             CREATE SQL SECURITY INVOKER VIEW tsample_row AS SELECT * FROM tagent_data; \
+             UPDATE tconfig SET value=IF(token='sample_layout', 'rows', '4') WHERE token IN ('sample_layout', 'format_level')",
+        )
+        .await?;
+        let (mut conn, now) = (self.connection().await?, jiff::Timestamp::now().as_second());
+        crate::admin::retention::purge::months_ahead(&mut conn, now).await.map_err(|e| e.to_string())
+    }
+
+    /// Ends the rollback window and switches to blocks, without converting the rows.
+    #[boxed]
+    pub async fn switch_to_blocks(&self) -> Result<(), String> {
+        crate::rollback_window::skip(&mut self.connection().await?).await.map_err(|e| e.to_string())
+    }
+
     /// Creates a migrated database for benchmarks. They share a server with durable settings and a 1 GiB buffer pool.
     #[boxed]
     pub async fn durable() -> Result<TestDb, String> {
         let start =
             || DURABLE.get_or_init(|| TestServer::mariadb(DURABLE_SETTINGS)).as_ref().map_err(Clone::clone);
         let db = blocking(start).await?.database(&unique_name());
+        migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
+        db.encrypt().await
+    }
+
+    /// Like [`TestDb::durable`], but on a server of its own, for which `option` overrides a setting.
+    #[boxed]
+    pub async fn durable_with(option: &'static str) -> Result<TestDb, String> {
+        let options = [DURABLE_SETTINGS, &[option]].concat();
+        let server = Arc::new(blocking(move || TestServer::mariadb(&options)).await?);
+        let db = TestDb { server: Some(server.clone()), ..server.database(&unique_name()) };
         migrate(&db.endpoint()).await.map_err(|e| e.to_string())?;
         db.encrypt().await
     }

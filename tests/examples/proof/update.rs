@@ -1,4 +1,4 @@
-//! Performs a rolling update from an older version while agents send reports and checks run.
+//! Performs a rolling update from an older version, and converts its data, while agents send reports and checks run.
 
 use crate::dev::{DevCluster, all_shards_owned, is_database_healthy, is_up, node_status};
 use crate::kills::{Checks, RECOVERY_TIMEOUT, check_run_history};
@@ -6,13 +6,14 @@ use crate::report::Report;
 use crate::report_loss::wait_until_processed;
 use crate::run_history_tail::unix_ms;
 use crate::sender::{SendStats, Workload, send_all};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+const FINISH_TIMEOUT: Duration = Duration::from_secs(180);
 const AGENTS: u32 = 200;
 const REPORTS_PER_AGENT: u32 = 4;
 /// Age of the first report in seconds, chosen so that no report has a future timestamp, however many are
@@ -59,7 +60,9 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
         println!("{node} updated; the cluster was healthy after {:.1} s", elapsed.as_secs_f32());
         slowest = slowest.max(elapsed);
     }
+    let finished = finish(&dev).await;
     stop.store(true, Ordering::Relaxed);
+    finished?;
     let sent = sending.await??;
     let pool = dev.database().await?;
     let missing = wait_until_processed(&pool, sent.accepted).await?;
@@ -80,6 +83,21 @@ pub(crate) async fn run(old: &Path, new: &Path, checks: u32, report: &mut Report
         missing == 0 && values == i64::from(sent.accepted),
     );
     check_run_history(&dev, checks.from, 1, report).await
+}
+
+/// Ends the rollback window, and waits until the samples are converted.
+async fn finish(dev: &DevCluster) -> Result<()> {
+    let start = Instant::now();
+    loop {
+        let update = dev.json(&["update"])?;
+        let window = &update["rollback_window"];
+        match window["state"].as_str() {
+            Some("open") => print!("{}", dev.run(&["update", "finish", "--yes"])?),
+            Some("finished") => return Ok(()),
+            _ => tokio::time::sleep(Duration::from_millis(500)).await,
+        }
+        ensure!(start.elapsed() < FINISH_TIMEOUT, "the update did not finish: {window}");
+    }
 }
 
 /// Sends consecutive workloads, each continuing from the previous one, until `stop` is set.

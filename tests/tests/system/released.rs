@@ -1,5 +1,6 @@
 //! Compatibility with released versions: the current version must open their data and keep their API fields.
 
+mod conversion_faults;
 mod format_2;
 mod format_3;
 #[path = "../../releases/held.rs"]
@@ -98,7 +99,29 @@ fn released_data_opens_and_responses_keep_their_fields() {
     });
     let (success, output) = dev.try_run(&["job", "run", "cleaning"]);
     assert!(!success && output.contains("there is no job cleaning; the available jobs are "), "{output}");
+    check_conversion(&dev, TABLE_CHECKSUMS[2]);
     check_archiving(&dev);
+}
+
+fn wait_for_window(dev: &DevCluster, state: &str) {
+    let what = format!("the state of the rollback window is {state}");
+    dev.wait_for_json(&what, TIMEOUT * 4, &["update"], |update| update["rollback_window"]["state"] == state);
+}
+
+/// The release's sample table stays in use until the update is finished. Its conversion changes no sample.
+fn check_conversion(dev: &DevCluster, samples: (&str, &str, &str, &str)) {
+    let sql = |query: &str| run_sql(dev, "gate", &format!("USE elpis; {query}"));
+    let all = format!("SELECT * FROM tagent_data WHERE {} ORDER BY 1, 2, 3", samples.2);
+    wait_for_window(dev, "open");
+    assert_eq!(sql("SHOW FULL TABLES LIKE 'tagent_data'"), "tagent_data\tBASE TABLE");
+    assert_eq!(sql("SELECT 1 FROM tsample_log UNION SELECT 1 FROM tsample_block"), "");
+    let before = sql(&all);
+    assert!(!dev.try_run(&["update", "finish"]).0, "the command needs a confirmation");
+    dev.run(&["update", "finish", "--yes"]);
+    wait_for_window(dev, "finished");
+    assert_eq!(sql("SELECT COUNT(*) FROM tsample_row"), "0");
+    assert_eq!(sql(&all), before);
+    assert_checksums(dev, &[samples]);
 }
 
 /// Archives old samples to a history database, and checks that the API returns them as before.

@@ -40,8 +40,15 @@ fn state() -> ClusterState {
 fn run_checks(request: &JoinRequest, spki: &str, tries: u32, unreachable: Option<&str>) -> Vec<String> {
     let code = JoinCode { verifier: Secret::default(), expires_ms: 2_000_000, tries, replaces: None };
     let unreachable = unreachable.map(str::to_owned);
-    let input =
-        AdmissionInput { request, spki, code: &code, now_ms: 1_000_000, unreachable, has_leader: true };
+    let input = AdmissionInput {
+        request,
+        spki,
+        code: &code,
+        now_ms: 1_000_000,
+        unreachable,
+        has_leader: true,
+        level: 1,
+    };
     reasons(&state(), &input)
 }
 
@@ -87,6 +94,7 @@ fn rejects_version_that_cannot_read_the_log() {
         now_ms: 1_000_000,
         unreachable: None,
         has_leader: true,
+        level: 1,
     };
     let mut state = state();
     assert_eq!(
@@ -94,6 +102,8 @@ fn rejects_version_that_cannot_read_the_log() {
         Vec::<String>::new(),
         "the log has no entry yet that an old version cannot read"
     );
+    let errors = reasons(&state, &AdmissionInput { level: 2, unreachable: None, ..input });
+    assert!(errors.len() == 1 && errors[0].contains("older than that of every member"), "{errors:?}");
     state.roles.step = 1;
     let errors = reasons(&state, &input);
     assert!(errors.len() == 1 && errors[0].contains("too old to support node roles"), "{errors:?}");
@@ -142,6 +152,7 @@ fn replacement_reuses_name_and_addresses_of_dead_node() {
             now_ms: 1_000_000,
             unreachable: None,
             has_leader: true,
+            level: 1,
         };
         reasons(state, &input)
     };

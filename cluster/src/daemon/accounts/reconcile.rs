@@ -129,6 +129,7 @@ async fn reconcile(daemon: &Daemon, member: &Member, term: u64, full_pass: bool)
         user: admin,
         password,
         migrate,
+        switch_formats: false,
         create: pending.create.iter().flat_map(accounts).collect(),
         drop: pending
             .drop

@@ -5,8 +5,8 @@ use super::response::{Body, HttpError, error_response, json, text};
 use crate::daemon::member::Member;
 use crate::daemon::pidfd::Process;
 use crate::daemon::{
-    Daemon, add_node, admin, audit, backup, discovery, drill, formation, history, log_level, lost_primary,
-    recover, restore, roles, status, timing, update, worker_state,
+    Daemon, accounts, add_node, admin, audit, backup, discovery, drill, formation, history, log_level,
+    lost_primary, recover, restore, roles, status, timing, update, worker_state,
 };
 use crate::types::boot_ms;
 use elpis_node_api::restart::STOPPING_EVENT;
@@ -164,6 +164,11 @@ async fn route(
         }
         (&Method::POST, "/v1/cluster/profile") => {
             timing::set_profile(daemon, &*require_member(daemon)?, read_json(body).await?).await?;
+            json(&EmptyResponse {})
+        }
+        (&Method::POST, "/v1/database/formats") => {
+            let result = accounts::switch_formats(daemon, &*require_member(daemon)?).await;
+            result.map_err(|why| HttpError(StatusCode::SERVICE_UNAVAILABLE, why))?;
             json(&EmptyResponse {})
         }
         (&Method::POST, "/v1/database/switchover") => {

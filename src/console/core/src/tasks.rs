@@ -7,14 +7,16 @@ mod audit_secrets;
 mod audit_sync;
 mod certificates;
 mod channel_types;
+mod compatibility;
 mod drill_runs;
 mod encryption;
 mod future_times;
 mod program_files;
+pub mod rollback_window;
 
 pub(crate) use certificates::report_certificate_expiry;
 pub(crate) use encryption::LevelTracker;
-pub use encryption::ROLLBACK_WINDOW_S;
+pub use rollback_window::ROLLBACK_WINDOW_S;
 
 use crate::app::App;
 use crate::auth::SystemDb;
@@ -40,6 +42,7 @@ pub(crate) async fn run(app: &App, db: &SystemDb, config: &ConsoleConfig) {
         future_times::run(app, db),
         Box::pin(program_files::run(app, &db.store, ProgramKind::Plugin, &config.plugin_dir)),
         Box::pin(program_files::run(app, &db.store, ProgramKind::AlertCommand, &config.uploaded_commands)),
+        Box::pin(rollback_window::run(app, db)),
     );
 }
 

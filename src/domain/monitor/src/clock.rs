@@ -15,6 +15,7 @@ const MAX_PAUSE_S: i64 = 1800;
 /// A forward step is reported if it exceeds this many seconds, and any step is reported for as long.
 const REPORTED_S: i64 = 7 * 86_400;
 const MAX_PERIODS: usize = 200;
+const MAX_ABANDONED_PERIODS: usize = 16;
 
 /// A jump of cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct ClockHistory {
     periods: Vec<(i64, i64)>,
     /// The time that the clock had reached when it was last set back; 0 = never.
     reached: i64,
+    /// The periods in which the cluster ran before the clock was set back to an earlier time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    abandoned: Vec<(i64, i64)>,
     /// The latest step that is to be reported.
     step: Option<ClockStep>,
 }
@@ -44,6 +48,11 @@ impl ClockHistory {
     #[must_use]
     pub fn observe(mut self, now: i64) -> ClockHistory {
         let is_backward = now < self.now - TOLERANCE_S;
+        if is_backward {
+            let ahead = self.periods.iter().filter(|period| period.1 > now);
+            self.abandoned.extend(ahead.map(|(start, end)| (now.max(*start), *end)));
+            self.abandoned.drain(..self.abandoned.len().saturating_sub(MAX_ABANDONED_PERIODS));
+        }
         if is_backward && self.undoes_forward_step(now) {
             self.periods.retain(|period| period.0 <= now);
         } else if is_backward {
@@ -89,7 +98,7 @@ impl ClockHistory {
     #[must_use]
     pub fn confirm(self) -> ClockHistory {
         let reached = if self.is_behind() { 0 } else { self.reached };
-        ClockHistory { reached, ..ClockHistory::default() }.observe(self.now)
+        ClockHistory { reached, abandoned: self.abandoned, ..ClockHistory::default() }.observe(self.now)
     }
 
     /// Returns the latest observation.
@@ -111,6 +120,14 @@ impl ClockHistory {
         cutoff
     }
 
+    /// Returns the seconds for which the cluster has run since `time`.
+    pub fn running_time_since(&self, time: i64) -> i64 {
+        let overlap = |(index, &(start, end)): (usize, &(i64, i64))| {
+            (end.min(self.now) - if index == 0 { time } else { start.max(time) }).max(0)
+        };
+        self.periods.iter().enumerate().map(overlap).sum()
+    }
+
     /// Like [`Self::cutoff`], for an age in days.
     pub fn cutoff_days(&self, days: impl Into<i64>) -> i64 {
         self.cutoff(days.into() * 86_400)
@@ -119,6 +136,16 @@ impl ClockHistory {
     /// Returns the time up to which history was recorded before the clock was set back. That must not be rewritten.
     pub fn recorded_until(&self) -> i64 {
         self.reached
+    }
+
+    /// Returns whether samples with this time may have been stored before the clock was set back. The margin is for the
+    /// agents' clocks.
+    pub fn may_repeat(&self, time: i64) -> bool {
+        self.now < self.reached
+            || self
+                .abandoned
+                .iter()
+                .any(|(start, end)| (start - MAX_PAUSE_S..=end + MAX_PAUSE_S).contains(&time))
     }
 
     /// Returns the time after which a stored time is certainly in the future.

@@ -116,7 +116,7 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
                         install::follow_progress().await
                     }
                     Appliance::Rollback { force } => {
-                        rollback::check_credentials(*force).await?;
+                        rollback::check_stored_data(*force).await?;
                         println!("{}", rollback::request(true)?);
                         install::follow_progress().await
                     }

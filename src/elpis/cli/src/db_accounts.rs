@@ -4,7 +4,9 @@
 use elpis_cluster::daemon::accounts::{self, AdminCredentials, ProvisionRequest, Provisioner};
 use elpis_node_api::Role;
 use elpis_store::agent_review::hold_new_agents_by_default;
-use elpis_store::{DbAccount, DbRole, Endpoint, Secret, provision_accounts, upgrade_accounts};
+use elpis_store::{
+    DbAccount, DbRole, Endpoint, Secret, provision_accounts, rollback_window, upgrade_accounts,
+};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -25,8 +27,12 @@ pub(crate) fn appliance_provisioner() -> Provisioner {
 
 fn new_provisioner(holds_new_agents: bool) -> Provisioner {
     Provisioner::new(move |request| async move {
-        let ProvisionRequest { url, user, password, migrate, create: make, drop, existing } = request;
+        let ProvisionRequest { url, user, password, migrate, switch_formats, create: make, drop, existing } =
+            request;
         let admin = Endpoint { epoch: 0, url, user, password: Secret::new(password.0) };
+        if switch_formats {
+            return rollback_window::switch_formats(&admin).await.map_err(|error| error.to_string());
+        }
         let views_deadline = Instant::now() + VIEWS_WAIT;
         if migrate {
             let migration = elpis_store::migrate(&admin).await.map_err(|error| error.to_string())?;
@@ -62,6 +68,12 @@ fn new_provisioner(holds_new_agents: bool) -> Provisioner {
 async fn install_views(admin: Endpoint, created: Vec<DbAccount>, existing: Vec<DbAccount>) {
     static INSTALLING: Mutex<()> = Mutex::const_new(());
     let _guard = INSTALLING.lock().await;
+    // This also recreates the view `tagent_data` after the admin account that created it was dropped.
+    match tokio::time::timeout(VIEWS_WAIT, rollback_window::switch_formats(&admin)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "cannot update the storage formats"),
+        Err(_) => tracing::warn!("the update of the storage formats timed out"),
+    }
     if let Err(why) = Box::pin(elpis_store::sql::install(&admin, &created, &existing)).await {
         tracing::warn!(why, "cannot update the views for SQL reports");
     }

@@ -26,6 +26,31 @@ impl JsonSchema for NodeDocument {
     }
 }
 
+/// The time after an update during which the previous version can still use the stored data.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RollbackWindow {
+    /// `waiting` (for all nodes to be updated and up) or `open`; after its end, `switching`, `converting` or `finished`.
+    pub state: String,
+    /// The state in words.
+    pub summary: String,
+    /// When an open window ends if the cluster keeps running, in Unix seconds.
+    pub ends_at: Option<i64>,
+    /// The oldest version that can use the stored data, once the window has ended.
+    pub oldest_version: Option<String>,
+    /// An estimate of the rows that remain in the main database while `converting`.
+    pub rows_left: Option<u64>,
+    /// A problem that needs attention.
+    pub warning: Option<String>,
+}
+
+/// A request to end the rollback window.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct FinishUpdateRequest {
+    /// Must be true, because the previous version cannot be used afterwards.
+    pub confirm: bool,
+}
+
 /// Whether this node can confirm that monitoring works.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {

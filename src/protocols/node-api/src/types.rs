@@ -113,7 +113,8 @@ pub struct Lease {
 /// 2. The cluster state may contain a second database group.
 /// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
 /// 4. [`ENCRYPTED_SECRETS_LEVEL`] and [`AUDIT_CHAIN_LEVEL`](crate::AUDIT_CHAIN_LEVEL).
-pub const COMPATIBILITY_LEVEL: u16 = 4;
+/// 5. Numeric samples may be stored in blocks, once the rollback window has ended.
+pub const COMPATIBILITY_LEVEL: u16 = 5;
 
 /// From this compatibility level on, services decrypt stored credentials and resolve named credentials.
 pub const ENCRYPTED_SECRETS_LEVEL: u16 = 4;

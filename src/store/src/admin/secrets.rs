@@ -17,7 +17,7 @@ mod status;
 pub use commands::{DisableEncryption, EnableEncryption, RecoverDataKeys, RotateDataKey, ScheduleEncryption};
 pub use convert::ConversionProgress;
 pub(crate) use convert::Position as ConversionPosition;
-pub use old_node::{LEVEL_ZERO_GRACE_S, OLD_NODE_WARNING};
+pub use old_node::{LEVEL_ZERO_GRACE_S, OLD_NODE_WARNING, OldNodeProblem};
 pub use status::{DataKeyInfo, EncryptionSchedule, SecretCounts, SecretStatus};
 
 use crate::DbRole::{Console, Data, Worker};

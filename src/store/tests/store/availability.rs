@@ -6,7 +6,7 @@ use elpis_store::*;
 
 #[tokio::test]
 async fn history_begins_at_the_migration_and_outages_are_recorded() {
-    let db = TestDb::fresh().await.unwrap();
+    let db = TestDb::row_layout().await.unwrap();
     for sql in [
         "INSERT INTO tagent (id_agent, name, alias, shard) VALUES (1, 'a', 'a', 0)",
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) VALUES (1, 1, 0, 'old'), (2, 1, 1, 'new')",

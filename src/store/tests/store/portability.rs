@@ -35,11 +35,13 @@ async fn a_half_migrated_database_is_repaired_and_every_statement_prepares_as_on
 
     let latest = migrate(&endpoint).await.unwrap().to;
     let defaults =
-        "SELECT token FROM tconfig WHERE token IN ('days_compact', 'secrets_encrypt_at') ORDER BY 1";
-    assert_eq!(db.rows(defaults).await.unwrap(), ["days_compact", "secrets_encrypt_at"]);
+        "SELECT token FROM tconfig WHERE token IN ('format_level', 'secrets_encrypt_at') ORDER BY 1";
+    assert_eq!(db.rows(defaults).await.unwrap(), ["format_level", "secrets_encrypt_at"]);
     // The translated migrations are idempotent.
+    db.revert_to_rows().await.unwrap();
     db.execute("DELETE FROM _sqlx_migrations WHERE version>2").await.unwrap();
     assert_eq!(migrate(&endpoint).await.unwrap().to, latest);
+    db.switch_to_blocks().await.unwrap();
 
     let reference = TestDb::mariadb().await.unwrap();
     for sql in [

@@ -36,6 +36,7 @@ async fn migration_creates_the_schema_once_and_rejects_a_newer_one() {
 async fn interrupted_migration_is_restarted() {
     // Only on MariaDB can a database at version 2 have agents.
     let db = TestDb::mariadb().await.unwrap();
+    db.revert_to_rows().await.unwrap();
     db.execute("INSERT INTO tagent (name, shard) VALUES ('web ', 7)").await.unwrap();
     db.execute("DELETE FROM _sqlx_migrations WHERE version>3").await.unwrap();
     db.execute("UPDATE _sqlx_migrations SET success=0 WHERE version=3").await.unwrap();
@@ -51,7 +52,7 @@ async fn interrupted_migration_is_restarted() {
 
 #[tokio::test]
 async fn interrupted_initial_migration_is_completed_unless_the_tables_are_older() {
-    let db = TestDb::fresh().await.unwrap();
+    let db = TestDb::row_layout().await.unwrap();
     db.execute("DROP TABLE tsession; UPDATE _sqlx_migrations SET success=0 WHERE version=2").await.unwrap();
     db.execute("DELETE FROM _sqlx_migrations WHERE version>2").await.unwrap();
     db.execute("UPDATE _sqlx_migrations SET installed_on=NOW() + INTERVAL 1 HOUR").await.unwrap();

@@ -1,6 +1,6 @@
 //! The data folder of release d4d7e8b opens with every row, and the API's responses still have that release's fields.
 
-use super::{TIMEOUT, assert_checksums, assert_fields_remain, checksum_query, run_sql};
+use super::{TIMEOUT, assert_checksums, assert_fields_remain, check_conversion, checksum_query, run_sql};
 use crate::support::dev::DevCluster;
 
 const FIELDS_FILE: &str = "releases/fields-d4d7e8b.txt";
@@ -70,6 +70,7 @@ fn released_data_opens_and_responses_keep_their_fields() {
 
     assert_fields_remain(&dev, FIELDS_FILE);
     check_credentials(&dev);
+    check_conversion(&dev, TABLE_CHECKSUMS[2]);
 }
 
 /// The release's credentials stay in clear text during the rollback window, work once they are encrypted, and

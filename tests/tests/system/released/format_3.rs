@@ -1,6 +1,6 @@
 //! The data directory of release 0.3.0 (f762465) opens with every row, and the API's responses keep their fields.
 
-use super::{TIMEOUT, assert_checksums, assert_fields_remain, checksum_query, run_sql};
+use super::{TIMEOUT, assert_checksums, assert_fields_remain, check_conversion, checksum_query, run_sql};
 use crate::support::dev::DevCluster;
 
 /// Table, columns, condition, and the count and checksum in the release's data. The conditions exclude rows that are
@@ -91,4 +91,13 @@ fn released_data_opens_and_responses_keep_their_fields() {
     dev.wait_until("the credential is decrypted", TIMEOUT, || {
         run_sql(&dev, "gate", "SELECT secret FROM elpis.tcredential") == "fixture-community"
     });
+
+    check_conversion(&dev, TABLE_CHECKSUMS[2]);
+    dev.run(&["job", "run", "history"]);
+    dev.wait_until("the history database is converted", TIMEOUT * 2, || {
+        let sql = |query| run_sql(&dev, "history/gate", query);
+        sql("SELECT value FROM history.tconfig WHERE token='sample_layout'") == "blocks"
+            && sql("SELECT COUNT(*) FROM history.tsample_row") == "0"
+    });
+    assert_eq!(run_sql(&dev, "history/gate", &archived), "2420 5232217104502");
 }

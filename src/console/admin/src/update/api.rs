@@ -1,16 +1,18 @@
 //! API handlers for cluster updates.
 
+use super::rollback_window;
 use super::service::{download_image, request_plan, unknown_action, upload_image};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use elpis_api::cluster::DownloadRequest;
+use elpis_api::cluster::{DownloadRequest, FinishUpdateRequest};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::http::json::{ApiResult, parse_body};
+use elpis_console_core::http::json::{ApiResult, json_response, parse_body};
+use elpis_console_core::ui::format_utc;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -51,4 +53,15 @@ pub(crate) async fn action(
         other => return Err(unknown_action(other)),
     };
     Ok(Json(caller.cluster_command(&app, path, &body, &format!("update {action}")).await?).into_response())
+}
+
+pub(crate) async fn window(caller: Caller, State(app): State<Arc<App>>) -> ApiResult {
+    Ok(json_response(&rollback_window::load(&caller, &app, |at| format_utc(at, "%Y-%m-%d %H:%M UTC")).await?))
+}
+
+pub(crate) async fn finish(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let FinishUpdateRequest { confirm } =
+        if body.is_empty() { FinishUpdateRequest::default() } else { parse_body(&body)? };
+    rollback_window::finish(&caller, &app, confirm).await?;
+    window(caller, State(app)).await
 }

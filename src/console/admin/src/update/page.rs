@@ -1,12 +1,14 @@
 //! The Update page: the running versions, the uploaded image, the update plan and the progress of the
 //! rollout.
 
+use super::rollback_window;
 use super::service::{download_image, request_plan, unknown_action, upload_image};
 use crate::cluster::nodes::state_badge;
 use axum::body::Body;
 use axum::extract::{Multipart, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
+use elpis_api::cluster::RollbackWindow;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::check_csrf;
@@ -22,12 +24,15 @@ use serde::Deserialize;
 use serde_json::json;
 use std::io::Error;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Maximum number of bytes drained from a rejected form. No image is larger.
 const MAX_DRAIN_BYTES: usize = 1 << 30;
 /// Number of image chunks buffered between the client and the node daemon.
 const BUFFERED_CHUNKS: usize = 4;
+/// How long the page waits for the database, without which an update must also work.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The node daemon's plan for an update that could be started.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -49,8 +54,14 @@ async fn render(view: &View, app: &App, error: &str) -> Response {
         Ok(plan) => serde_json::from_value(plan).map_err(|error| error.to_string()),
         Err(refused) => Err(refused.message),
     };
+    let window = rollback_window::load(&view.caller, app, |at| view.format_time(at, "%Y-%m-%d %H:%M"));
+    let window = match tokio::time::timeout(DATABASE_TIMEOUT, window).await {
+        Ok(window) => window.map_err(|error| error.message),
+        Err(_) => Err("the database did not respond".to_owned()),
+    };
     update_page(
         view,
+        window.as_ref().map_err(String::as_str),
         plan.as_ref().map_err(String::as_str),
         app.config.update_url.as_deref().unwrap_or_default(),
         error,
@@ -150,10 +161,23 @@ pub(crate) async fn submit_action(
     })
 }
 
+pub(crate) async fn submit_finish(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<SettingValues>,
+) -> Response {
+    let is_confirmed = form.get("confirm").is_some_and(|text| text.trim().eq_ignore_ascii_case("finish"));
+    match rollback_window::finish(&view.caller, &app, is_confirmed).await {
+        Ok(()) => Redirect::to("/cluster/update").into_response(),
+        Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
+    }
+}
+
 /// Renders the Update page. `image_url` is this machine's configured download URL for images, or empty.
 /// `error` is the reason why the last action failed, or empty.
 pub(crate) fn update_page(
     view: &View,
+    window: Result<&RollbackWindow, &str>,
     plan: Result<&UpdatePlan, &str>,
     image_url: &str,
     error: &str,
@@ -175,6 +199,7 @@ pub(crate) fn update_page(
                     button.button name="order" value="stop" { "Stop update" }
                 }
             } @else {
+                section.panel.account { header { h2 { "Rollback window" } } (window_form(view, window)) }
                 (image_forms(view, image_url))
                 section.panel.account { header { h2 { "Rolling update" } } (start_form(view, plan)) }
             }
@@ -188,6 +213,26 @@ pub(crate) fn update_page(
         &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }),
         &body,
     )
+}
+
+fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Markup {
+    let window = match window {
+        Ok(window) => window,
+        Err(why) => return html! { p.pad.muted { "Unknown: " (why) } },
+    };
+    html! {
+        @if let Some(warning) = &window.warning { p.note.bad { (warning) } }
+        @if window.ends_at.is_some() {
+            form.pad method="post" action="/cluster/update/finish" {
+                (view.csrf())
+                p { (window.summary) }
+                (FormState::default().field("confirm", "Type finish to convert them now").hint("This cannot be undone.").required().text())
+                button.button.danger disabled[!view.writable] { "Finish update" }
+            }
+        } @else {
+            p.pad { (with_code(&window.summary)) }
+        }
+    }
 }
 
 fn image_forms(view: &View, image_url: &str) -> Markup {

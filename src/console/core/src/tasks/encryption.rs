@@ -5,14 +5,15 @@ mod level;
 mod plan;
 
 pub(crate) use level::LevelTracker;
-pub use plan::ROLLBACK_WINDOW_S;
 
+use super::ROLLBACK_WINDOW_S;
+use super::compatibility::{execute_as_cluster, level_changed, report_old_node};
 use crate::app::App;
-use crate::auth::{SystemDb, random_audit_key};
+use crate::auth::SystemDb;
 use crate::http::error::ApiError;
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
-use elpis_store::secrets::{EnableEncryption, ScheduleEncryption};
-use elpis_store::{AuditContext, Command, EncryptionSummary, WithEvent};
+use elpis_store::secrets::{EnableEncryption, OldNodeProblem, ScheduleEncryption};
+use elpis_store::{Command, EncryptionSummary, WithEvent};
 use elpis_tasks::Next;
 use plan::Action;
 use std::time::Duration;
@@ -50,13 +51,6 @@ pub(super) async fn run(app: &App, db: &SystemDb) {
     }
 }
 
-/// Waits until the cluster's compatibility level is no longer `level`.
-async fn level_changed(app: &App, level: Option<u16>) {
-    while app.known_level() == level {
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
 /// Whether a step has done all that was due, and when the next one is.
 enum Progress {
     Finished(Next),
@@ -73,7 +67,13 @@ async fn run_once(
     let store = &db.store;
     let schedule = store.encryption_schedule().await?;
     if let Some(level) = level {
-        report_old_node(app, db, schedule.has_active_key && level < ENCRYPTED_SECRETS_LEVEL).await?;
+        report_old_node(
+            app,
+            db,
+            OldNodeProblem::Credentials,
+            schedule.has_active_key && level < ENCRYPTED_SECRETS_LEVEL,
+        )
+        .await?;
     }
     let action = plan::next_action(&schedule, level, app.now());
     if !must_check
@@ -100,14 +100,6 @@ async fn run_once(
     db.write(|store, writer| async move { store.save_encryption_summary(&writer, summary).await }).await?;
     // Self-monitoring reports the summary's error, with a grace period of its own.
     Ok(outcome.unwrap_or(Progress::Unfinished(Next::After(RETRY_DELAY))))
-}
-
-async fn report_old_node(app: &App, db: &SystemDb, has_old_node: bool) -> Result<(), ApiError> {
-    if db.store.is_old_node_reported().await? == has_old_node {
-        return Ok(());
-    }
-    let now = app.now();
-    db.write(|store, writer| async move { store.report_old_node(&writer, has_old_node, now).await }).await
 }
 
 async fn apply(app: &App, db: &SystemDb, action: Action) -> Result<(), ApiError> {
@@ -140,16 +132,8 @@ async fn execute<C: Command>(
     command: C,
     text: String,
 ) -> Result<(), ApiError> {
-    let audit = &AuditContext {
-        user: "system".to_owned(),
-        source: "cluster",
-        address: String::new(),
-        operation: operation.to_owned(),
-        key: random_audit_key()?,
-    };
-    let (command, now) = (&WithEvent { command, text }, app.now());
-    let result = db.write(|store, writer| async move { store.execute(&writer, audit, command, now).await });
-    if !result.await?.affected.is_empty() {
+    let command = WithEvent { command, text };
+    if execute_as_cluster(app, db, operation, &command).await? {
         tracing::info!(operation, "{}", command.text);
     }
     Ok(())

@@ -192,6 +192,7 @@ POST /cluster/drain {"node": "n2"}
 POST /cluster/accept {"address": "127.0.0.1", "words": "right a b c d e"}
 PUT /update/image Image
 POST /update/fetch {"url": "http://$SERVER/elpis.iso"}
+POST /update/finish {"confirm": true}
 POST /update/start {"with_pause": true}
 GET *
 DELETE /emergency-login

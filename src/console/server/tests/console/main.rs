@@ -68,6 +68,7 @@ mod reports;
 mod resources;
 mod retention;
 mod roles;
+mod rollback_window;
 mod saved_graphs;
 mod schemas;
 mod scopes;

@@ -4,7 +4,7 @@ use crate::roles;
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
-use elpis_store::secrets::RotateDataKey;
+use elpis_store::secrets::{OldNodeProblem, RotateDataKey};
 use elpis_store::{AuditContext, Writer};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -119,7 +119,11 @@ async fn encryption_follows_a_rollback_and_the_next_upgrade() {
         world.db.rows(audited).await.unwrap(),
         ["secret schedule", "secret schedule", "secret encrypt"]
     );
-    let events = world.db.rows("SELECT event FROM tevent ORDER BY id_event").await.unwrap();
+    let events = world
+        .db
+        .rows("SELECT event FROM tevent WHERE event LIKE '%credentials%' ORDER BY id_event")
+        .await
+        .unwrap();
     assert_eq!(events.len(), 3, "{events:?}");
     for (event, expected) in events.iter().zip(["is postponed", "encrypted in 7 days", "is enabled"]) {
         assert!(event.contains(expected), "{event}");
@@ -277,7 +281,9 @@ async fn a_node_without_a_compatibility_level_raises_one_critical_event() {
     change(&world, "/secrets/decrypt", Value::Null).await;
     wait_for_state(&world, "off").await;
     assert_eq!(events().await.len(), 1);
-    assert!(!world.db.store().await.unwrap().is_old_node_reported().await.unwrap());
+    assert!(
+        !world.db.store().await.unwrap().is_old_node_reported(OldNodeProblem::Credentials).await.unwrap()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! Rollback to the version in the other slot, provided that it has worked before and is intact.
 
 mod credentials;
+mod formats;
 
 use super::install::{is_busy, is_installed};
 use super::join;
@@ -15,14 +16,14 @@ use std::path::{Path, PathBuf};
 
 pub(super) const UNIT: &str = "elpis-previous.service";
 
-/// Returns the file that tells the unit whether it has to check the credentials. The screen cannot do that itself, because
+/// Returns the file that tells the unit whether it has to check the stored data. The screen cannot do that itself, because
 /// it may not mount the boot partition to find the other version.
 fn check_request_file() -> PathBuf {
     Path::new(RUNTIME_DIR).join("rollback-check")
 }
 
-/// Fails if the other version could not use the stored credentials, unless `force` is set.
-pub(super) async fn check_credentials(force: bool) -> Result<()> {
+/// Fails if the other version could not use the stored data. `force` accepts encrypted credentials.
+pub(super) async fn check_stored_data(force: bool) -> Result<()> {
     // `request` reports these cases.
     if !is_installed() || is_busy() {
         return Ok(());
@@ -32,11 +33,12 @@ pub(super) async fn check_credentials(force: bool) -> Result<()> {
 
 async fn check_other_version(force: bool) -> Result<()> {
     match other_version() {
-        Ok(version) => credentials::check(&version, force).await,
+        Ok(version) => {
+            formats::check(&version).await?;
+            credentials::check(&version, force).await
+        }
         Err(error) => {
-            eprintln!(
-                "warning: cannot check whether the other version can use the stored credentials: {error:#}"
-            );
+            eprintln!("warning: cannot check whether the other version can use the stored data: {error:#}");
             Ok(())
         }
     }
@@ -50,7 +52,7 @@ fn other_version() -> Result<String> {
     Ok(plan.version)
 }
 
-/// Starts the rollback unit at a user's request. `is_checked` = [`check_credentials`] has succeeded.
+/// Starts the rollback unit at a user's request. `is_checked` = [`check_stored_data`] has succeeded.
 pub(super) fn request(is_checked: bool) -> Result<String> {
     ensure!(
         is_installed(),

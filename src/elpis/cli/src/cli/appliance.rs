@@ -89,7 +89,8 @@ pub(crate) enum Appliance {
     /// Roll back to the version before the last update, at the next restart (root)
     ///
     /// Stored data is not changed. Run the command again to return to the newer version. Versions before 0.3.0
-    /// cannot use encrypted credentials: run `elpis secret decrypt` first.
+    /// cannot use encrypted credentials: run `elpis secret decrypt` first. After the rollback window (see `elpis
+    /// update`), a version that cannot use the stored data is refused.
     Rollback {
         /// Roll back even if the other version cannot use the encrypted credentials
         #[arg(long)]

@@ -1,11 +1,13 @@
-//! `elpis update …`: rolling updates of all nodes, through `node.sock`.
+//! `elpis update …`: rolling updates of all nodes, and the rollback window that follows them.
 
+use super::api::parse;
 use super::cluster::print_result;
+use super::recover::prompt_line;
 use crate::cli::{GlobalOptions, Update};
 use crate::locate::ClusterClient;
 use crate::output;
-use anyhow::{Context, Result, bail};
-use elpis_api::cluster::DownloadRequest;
+use anyhow::{Context, Result, bail, ensure};
+use elpis_api::cluster::{DownloadRequest, FinishUpdateRequest, RollbackWindow};
 use elpis_node_api::Method;
 use elpis_tls::outbound::OutboundSettings;
 use serde_json::{Value, json};
@@ -13,6 +15,8 @@ use std::time::Duration;
 
 /// Timeout for transferring a whole image.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+/// How long the status waits for the console and the database, without which an update must also work.
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(3);
 
 const NO_IMAGE_ERROR: &str =
     "specify an image file or URL; this machine has no default (elpis.updates=https://HOST/elpis.iso)";
@@ -44,6 +48,7 @@ pub(super) async fn run(
             );
             Ok(())
         }
+        Some(Update::Finish { yes }) => finish(cluster, scope, yes).await,
         Some(Update::Stop) => {
             let result = cluster.call_node(Method::POST, "/v1/update/stop", Some(&json!({}))).await?;
             print_result(
@@ -57,17 +62,43 @@ pub(super) async fn run(
     }
 }
 
+async fn finish(cluster: &ClusterClient, scope: &GlobalOptions, yes: bool) -> Result<()> {
+    let prompt = "The stored data will be converted, and you can no longer roll back. Type yes to continue: ";
+    ensure!(yes || prompt_line(prompt, "--yes")?.eq_ignore_ascii_case("yes"), "nothing was changed");
+    let body = json!(FinishUpdateRequest { confirm: true });
+    let response = cluster.call_api(Method::POST, "/api/v1/update/finish", Some(&body)).await?;
+    print_result(scope, &response, format_window(&parse(&response)?).trim_end());
+    Ok(())
+}
+
+async fn read_window(cluster: &ClusterClient) -> Result<RollbackWindow> {
+    let request = cluster.call_api(Method::GET, "/api/v1/update/rollback-window", None);
+    parse(&tokio::time::timeout(WINDOW_TIMEOUT, request).await.context("the console did not respond")??)
+}
+
+fn format_window(window: &RollbackWindow) -> String {
+    let hint = window.ends_at.map(|_| "To convert them now, run `elpis update finish`.");
+    let lines = [Some(window.summary.as_str()), hint, window.warning.as_deref()];
+    lines.into_iter().flatten().map(output::sanitize).collect::<Vec<_>>().join("\n") + "\n"
+}
+
 async fn status(cluster: &ClusterClient, scope: &GlobalOptions) -> Result<()> {
     let cluster_status = cluster.call_node(Method::GET, "/v1/status", None).await?;
     let nodes = cluster_status["nodes"].as_array().cloned().unwrap_or_default();
+    let window = read_window(cluster).await;
     if scope.json {
         let version = |node: &Value| json!({ "name": node["name"], "program": node["program"], "image": node["image"] });
         output::print_json(
-            &json!({ "update": cluster_status["update"], "nodes": nodes.iter().map(version).collect::<Vec<_>>() }),
+            &json!({ "update": cluster_status["update"], "nodes": nodes.iter().map(version).collect::<Vec<_>>(),
+                "rollback_window": window.ok() }),
         );
         return Ok(());
     }
     output::print(&format_progress(&cluster_status));
+    output::print(&match window {
+        Ok(window) => format_window(&window),
+        Err(error) => format!("the rollback window is unknown: {error:#}\n"),
+    });
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 mod mysql;
 
+use crate::admin::{retention, rollback_window};
 use crate::db::dialect::{self, Dialect};
 use crate::db::error::{NO_DATABASE, number};
 use crate::{Endpoint, StoreError, boxed};
@@ -35,16 +36,14 @@ static HISTORY: Schema = Schema {
     check_version: |_| Ok(()),
 };
 
-/// Enables downsampling in new databases. It removes only detail that graphs of the last 30 days do not show.
-const ENABLE_DOWNSAMPLING: &str =
-    "INSERT IGNORE INTO tconfig (token, value) VALUES ('days_compact', '30'), ('step_compact', '1')";
-
 /// A new database has no older version to roll back to, so its credentials are encrypted from the start.
 const SCHEDULE_ENCRYPTION: &str =
     "INSERT IGNORE INTO tconfig (token, value) VALUES ('secrets_encrypt_at', '0')";
 
-/// Earlier releases could not get past this migration on MySQL, so a database that lacks it has never been used.
-const FIRST_USABLE_ON_MYSQL: i64 = 6;
+/// Finds a database that no service has used and whose setup is incomplete, however often its migration was interrupted.
+const IS_NEW: &str = "SELECT 1 FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM tconfig WHERE token=?) \
+    AND NOT EXISTS (SELECT 1 FROM cluster_fence WHERE incarnation>0) AND NOT EXISTS (SELECT 1 FROM tuser) \
+    AND NOT EXISTS (SELECT 1 FROM tagent)";
 
 /// Seconds to wait for a concurrent migration to finish.
 const LOCK_WAIT_S: u32 = 60;
@@ -184,15 +183,16 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema, dialect: Dialect) -> R
     if !schema.creates_partitions {
         return Ok(Migrated { from, to });
     }
+    if sqlx::query(IS_NEW).bind(rollback_window::LEVEL_TOKEN).fetch_optional(&mut *conn).await?.is_some() {
+        retention::initialize(conn).await?;
+        sqlx::query(SCHEDULE_ENCRYPTION).execute(&mut *conn).await?;
+        // This must be last, because it marks the setup as complete.
+        rollback_window::skip(conn).await?;
+    }
     // Partitions only divide the table, so the database's clock is accurate enough here. The purge job
     // maintains them afterwards.
     let now: i64 =
         sqlx::query_scalar("SELECT CAST(UNIX_TIMESTAMP() AS SIGNED)").fetch_one(&mut *conn).await?;
-    crate::admin::retention::purge::months_ahead(conn, now).await?;
-    if from.is_none_or(|from| dialect == Dialect::MySql && from < FIRST_USABLE_ON_MYSQL) {
-        // An existing database is not downsampled until an operator enables it.
-        sqlx::query(ENABLE_DOWNSAMPLING).execute(&mut *conn).await?;
-        sqlx::query(SCHEDULE_ENCRYPTION).execute(&mut *conn).await?;
-    }
+    retention::purge::months_ahead(conn, now).await?;
     Ok(Migrated { from, to })
 }

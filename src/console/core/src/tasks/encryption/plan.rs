@@ -1,12 +1,10 @@
 //! Decides when encryption starts and when the stored credentials are checked. Performs no I/O.
 
+use crate::tasks::ROLLBACK_WINDOW_S;
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
 use elpis_store::EncryptionSummary;
 use elpis_store::secrets::EncryptionSchedule;
 
-/// Seconds for which credentials stay in clear text after an upgrade or `elpis secret decrypt`, so that the cluster can
-/// be rolled back.
-pub const ROLLBACK_WINDOW_S: i64 = 7 * 86_400;
 /// Seconds between two checks while there is a problem, or a retired key to delete.
 const RECHECK_INTERVAL_S: i64 = 60;
 

@@ -28,6 +28,7 @@ struct MockDaemon {
     node: u64,
     /// The database account for a worker. The map has the console's.
     worker_account: elpis_store::Endpoint,
+    admin_account: elpis_store::Endpoint,
     map: Arc<Mutex<ClusterMap>>,
     status: Arc<Mutex<Value>>,
     lease: Arc<Mutex<bool>>,
@@ -114,6 +115,7 @@ impl World {
         let audit_seal = Arc::new(Mutex::new(None));
         let daemon = MockDaemon {
             node: 1,
+            admin_account: db.endpoint(),
             worker_account: db.endpoint_for(DbRole::Worker),
             audit_seal: audit_seal.clone(),
             map: map.clone(),
@@ -164,6 +166,7 @@ impl World {
         let map = Arc::new(Mutex::new(map.clone()));
         let daemon = MockDaemon {
             node: 2,
+            admin_account: self.db.endpoint(),
             worker_account: self.db.endpoint_for(DbRole::Worker),
             map: map.clone(),
             status: self.status.clone(),
@@ -305,6 +308,7 @@ fn routes(daemon: MockDaemon) -> Router {
         .merge(super::drills::routes())
         .route("/v1/cluster/accept", post(accept))
         .route("/v1/backup", post(test_backup_destination))
+        .route("/v1/database/formats", post(switch_formats))
         .route("/v1/node/drain", post(drain))
         .route("/v1/node/remove", post(drain))
         .route("/v1/cluster/roles", post(set_roles))
@@ -325,6 +329,13 @@ async fn test_backup_destination(body: Bytes) -> Json<Value> {
         Some("s3://site/elpis") => json!({ "done": "s3://site/elpis can be used" }),
         _ => json!({ "failed": "its <drive> is gone" }),
     })
+}
+
+async fn switch_formats(State(daemon): State<MockDaemon>) -> (StatusCode, Json<Value>) {
+    match elpis_store::rollback_window::switch_formats(&daemon.admin_account).await {
+        Ok(()) => (StatusCode::OK, Json(json!({}))),
+        Err(error) => error_response(&error.to_string()),
+    }
 }
 
 async fn drain(body: Bytes) -> (StatusCode, Json<Value>) {
