@@ -3,10 +3,10 @@
 use crate::context::ServerContext;
 use crate::data::alerts::{AggregateRequests, AggregateResult};
 use crate::session::run_in_session;
-use elpis_monitor::alert::{AggregateRequest, AlertingConfig, CascadeNode};
+use elpis_monitor::alert::{Aggregate, AggregateRequest, AlertingConfig, CascadeNode};
 use elpis_monitor::{AgentId, GlobalSettings, ModuleId};
 use elpis_node_api::ClusterMap;
-use elpis_store::{LoadedAgent, MAX_AGGREGATE_MODULES};
+use elpis_store::{LoadedAgent, MAX_AGGREGATE_MODULES, Store};
 use jiff::tz::TimeZone;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -183,12 +183,9 @@ impl Loader {
             {
                 let Some((function, since)) = batch.first().map(query) else { continue };
                 let modules: Vec<ModuleId> = batch.iter().map(|request| request.key.0).collect();
-                let values =
-                    this.server.store.aggregates(function, &modules, (since.start(now, &zone), now)).await;
-                results.extend(batch.iter().map(|request| match &values {
-                    Ok(values) => (*request, Ok(values.get(&request.key.0).copied())),
-                    Err(error) => (*request, Err(error.to_string())),
-                }));
+                let period = (since.start(now, &zone), now);
+                let values = aggregate_each(&this.server.store, function, &modules, period).await;
+                results.extend(batch.iter().copied().zip(values));
             }
             // Sending fails only after the lane has ended.
             let _ = this.results_tx.send(LoadResult::Aggregates(results)).await;
@@ -196,9 +193,48 @@ impl Loader {
     }
 }
 
+/// Returns each module's aggregate or error, in the same order. Damaged samples of one module must not stop the alerts of
+/// the others, so they are then read one by one.
+async fn aggregate_each(
+    store: &Store,
+    function: Aggregate,
+    modules: &[ModuleId],
+    period: (i64, i64),
+) -> Vec<Result<Option<f64>, String>> {
+    match store.aggregates(function, modules, period).await {
+        Ok(values) => return modules.iter().map(|id| Ok(values.get(id).copied())).collect(),
+        Err(error) if error.is_damaged_samples() && modules.len() > 1 => {}
+        Err(error) => return vec![Err(error.to_string()); modules.len()],
+    }
+    let mut results = Vec::with_capacity(modules.len());
+    for id in modules {
+        let values = store.aggregates(function, std::slice::from_ref(id), period).await;
+        results.push(values.map(|values| values.get(id).copied()).map_err(|error| error.to_string()));
+    }
+    results
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use elpis_store::testdb::TestDb;
+    use elpis_store::{COMPACTION_JOB, Writer};
+
+    #[tokio::test]
+    async fn a_damaged_block_fails_only_the_aggregate_of_its_module() {
+        let (db, at) = (TestDb::fresh().await.unwrap(), 20_000 * 86_400_i64);
+        let (store, job) = (db.store().await.unwrap(), Writer::for_job(COMPACTION_JOB, 1));
+        store.acquire_job(&job, "Compacts", "n1").await.unwrap();
+        db.execute(&format!("INSERT INTO tsample_row VALUES (1, {at}, 0, 1.5), (2, {at}, 0, 1.5)"))
+            .await
+            .unwrap();
+        store.compact_samples(&job, at + 7200, Duration::from_secs(60)).await.unwrap();
+        db.execute("UPDATE tsample_block SET number_bits=9 WHERE id_agent_module=1").await.unwrap();
+        let results =
+            aggregate_each(&store, Aggregate::Max, &[ModuleId(1), ModuleId(2)], (at, at + 60)).await;
+        assert!(results[0].as_ref().is_err_and(|error| error.contains("damaged")), "{results:?}");
+        assert_eq!(results[1], Ok(Some(1.5)));
+    }
 
     #[test]
     fn reads_fewer_shards_the_more_modules_they_have() {
