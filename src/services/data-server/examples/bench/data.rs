@@ -2,16 +2,18 @@
 //! compared with raw SQL.
 
 use crate::fake::{FakeNodeDaemon, query_number};
+use crate::jobs::rate_with_compaction;
 use crate::process::Process;
 use crate::progress::wait_for_count;
 use crate::raw_sql;
 use crate::report::Report;
-use crate::reports::{AGENTS, BenchSpool, MODULES};
+use crate::reports::{AGENTS, BenchSpool, FIRST_REPORT_AGE_S, MODULES};
+use crate::setup::{REPORTED_MODULES, Setup};
 use anyhow::{Result, anyhow, ensure};
 use elpis_monitor::SettingValues;
+use elpis_node_api::boottime_ms;
 use elpis_store::testdb::TestDb;
 use elpis_store::{Endpoint, PutChannel, PutRule, Writer};
-use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -25,10 +27,12 @@ const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 const WARM_UP_ROUNDS: u32 = 2;
 /// Timeout for the first commit.
 const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Keeps the fake node daemon's lease valid for a whole run, even with a slow build.
+pub(crate) const LEASE_MS: i64 = 3_600_000;
 
 /// A data server with its own spool, and the database that it writes to.
 pub(crate) struct Bench<'a> {
-    program: &'a Path,
+    setup: Setup<'a>,
     /// The database in which rows are counted.
     pub(crate) db: TestDb,
     pub(crate) node: std::sync::Arc<FakeNodeDaemon>,
@@ -36,22 +40,26 @@ pub(crate) struct Bench<'a> {
     spool: BenchSpool,
 }
 
-pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+pub(crate) async fn run(setup: Setup<'_>, files: u32, report: &mut Report) -> Result<()> {
+    let db = setup.database().await?;
     let endpoint = db.endpoint();
-    let mut bench = Bench::open(program, db, endpoint)?;
+    let mut bench = Bench::open(setup, db, endpoint)?;
     bench.prepare().await?;
-    let all = bench.drain(files, MODULES, "all values changing").await?;
+    let committed = bench.drain(files, MODULES, "all values changing").await?;
+    let all = bench.with_compaction(files, committed).await?;
     bench.drain(1, MODULES / 10, "warm-up").await?;
     let tenth = bench.drain(files * 2, MODULES / 10, "10 % changing").await?;
+    let tenth = bench.with_compaction(files * 2, tenth).await?;
     report.rates.extend([("values/s, all changing", all), ("values/s, 10 % changing", tenth)]);
     let raw_sql_rate = raw_sql::best_rate(&bench.db).await?;
-    truncate_samples(&bench.db).await?;
     report.add_row(
-        "data server, one node, 1,000 agents with 20 modules each, all values changing",
+        format!("data server, 1,000 agents with 20 modules each, all values changing, {}", setup.label()),
         "40 % of raw SQL",
-        format!("{all:.0} of {raw_sql_rate:.0} values/s: {:.0} %", 100.0 * all / raw_sql_rate),
-        all >= 0.4 * raw_sql_rate,
+        format!(
+            "{all:.0} values/s; before compaction {committed:.0} of {raw_sql_rate:.0}: {:.0} %",
+            100.0 * committed / raw_sql_rate
+        ),
+        committed >= 0.4 * raw_sql_rate,
     );
     report.add_row(
         "data server, 10 % of values changing",
@@ -62,24 +70,20 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
     Ok(())
 }
 
-/// Returns the rate in values per second, with all values changing and starting from an empty database.
-pub(crate) async fn measure_rate(program: &Path, files: u32) -> Result<f64> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+/// Returns the rate in values per second, with all values changing and including compaction.
+pub(crate) async fn measure_rate(setup: Setup<'_>, files: u32) -> Result<f64> {
+    let db = setup.database().await?;
     let endpoint = db.endpoint();
-    let mut bench = Bench::open(program, db, endpoint)?;
+    let mut bench = Bench::open(setup, db, endpoint)?;
     bench.prepare().await?;
     let rate = bench.drain(files, MODULES, "all values changing").await?;
-    truncate_samples(&bench.db).await?;
-    Ok(rate)
+    bench.with_compaction(files, rate).await
 }
 
+/// Counts the reports of this run, without reading the keys of an aged database.
 pub(crate) async fn count_stored_reports(db: &TestDb) -> i64 {
-    query_number(db, "SELECT COUNT(*) FROM treport_done").await
-}
-
-/// Truncates the sample tables, so that the next measurement does not pay for flushing their dirty pages.
-pub(crate) async fn truncate_samples(db: &TestDb) -> Result<()> {
-    db.execute("TRUNCATE tagent_data; TRUNCATE treport_done").await.map_err(|e| anyhow!(e))
+    let since = jiff::Timestamp::now().as_second() - FIRST_REPORT_AGE_S;
+    query_number(db, &format!("SELECT COUNT(*) FROM treport_done WHERE utimestamp>{since}")).await
 }
 
 /// Number of rounds, each with and without the alert rule.
@@ -87,8 +91,8 @@ const ROUNDS: usize = 5;
 
 /// Measures the cost of an alert rule that applies to two of each agent's 20 modules, alternating with runs
 /// without the rule.
-pub(crate) async fn run_alerts(program: &Path, files: u32, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+pub(crate) async fn run_alerts(setup: Setup<'_>, files: u32, report: &mut Report) -> Result<()> {
+    let db = setup.database().await?;
     let endpoint = db.endpoint();
     let store = db.store().await.map_err(|e| anyhow!(e))?;
     let operator = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
@@ -98,7 +102,7 @@ pub(crate) async fn run_alerts(program: &Path, files: u32, report: &mut Report) 
     };
     let channel = PutChannel { name: "Nobody".into(), values: settings(&[("to", "nobody@example.org")]) };
     store.run_command(&operator, &channel, 0).await?;
-    let mut bench = Bench::open(program, db, endpoint)?;
+    let mut bench = Bench::open(setup, db, endpoint)?;
     bench.prepare().await?;
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -129,17 +133,27 @@ pub(crate) async fn run_alerts(program: &Path, files: u32, report: &mut Report) 
 
 impl Bench<'_> {
     /// Creates a benchmark that writes rows through `endpoint` and counts them in `db`.
-    pub(crate) fn open(program: &Path, db: TestDb, endpoint: Endpoint) -> Result<Bench<'_>> {
+    pub(crate) fn open(setup: Setup<'_>, db: TestDb, endpoint: Endpoint) -> Result<Bench<'_>> {
         let dir = tempfile::Builder::new().prefix("elpis-bench").tempdir()?;
-        let first_s = jiff::Timestamp::now().as_second() - 80_000;
+        let first_s = jiff::Timestamp::now().as_second() - FIRST_REPORT_AGE_S;
         let spool = BenchSpool::open(&dir.path().join("spool"), first_s)?;
-        Ok(Bench { program, db, node: FakeNodeDaemon::serve(endpoint), dir, spool })
+        let node = FakeNodeDaemon::serve(endpoint);
+        node.change(|_, lease| lease.until_boot_ms = boottime_ms() + LEASE_MS);
+        Ok(Bench { setup, db, node, dir, spool })
     }
 
-    /// Creates the agents and modules. Sends two reports per agent, because only the first two values of a
+    /// Creates the agents and modules, and their past. Sends two reports per agent, because only the first two values of a
     /// module change its state.
     pub(crate) async fn prepare(&mut self) -> Result<()> {
-        self.drain(WARM_UP_ROUNDS, MODULES, "creating agents and modules").await.map(drop)
+        self.drain(WARM_UP_ROUNDS, MODULES, "creating agents and modules").await?;
+        let modules = self.db.rows(REPORTED_MODULES).await.map_err(|e| anyhow!(e))?.len();
+        ensure!(modules == (AGENTS * MODULES) as usize, "the reports created {modules} modules");
+        self.setup.age(&self.db, self.spool.first_s).await
+    }
+
+    /// Adds compaction to the rate of the latest drain. Measurements of an overhead omit it, because it would dilute them.
+    async fn with_compaction(&self, rounds: u32, rate: f64) -> Result<f64> {
+        rate_with_compaction(self.setup.program, &self.db, rounds * AGENTS * MODULES, rate).await
     }
 
     /// Switches the endpoint through which rows are written.
@@ -160,7 +174,7 @@ impl Bench<'_> {
         println!("{files} files spooled in {:.0} s", fill_started.elapsed().as_secs_f64());
         let count_stored = async || count_stored_reports(&self.db).await;
         let before = count_stored().await;
-        let server = Process::data_server(self.program, &self.node.socket, self.dir.path())?;
+        let server = Process::data_server(self.setup.program, &self.node.socket, self.dir.path())?;
         let started = Instant::now();
         while count_stored().await == before {
             ensure!(
@@ -187,9 +201,6 @@ impl Bench<'_> {
         );
         drop(server);
         self.spool.clear()?;
-        ensure!(
-            query_number(&self.db, "SELECT COUNT(*) FROM tagent_module").await == i64::from(AGENTS * MODULES)
-        );
         Ok(rate)
     }
 }

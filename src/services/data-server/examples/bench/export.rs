@@ -6,10 +6,10 @@ use crate::process::Process;
 use crate::progress::wait_for_count;
 use crate::report::Report;
 use crate::reports::{AGENTS, MODULES};
+use crate::setup::Setup;
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use elpis_node_api::Job;
-use elpis_store::testdb::TestDb;
 use elpis_store::{DeleteExportTarget, SaveExportTarget, Writer};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
@@ -17,7 +17,6 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use std::path::Path;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -38,19 +37,21 @@ async fn discard_requests(listener: TcpListener) {
     }
 }
 
-pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+pub(crate) async fn run(setup: Setup<'_>, files: u32, report: &mut Report) -> Result<()> {
+    let db = setup.database().await?;
     let (endpoint, store) = (db.endpoint(), db.store().await.map_err(|e| anyhow!(e))?);
     let operator = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
     store.register(&operator).await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("http://{}", listener.local_addr()?);
     let _target = AbortOnDropHandle::new(tokio::spawn(discard_requests(listener)));
-    let mut bench = Bench::open(program, db, endpoint)?;
+    let mut bench = Bench::open(setup, db, endpoint)?;
     bench.prepare().await?;
     bench.node.change(|map, _| map.jobs = [("events".to_owned(), Job { node: ME, epoch: 1 })].into());
-    let _worker =
-        Process::start(program, &["worker".as_ref(), "--socket".as_ref(), bench.node.socket.as_os_str()])?;
+    let _worker = Process::start(
+        setup.program,
+        &["worker".as_ref(), "--socket".as_ref(), bench.node.socket.as_os_str()],
+    )?;
 
     let mut rates = [0.0; CASES.len()];
     for _ in 0..ROUNDS {

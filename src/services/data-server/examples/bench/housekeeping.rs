@@ -5,6 +5,8 @@
 use crate::data::Bench;
 use crate::report::Report;
 use crate::reports::MODULES;
+use crate::seed::{DAY_S, Seeder};
+use crate::setup::Setup;
 use anyhow::{Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;
 use elpis_store::{
@@ -12,15 +14,13 @@ use elpis_store::{
     create_history_schema,
 };
 use std::convert::Infallible;
-use std::path::Path;
 use std::time::Duration;
 
 const ROUNDS: usize = 5;
-const DAY: i64 = 86_400;
-/// Number of module pairs with old samples, and the number of samples per module. One module of each pair is
-/// copied in advance, so that archiving deletes some samples while it copies others.
-const MODULE_PAIRS: u32 = 200;
-const SAMPLES_PER_MODULE: u32 = 2_000;
+/// Numbers of module pairs with old samples, which last for all rounds. One module of each pair is copied in advance, so
+/// that archiving deletes some samples while it copies others.
+const PAIRS_WITH_BLOCKS: u32 = 5_000;
+const PAIRS_WITH_ROWS: u32 = 200;
 /// Number of expired events that the purge job finds in each round.
 const EXPIRED_EVENTS: u32 = 20_000;
 /// Time budget for one call of a job. Its work is counted when the call returns.
@@ -47,12 +47,12 @@ struct Housekeeping {
     now: i64,
 }
 
-pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+pub(crate) async fn run(setup: Setup<'_>, files: u32, report: &mut Report) -> Result<()> {
+    let db = setup.database().await?;
     let history_db = TestDb::empty().await.map_err(|e| anyhow!(e))?;
-    let housekeeping = Housekeeping::new(&db, &history_db).await?;
+    let housekeeping = Housekeeping::new(setup, &db, &history_db).await?;
     let endpoint = db.endpoint();
-    let mut bench = Bench::open(program, db, endpoint)?;
+    let mut bench = Bench::open(setup, db, endpoint)?;
     bench.prepare().await?;
     let mut rates = [Job::Idle, Job::Archive, Job::Downsample].map(|job| (job, Vec::new()));
     for _ in 0..ROUNDS {
@@ -93,7 +93,7 @@ pub(crate) async fn run(program: &Path, files: u32, report: &mut Report) -> Resu
 }
 
 impl Housekeeping {
-    async fn new(db: &TestDb, history_db: &TestDb) -> Result<Housekeeping> {
+    async fn new(setup: Setup<'_>, db: &TestDb, history_db: &TestDb) -> Result<Housekeeping> {
         let store = db.store().await.map_err(|e| anyhow!(e))?;
         let operator = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
         store.register(&operator).await?;
@@ -103,12 +103,16 @@ impl Housekeeping {
         }
         let retention = Retention { samples: 0, ..Retention::default() };
         store.run_command(&operator, &SetRetention(retention), 0).await?;
+        db.execute("UPDATE tconfig SET value='30' WHERE token='days_compact'")
+            .await
+            .map_err(|e| anyhow!(e))?;
+        let seeder = Seeder::new(setup.program, db).await?;
         let url = history_db.endpoint().url.replace("mysql://", "mysql://root@");
         let configured = HistorySettings::default().with_values(&[("url".to_owned(), url)].into())?;
         let id = create_history_schema(&configured).await?;
         let history = HistorySettings { id, ..configured };
         let housekeeping = Housekeeping { store, operator, history, now: jiff::Timestamp::now().as_second() };
-        db.execute(&housekeeping.old_samples_sql(1)).await.map_err(|e| anyhow!(e))?;
+        housekeeping.add_old_samples(&seeder, 1).await?;
         housekeeping
             .set_history(&HistorySettings {
                 enabled: true,
@@ -126,25 +130,21 @@ impl Housekeeping {
             moved.is_some_and(|moved| moved.copied > 0 && !moved.has_more),
             "not all old samples were copied in advance"
         );
-        db.execute(&housekeeping.old_samples_sql(0)).await.map_err(|e| anyhow!(e))?;
+        housekeeping.add_old_samples(&seeder, 0).await?;
         Ok(housekeeping)
     }
 
-    /// Returns SQL that inserts old samples for every second module: odd IDs if `odd` is 1, even IDs if it
-    /// is 0.
-    fn old_samples_sql(&self, odd: u32) -> String {
-        format!(
-            "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
-             SELECT m.seq * 2 - {odd}, {} - t.seq * 300, 0, ROUND(50 + 40 * SIN(t.seq / 97), 2) \
-             FROM seq_1_to_{MODULE_PAIRS} m JOIN seq_1_to_{SAMPLES_PER_MODULE} t",
-            self.now - 40 * DAY
-        )
+    /// Adds a week of old samples for every second module: odd IDs if `odd` is 1, even IDs if it is 0.
+    async fn add_old_samples(&self, seeder: &Seeder<'_>, odd: u32) -> Result<()> {
+        let pairs = if seeder.has_blocks { PAIRS_WITH_BLOCKS } else { PAIRS_WITH_ROWS };
+        let modules: Vec<u32> = (1..=pairs).map(|pair| pair * 2 - odd).collect();
+        seeder.add(&modules, self.now - 47 * DAY_S..self.now - 40 * DAY_S, 2).await.map(drop)
     }
 
     fn old_events_sql(&self) -> String {
         format!(
             "INSERT INTO tevent (utimestamp, event_type, event) SELECT {}, 'system', 'old' FROM seq_1_to_{EXPIRED_EVENTS}",
-            self.now - 100 * DAY
+            self.now - 100 * DAY_S
         )
     }
 
@@ -161,7 +161,7 @@ impl Housekeeping {
     /// Runs the jobs in a loop until the future is dropped.
     async fn run_jobs(&self, job: Job, progress: &mut Progress) -> Result<Infallible> {
         // Advance the time so that the samples copied in advance are old enough to be deleted.
-        let later = self.now + 2 * DAY;
+        let later = self.now + 2 * DAY_S;
         loop {
             progress.samples += match job {
                 Job::Idle => std::future::pending().await,

@@ -6,6 +6,7 @@
 //! the same cores.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // developer tool
 
+mod cluster;
 mod compare;
 mod data;
 mod database;
@@ -15,6 +16,7 @@ mod export;
 #[path = "../../tests/data_server/fake_node.rs"]
 mod fake;
 mod housekeeping;
+mod jobs;
 mod load;
 mod memory;
 mod network;
@@ -33,8 +35,11 @@ mod report;
 mod reporting;
 mod reports;
 mod scoped_pages;
+mod seed;
+mod setup;
 #[path = "../../tests/data_server/fake_snmp_agent.rs"]
 mod snmp;
+mod storage;
 mod tentacle;
 #[allow(dead_code)] // the remaining items are used by the system tests
 #[path = "../../../../../tests/tests/system/support/terminal.rs"]
@@ -47,6 +52,7 @@ mod zabbix;
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
 use report::Report;
+use setup::Setup;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -98,6 +104,8 @@ enum Part {
     ScopedPages,
     /// Overhead of the database proxy and of semi-synchronous replicas
     Database,
+    /// Disk space per sample, a one-year graph, statistics of 5,000 modules and SQL queries, on a one-node cluster
+    Storage,
 }
 
 /// Measures the throughput of the servers. Exits with code 1 if a target is missed.
@@ -113,6 +121,9 @@ struct Options {
     /// targets. Specify zabbix to compare the parts whole, data and network with Debian's Zabbix server
     #[arg(long, value_name = "PROGRAM|zabbix")]
     against: Option<PathBuf>,
+    /// Store reports in an empty database, instead of one that has a day of samples
+    #[arg(long)]
+    empty: bool,
     /// Number of rounds for each side of a comparison
     #[arg(long, default_value_t = 3)]
     turns: u32,
@@ -134,6 +145,10 @@ struct Options {
 }
 
 impl Options {
+    fn setup<'a>(&self, program: &'a Path) -> Setup<'a> {
+        Setup { program, is_aged: !self.empty }
+    }
+
     fn is_selected(&self, part: Part) -> bool {
         self.part.is_empty() || self.part.contains(&part)
     }
@@ -187,9 +202,10 @@ fn resolve_program(program: &Path) -> Result<PathBuf> {
 }
 
 async fn measure(options: &Options, program: &Path, report: &mut Report) -> Result<()> {
+    let setup = options.setup(program);
     let selected = |part| options.is_selected(part);
     if selected(Part::Data) {
-        data::run(program, options.files, report).await?;
+        data::run(setup, options.files, report).await?;
     }
     if selected(Part::Tentacle) {
         tentacle::run(program, options.seconds, report).await?;
@@ -201,16 +217,16 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
         replication::run(program, options.seconds, report).await?;
     }
     if selected(Part::Whole) {
-        end_to_end::run(program, options.seconds, report).await?;
+        end_to_end::run(setup, options.seconds, report).await?;
     }
     if selected(Part::Alerts) {
-        data::run_alerts(program, options.files / 2, report).await?;
+        data::run_alerts(setup, options.files / 2, report).await?;
     }
     if selected(Part::Export) {
-        export::run(program, options.files / 2, report).await?;
+        export::run(setup, options.files / 2, report).await?;
     }
     if selected(Part::Past) {
-        housekeeping::run(program, options.files / 2, report).await?;
+        housekeeping::run(setup, options.files / 2, report).await?;
     }
     if selected(Part::Network) {
         network::run(program, options.seconds, report).await?;
@@ -246,7 +262,10 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
         scoped_pages::run(program, report).await?;
     }
     if selected(Part::Database) {
-        database::run(program, options.files / 2, report).await?;
+        database::run(setup, options.files / 2, report).await?;
+    }
+    if selected(Part::Storage) {
+        storage::run(program, report).await?;
     }
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
     let result = |(current, peak): (f64, f64)| {
         format!("{current:.0} MiB; data and network server peak at {peak:.0}, counting shared pages twice")
     };
-    let (current, peak) = measure(create_fixture().await?, program).await?;
+    let (current, peak) = measure(create_fixture(program).await?, program).await?;
     report.add_row(
         label,
         "150 MiB; peak 200",
@@ -32,7 +32,7 @@ pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
         current <= TARGET_MIB && peak <= TARGET_PEAK_MIB,
     );
     let distinct_settings =
-        measure(Fixture::new(ICMP.spread(MODULES_PER_TARGET), INTERVAL_S).await?, program).await?;
+        measure(Fixture::new(program, ICMP.spread(MODULES_PER_TARGET), INTERVAL_S).await?, program).await?;
     report.add_row("memory when no two modules have the same settings", "-", result(distinct_settings), true);
     Ok(())
 }
@@ -45,8 +45,8 @@ async fn measure(fixture: Fixture, program: &Path) -> Result<(f64, f64)> {
     Ok((servers.pss_mib() + tentacle.process.pss_mib(), servers.mib("VmHWM")))
 }
 
-pub(crate) async fn create_fixture() -> Result<Fixture> {
-    Fixture::icmp(MODULES_PER_TARGET, INTERVAL_S).await
+pub(crate) async fn create_fixture(program: &Path) -> Result<Fixture> {
+    Fixture::icmp(program, MODULES_PER_TARGET, INTERVAL_S).await
 }
 
 /// Starts the servers and waits until every module has run at least once. Some will have run twice.

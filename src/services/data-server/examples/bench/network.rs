@@ -3,6 +3,7 @@
 use crate::fake::{FakeNodeDaemon, query_number};
 use crate::process::Process;
 use crate::report::Report;
+use crate::setup::shared_database;
 use crate::{snmp, web};
 use anyhow::{Result, anyhow, bail, ensure};
 use elpis_monitor::check::definition;
@@ -81,7 +82,7 @@ pub(crate) const HTTP: Workload =
 
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     for workload in [TCP, ICMP, SNMP] {
-        let mut fixture = Fixture::new(workload, 1).await?;
+        let mut fixture = Fixture::new(program, workload, 1).await?;
         let (rate, due) = fixture.find_max_rate(program, seconds).await?;
         report.rates.push((workload.name, rate));
         report.add_row(
@@ -97,7 +98,7 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
 /// Measures the overhead of the run history by alternating runs with and without its execution lists. More
 /// checks are due than can be stored.
 pub(crate) async fn run_history_overhead(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
-    let fixture = Fixture::new(Workload { modules_per_target: 300, ..ICMP }, 1).await?;
+    let fixture = Fixture::new(program, Workload { modules_per_target: 300, ..ICMP }, 1).await?;
     let (mut with, mut without) = (0.0, 0.0);
     for _ in 0..3 {
         with += fixture.measure(program, seconds, &[]).await?;
@@ -161,7 +162,7 @@ pub(crate) struct Fixture {
 }
 
 impl Fixture {
-    pub(crate) async fn new(workload: Workload, interval_s: u32) -> Result<Fixture> {
+    pub(crate) async fn new(program: &Path, workload: Workload, interval_s: u32) -> Result<Fixture> {
         let (mut targets, request_log) = (JoinSet::new(), Arc::default());
         let port = match workload.module_type {
             "remote_tcp_proc" => start_tcp_listener(&mut targets).await?,
@@ -169,7 +170,7 @@ impl Fixture {
             "web_proc" => web::serve(&mut targets, &request_log, workload.has_hanging_checks).await?,
             _ => 0,
         };
-        let db = TestDb::durable().await.map_err(|e| anyhow!(e))?;
+        let db = shared_database(program).await?;
         let store = db.store().await.map_err(|e| anyhow!(e))?;
         let operator = operator(&store).await?;
         let mut agents = Vec::new();
@@ -187,8 +188,8 @@ impl Fixture {
     }
 
     /// Creates a fixture with ICMP modules that run at the given interval.
-    pub(crate) async fn icmp(modules_per_target: u32, interval_s: u32) -> Result<Fixture> {
-        Fixture::new(Workload { modules_per_target, ..ICMP }, interval_s).await
+    pub(crate) async fn icmp(program: &Path, modules_per_target: u32, interval_s: u32) -> Result<Fixture> {
+        Fixture::new(program, Workload { modules_per_target, ..ICMP }, interval_s).await
     }
 
     /// Adds `count` modules to each target.

@@ -1,8 +1,10 @@
 //! Finds a node's peak rate of ICMP checks, then measures what it stores with two and four times as many due, and how
 //! it recovers. The servers keep running while the load changes.
 
+use crate::data::LEASE_MS;
 use crate::fake::{ME, query_number};
 use crate::network::{COUNT_EXECUTIONS, Fixture, MIN_THROUGHPUT_RATIO, Servers, TARGETS, operator};
+use crate::progress::wait_for_count;
 use crate::report::Report;
 use anyhow::{Context, Result, anyhow, ensure};
 use elpis_monitor::Shard;
@@ -17,12 +19,12 @@ const INITIAL_MODULES_PER_TARGET: u32 = 16;
 const MAX_MODULES_PER_TARGET: u32 = 4096;
 /// Time for the servers to settle after a change of load, and length of a quick measurement.
 const SETTLE: Duration = Duration::from_secs(3);
+/// The load is well below the peak if each second's checks have started within this time.
+const LIGHT_LOAD_LAG_MS: u64 = 500;
 const MIN_SHARE_OF_PEAK: f64 = 0.8;
 /// A measurement is repeated with more load if it had less than this share of the intended load.
 const MIN_SHARE_OF_LOAD: f64 = 0.85;
 const MAX_RECOVERY: Duration = Duration::from_secs(60);
-/// Keeps the fake node daemon's lease valid for the whole run, even with a debug build.
-const LEASE_MS: i64 = 3_600_000;
 
 const COUNT_FALSE_EVENTS: &str = "SELECT COUNT(*) FROM tevent e JOIN tagent a USING (id_agent) \
     WHERE a.name<>'stopped' AND e.event_type IN ('going_unknown', 'going_up_critical')";
@@ -32,7 +34,7 @@ const COUNT_STOPPED_UNKNOWN: &str = "SELECT COUNT(*) FROM tmodule_state s JOIN t
 
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     let window = Duration::from_secs(seconds);
-    let mut fixture = Fixture::icmp(INITIAL_MODULES_PER_TARGET, 1).await?;
+    let mut fixture = Fixture::icmp(program, INITIAL_MODULES_PER_TARGET, 1).await?;
     fixture.node.change(|_, lease| lease.until_boot_ms = boottime_ms() + LEASE_MS);
     let servers = fixture.start(program, &[])?;
     let mut peak = find_peak(&mut fixture, window).await?;
@@ -43,8 +45,7 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
             if missing > 0.0 {
                 fixture.add_modules(missing.ceil() as u32).await?;
             }
-            fixture.wait_for_first_results().await?;
-            sleep(SETTLE).await;
+            settle(&fixture).await?;
             let rate = stored_rate(&fixture, window).await;
             // A much higher rate means that the peak was measured too low, and the load with it.
             peak = peak.max(rate);
@@ -83,16 +84,26 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
     Ok(())
 }
 
+/// Waits until every check has run twice, because both results rewrite its state row, and then for the backlog.
+async fn settle(fixture: &Fixture) -> Result<()> {
+    fixture.wait_for_first_results().await?;
+    let results = async || query_number(&fixture.db, COUNT_EXECUTIONS).await;
+    wait_for_count(results, results().await + i64::from(fixture.due_per_second())).await?;
+    sleep(SETTLE).await;
+    Ok(())
+}
+
 /// Doubles the load until the servers fall behind, and returns the highest rate.
 async fn find_peak(fixture: &mut Fixture, window: Duration) -> Result<f64> {
     let mut peak = 0.0_f64;
     loop {
-        fixture.wait_for_first_results().await?;
-        sleep(SETTLE).await;
+        settle(fixture).await?;
         let due = fixture.due_per_second();
         let keeps_up = |rate: f64| rate >= MIN_THROUGHPUT_RATIO * f64::from(due);
         let mut rate = stored_rate(fixture, SETTLE).await;
-        if !keeps_up(rate) {
+        // Near the capacity, results that were queued earlier inflate a short window, which would become the peak.
+        if !keeps_up(rate) || network_metrics(fixture).lag_ms.is_none_or(|lag_ms| lag_ms > LIGHT_LOAD_LAG_MS)
+        {
             rate = stored_rate(fixture, window).await;
         }
         peak = peak.max(rate.min(f64::from(due)));

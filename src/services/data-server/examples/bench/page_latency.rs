@@ -3,12 +3,13 @@
 use crate::fake::FakeNodeDaemon;
 use crate::pages::{Console, connect};
 use crate::report::{Report, percentile};
+use crate::setup::shared_database;
 use anyhow::{Context, Result, anyhow, ensure};
-use elpis_store::testdb::TestDb;
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::{COOKIE, HOST};
 use hyper::{Request, StatusCode};
+use std::net::SocketAddr;
 use std::path::Path;
 
 pub(crate) const TARGET: &str = "p95 ≤ 100 ms";
@@ -51,7 +52,7 @@ pub(crate) const STATUS_HISTORY: &str = "SET @now=UNIX_TIMESTAMP();
     ANALYZE TABLE tstatus_change";
 
 pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|error| anyhow!(error))?;
+    let db = shared_database(program).await?;
     db.store().await.map_err(|error| anyhow!(error))?;
     db.execute(FIXTURE).await.map_err(|error| anyhow!(error))?;
     db.execute(STATUS_HISTORY).await.map_err(|error| anyhow!(error))?;
@@ -74,7 +75,7 @@ pub(crate) async fn measure(
 ) -> Result<(String, bool)> {
     let mut times_ms = Vec::new();
     for _ in 0..REQUESTS {
-        times_ms.push(request_page(sender, console, cookie, page).await?);
+        times_ms.push(request_page(sender, console.address, cookie, page).await?);
     }
     let (p50, p95) = (percentile(&times_ms, 50.0), percentile(&times_ms, 95.0));
     Ok((format!("p50 {p50:.0} ms, p95 {p95:.0} ms"), p95 <= TARGET_MS))
@@ -83,11 +84,11 @@ pub(crate) async fn measure(
 /// Requests a page once, and returns its server time in milliseconds.
 pub(crate) async fn request_page(
     sender: &mut SendRequest<String>,
-    console: &Console,
+    address: SocketAddr,
     cookie: &str,
     page: &str,
 ) -> Result<f64> {
-    let request = Request::get(page).header(HOST, console.address.to_string()).header(COOKIE, cookie);
+    let request = Request::get(page).header(HOST, address.to_string()).header(COOKIE, cookie);
     sender.ready().await?;
     let response = sender.send_request(request.body(String::new())?).await?;
     ensure!(response.status() == StatusCode::OK, "{page}: {}", response.status());

@@ -55,7 +55,7 @@ impl Console {
 }
 
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
-    let fixture = memory::create_fixture().await?;
+    let fixture = memory::create_fixture(program).await?;
     let console = Console::start(program, &fixture.node.socket).await?;
     let _servers = memory::run_all_modules(&fixture, program).await?;
     let (address, cookie) = (console.address, &console.cookie);

@@ -29,7 +29,7 @@ pub(crate) async fn wait_for_count(count: impl AsyncFn() -> i64, target: i64) ->
         }
         ensure!(
             progressed_at.elapsed() < STALL_TIMEOUT,
-            "progress has stalled with {done} of {target} reports stored"
+            "progress has stalled with {done} of {target} stored"
         );
     }
     Ok(queried_at)

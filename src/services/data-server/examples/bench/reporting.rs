@@ -4,8 +4,9 @@ use crate::fake::FakeNodeDaemon;
 use crate::page_latency::{FIXTURE, STATUS_HISTORY, request_page};
 use crate::pages::{Console, connect};
 use crate::report::{Report, percentile};
+use crate::seed::{DAY_S, Seeder};
+use crate::setup::shared_database;
 use anyhow::{Result, anyhow};
-use elpis_store::testdb::TestDb;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -13,20 +14,19 @@ const REQUESTS: usize = 5;
 const MAX_PDF_MIB: f64 = 200.0;
 const SLA_QUERY: &str = "group=Databases&period=30d&target=99.9&days=mon-fri&hours=8-18";
 
-/// Gives the 1,000 modules of the group Databases a day of samples at intervals of 5 minutes.
-const SAMPLES: &str = "INSERT INTO tagent_data (id_agent_module, utimestamp, data)
-    SELECT m.seq+1000, UNIX_TIMESTAMP()-s.seq*300, 10+(m.seq*7+s.seq*13)%60 FROM seq_0_to_999 m JOIN seq_0_to_287 s";
-
 pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|error| anyhow!(error))?;
+    let db = shared_database(program).await?;
     let dashboard = format!(
         "INSERT INTO tdashboard (id_dashboard, name, id_group, `period`, last_widget, widgets) \
          VALUES (1, 'Benchmark', 2, 86400, 20, '{}')",
         widgets()
     );
-    for sql in [FIXTURE, STATUS_HISTORY, SAMPLES, &dashboard] {
+    for sql in [FIXTURE, STATUS_HISTORY, &dashboard] {
         db.execute(sql).await.map_err(|error| anyhow!(error))?;
     }
+    // These are the modules of the group Databases.
+    let (modules, now) = (Vec::from_iter(1000..2000), jiff::Timestamp::now().as_second());
+    Seeder::new(program, &db).await?.add(&modules, now - DAY_S..now, 2).await?;
     let node = FakeNodeDaemon::serve(db.endpoint());
     let console = Console::start(program, &node.socket).await?;
     let mut sender = connect(console.address).await?;
@@ -37,7 +37,7 @@ pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
     ] {
         let mut times_ms = Vec::new();
         for _ in 0..REQUESTS {
-            times_ms.push(request_page(&mut sender, &console, &console.cookie, &page).await?);
+            times_ms.push(request_page(&mut sender, console.address, &console.cookie, &page).await?);
         }
         let (median, slowest) = (percentile(&times_ms, 50.0), percentile(&times_ms, 100.0));
         let result = format!("median {median:.0} ms, slowest {slowest:.0} ms");

@@ -9,6 +9,8 @@ use std::path::Path;
 
 pub(crate) const AGENTS: u32 = 1_000;
 pub(crate) const MODULES: u32 = 20;
+/// Age of the first report's timestamp. Each further report of an agent is a minute newer.
+pub(crate) const FIRST_REPORT_AGE_S: i64 = 80_000;
 /// Number of threads that fill the spool. Several are needed because each blocks on disk writes.
 const FILL_THREADS: u32 = 16;
 
@@ -17,7 +19,7 @@ pub(crate) struct BenchSpool {
     intake: Intake,
     /// Number of reports per agent written so far. It also determines their timestamps.
     rounds: u32,
-    first_s: i64,
+    pub(crate) first_s: i64,
     /// Whether to write each spool entry to its own file.
     uses_entry_files: bool,
 }

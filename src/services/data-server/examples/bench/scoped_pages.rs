@@ -5,8 +5,8 @@ use crate::fake::FakeNodeDaemon;
 use crate::page_latency::{FIXTURE, TARGET, measure};
 use crate::pages::{Console, connect, sign_in};
 use crate::report::Report;
+use crate::setup::shared_database;
 use anyhow::{Result, anyhow};
-use elpis_store::testdb::TestDb;
 use std::path::Path;
 
 /// The user has the groups 101 to 103, and so the agents 101 to 103, 601 to 603, and so on.
@@ -26,7 +26,7 @@ const USERS_AND_GROUPS: &str =
     ANALYZE TABLE tagent, tgroup, tuser, tuser_profile";
 
 pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
-    let db = TestDb::durable().await.map_err(|error| anyhow!(error))?;
+    let db = shared_database(program).await?;
     db.store().await.map_err(|error| anyhow!(error))?;
     db.execute(FIXTURE).await.map_err(|error| anyhow!(error))?;
     let node = FakeNodeDaemon::serve(db.endpoint());

@@ -3,8 +3,8 @@
 use crate::fake::{FakeNodeDaemon, ME, query_number};
 use crate::process::Process;
 use crate::report::Report;
-use anyhow::{Result, anyhow, ensure};
-use elpis_store::testdb::TestDb;
+use crate::setup::shared_database;
+use anyhow::{Result, ensure};
 use elpis_test_devices::free_address;
 use elpis_trap_server::example::{Example, encode};
 use elpis_trap_server::protocol::socket_path;
@@ -36,7 +36,7 @@ pub(crate) async fn run(program: &Path, report: &mut Report) -> Result<()> {
 
 /// Returns the number of stored traps from the normal devices, and the time from the last one sent until then.
 async fn measure(program: &Path, flood_factor: u32) -> Result<(i64, Duration)> {
-    let db = TestDb::durable().await.map_err(|error| anyhow!(error))?;
+    let db = shared_database(program).await?;
     let (node, directory) = (FakeNodeDaemon::serve_on(ME, db.endpoint()), tempfile::tempdir()?);
     let _worker =
         Process::start(program, &["worker".as_ref(), "--socket".as_ref(), node.socket.as_os_str()])?;

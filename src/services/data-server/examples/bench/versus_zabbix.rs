@@ -1,13 +1,13 @@
-//! Measures Elpis and Zabbix alternately, with the same machine, database server, senders and targets.
+//! Measures Elpis and Zabbix alternately, with the same machine, database settings, senders and targets.
 
 use crate::load::{Load, Protocol, SENDERS};
 use crate::network::{Fixture, ICMP, SNMP, TARGETS, TCP, Workload};
 use crate::report::{Report, percentile};
 use crate::reports::MODULES;
+use crate::setup::{Setup, shared_database};
 use crate::zabbix::{Database, Processes, Sender};
 use crate::{Options, Part, data, end_to_end};
-use anyhow::{Result, anyhow, ensure};
-use elpis_store::testdb::TestDb;
+use anyhow::{Result, ensure};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -79,26 +79,33 @@ pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) 
         "only the parts whole, data and network can be compared with Zabbix"
     );
     let rounds = Rounds { seconds: options.seconds, count: options.turns };
-    let zabbix_db = Database::create(&TestDb::durable().await.map_err(|e| anyhow!(e))?).await?;
+    let setup = options.setup(program);
     if options.is_selected(Part::Whole) {
-        let elpis = async || end_to_end::measure_rate(program, Duration::from_secs(rounds.seconds)).await;
-        let label =
-            format!("agent values end to end, {MODULES} per connection, {SENDERS} concurrent senders");
-        add_row(report, &label, 2.0, compare_ingest(elpis, &zabbix_db, Sender::AGENTS, rounds).await?);
+        let elpis = async || end_to_end::measure_rate(setup, Duration::from_secs(rounds.seconds)).await;
+        let label = format!(
+            "agent values end to end, {MODULES} per connection, {SENDERS} concurrent senders, {}",
+            setup.label()
+        );
+        let target = if setup.is_aged { 10.0 } else { 2.0 };
+        add_row(report, &label, target, compare_ingest(elpis, setup, Sender::AGENTS, rounds).await?);
     }
     if options.is_selected(Part::Data) {
-        let elpis = async || data::measure_rate(program, options.files).await;
+        let elpis = async || data::measure_rate(setup, options.files).await;
         let label = format!(
-            "values from the spool vs. from senders with {} values per connection",
-            Sender::BULK.values
+            "values from the spool vs. from senders with {} values per connection, {}",
+            Sender::BULK.values,
+            setup.label()
         );
         // Zabbix accepts values much faster than it stores them. A shorter run gives it about as many values
         // as the spool contains.
         let rounds = Rounds { seconds: rounds.seconds.div_ceil(4), ..rounds };
-        add_row(report, &label, 1.6, compare_ingest(elpis, &zabbix_db, Sender::BULK, rounds).await?);
+        add_row(report, &label, 1.6, compare_ingest(elpis, setup, Sender::BULK, rounds).await?);
     }
-    for workload in [TCP, ICMP, SNMP].into_iter().filter(|_| options.is_selected(Part::Network)) {
-        compare_checks(program, workload, rounds, &zabbix_db, report).await?;
+    if options.is_selected(Part::Network) {
+        let zabbix_db = Database::create(shared_database(program).await?).await?;
+        for workload in [TCP, ICMP, SNMP] {
+            compare_checks(program, workload, rounds, &zabbix_db, report).await?;
+        }
     }
     Ok(())
 }
@@ -106,29 +113,40 @@ pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) 
 /// Returns the end-to-end rates in values per second, for Elpis and for Zabbix fed by `sender`.
 async fn compare_ingest(
     elpis: impl AsyncFnMut() -> Result<f64>,
-    zabbix_db: &Database,
+    setup: Setup<'_>,
     sender: Sender,
     rounds: Rounds,
 ) -> Result<[f64; 2]> {
+    let zabbix_db = Database::create(setup.database().await?).await?;
     zabbix_db.add_hosts(sender).await?;
-    let zabbix = async |trappers: u32, seconds: u64| {
+    let zabbix = async |trappers: u32, seconds: u64, keeps_history: bool| {
+        let since = jiff::Timestamp::now().as_second();
+        // Only the values of this round have a later second.
+        sleep(Duration::from_secs(1)).await;
         let server =
             zabbix_db.start(sender.host_prefix, Processes { trappers, ..Processes::DEFAULT }).await?;
         let load = Load { address: server.address, protocol: Protocol::Zabbix, report: sender.report };
         let (duration, stored) =
-            (Duration::from_secs(seconds), async || zabbix_db.count_last_item_values(sender).await);
+            (Duration::from_secs(seconds), async || zabbix_db.count_last_item_values(sender, since).await);
         let servers = [("server", &server.process)];
-        let rate =
+        end_to_end::warm_up(&load, sender.values, &stored).await?;
+        let (_, rate) =
             end_to_end::measure(&load, sender.values, duration, stored, &zabbix_db.db, &servers).await?;
         drop(server);
-        zabbix_db.truncate_history().await?;
+        if !keeps_history {
+            zabbix_db.truncate_history().await?;
+        }
         Ok(rate)
     };
+    // Trappers do not write the history, so their number can be chosen before it is aged.
     let trappers = fastest_process_count("values/s", async |trappers| {
-        zabbix(trappers, rounds.seconds.div_ceil(2)).await
+        zabbix(trappers, rounds.seconds.div_ceil(2), false).await
     })
     .await?;
-    rounds.measure("values/s", elpis, async || zabbix(trappers, rounds.seconds).await).await
+    if setup.is_aged {
+        zabbix_db.age(sender).await?;
+    }
+    rounds.measure("values/s", elpis, async || zabbix(trappers, rounds.seconds, setup.is_aged).await).await
 }
 
 /// Compares the results stored per second for one check type, with more checks due than can be stored.
@@ -140,16 +158,17 @@ async fn compare_checks(
     report: &mut Report,
 ) -> Result<()> {
     let short_s = rounds.seconds.div_ceil(2);
-    let mut fixture = Fixture::new(workload.spread(workload.modules_per_target), 1).await?;
+    let mut fixture = Fixture::new(program, workload.spread(workload.modules_per_target), 1).await?;
     let (_, best) = fixture.find_max_rate(program, short_s).await?;
     if best < fixture.due_per_second() {
-        fixture = Fixture::new(workload.spread(best / TARGETS), 1).await?;
+        fixture = Fixture::new(program, workload.spread(best / TARGETS), 1).await?;
     }
     zabbix_db
         .add_checks(workload.spread(ZABBIX_LOAD_FACTOR * workload.modules_per_target), fixture.port)
         .await?;
     let zabbix = async |processes: u32, seconds: u64| {
         let processes = Processes { pollers: processes, pingers: processes, ..Processes::DEFAULT };
+        zabbix_db.truncate_history().await?;
         let server = zabbix_db.start(workload.name, processes).await?;
         sleep(WARM_UP).await;
         let (before, started, before_s) =

@@ -85,7 +85,7 @@ async fn respond(
 }
 
 pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
-    let mut fixture = Fixture::new(HTTP, 1).await?;
+    let mut fixture = Fixture::new(program, HTTP, 1).await?;
     let baseline = measure_exporter(fixture.port, seconds).await?;
     let (rate, _) = fixture.find_max_rate(program, seconds).await?;
     drop(fixture);
@@ -102,7 +102,7 @@ pub(crate) async fn run(program: &Path, seconds: u64, report: &mut Report) -> Re
 /// Measures how far the time between two runs of a check exceeds its interval, as the web servers see it.
 async fn measure_punctuality(program: &Path, seconds: u64, report: &mut Report) -> Result<()> {
     let workload = HTTP.with_hanging_checks(PUNCTUALITY_CHECKS_PER_TARGET);
-    let fixture = Fixture::new(workload, u32::try_from(PUNCTUALITY_INTERVAL.as_secs())?).await?;
+    let fixture = Fixture::new(program, workload, u32::try_from(PUNCTUALITY_INTERVAL.as_secs())?).await?;
     let _servers = fixture.start(program, &[])?;
     fixture.wait_for_first_results().await?;
     *fixture.request_log.arrivals.lock().unwrap() = Some(HashMap::new());

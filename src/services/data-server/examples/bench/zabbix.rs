@@ -6,6 +6,7 @@ use crate::load::ReportGenerator;
 use crate::network::{COUNTER_OID, TARGETS, Workload, address, spread};
 use crate::process::{Process, database_socket};
 use crate::reports::{AGENTS, MODULES};
+use crate::seed::{DAY_S, INTERVAL_S};
 use anyhow::{Result, anyhow, ensure};
 use elpis_store::testdb::TestDb;
 use elpis_test_devices::free_address;
@@ -34,10 +35,12 @@ const SIMPLE_CHECK: u32 = 3;
 const ACTIVE_AGENT: u32 = 7;
 const SNMP_AGENT: u32 = 20;
 
-/// The Zabbix database, on the same server as the Elpis databases.
+/// The Zabbix database, on a server with the same settings as that of Elpis.
 pub(crate) struct Database {
     pub(crate) db: TestDb,
     socket: PathBuf,
+    /// Keeps the server running.
+    _elpis_db: TestDb,
 }
 
 /// Numbers of Zabbix processes that receive reports, poll and ping.
@@ -103,8 +106,8 @@ pub(crate) fn ensure_installed() -> Result<()> {
 
 impl Database {
     /// Creates the Zabbix database and its tables on the same server as `elpis_db`.
-    pub(crate) async fn create(elpis_db: &TestDb) -> Result<Database> {
-        let socket = database_socket(elpis_db)?;
+    pub(crate) async fn create(elpis_db: TestDb) -> Result<Database> {
+        let socket = database_socket(&elpis_db)?;
         let started = Instant::now();
         let create_sql = "CREATE DATABASE zabbix CHARACTER SET utf8mb4 COLLATE utf8mb4_bin";
         elpis_db.execute(create_sql).await.map_err(|e| anyhow!(e))?;
@@ -121,7 +124,7 @@ impl Database {
             ensure!(output.status.success() && stderr.is_empty(), "{file}: {stderr}");
         }
         println!("Zabbix tables created in {:.0} s", started.elapsed().as_secs_f64());
-        Ok(Database { db: TestDb::existing("zabbix", socket.clone(), "root"), socket })
+        Ok(Database { db: TestDb::existing("zabbix", socket.clone(), "root"), socket, _elpis_db: elpis_db })
     }
 
     /// Adds the hosts that `sender` reports for.
@@ -133,6 +136,19 @@ impl Database {
             oid: String::new(),
         };
         self.insert_hosts(sender.first_id, hosts, MODULES, item).await
+    }
+
+    /// Replaces the history with a day of values for each item of `sender`, as many as an aged Elpis database has.
+    pub(crate) async fn age(&self, sender: Sender) -> Result<()> {
+        self.truncate_history().await?;
+        let (first, per_item) = (sender.first_id, DAY_S / INTERVAL_S);
+        let last = i64::from(AGENTS * MODULES) * per_item - 1;
+        self.execute(&format!(
+            "SET sql_log_bin=0; INSERT INTO history (itemid, clock, value, ns) SELECT {first} + seq DIV {per_item}, \
+             UNIX_TIMESTAMP() - {DAY_S} + seq % {per_item} * {INTERVAL_S}, ROUND(RAND(1) * 100, 2), 0 FROM seq_0_to_{last}; \
+             ANALYZE TABLE history"
+        ))
+        .await
     }
 
     /// Adds checks of the given type, each of which is due every second.
@@ -214,13 +230,17 @@ impl Database {
             .await
     }
 
-    /// Counts the stored values of each host's last item. The query thus counts as many rows as the query for
-    /// Elpis's reports.
-    pub(crate) async fn count_last_item_values(&self, sender: Sender) -> i64 {
-        let (first, last) = (sender.first_id + MODULES - 1, sender.first_id + AGENTS * MODULES);
-        let items = format!("seq_{first}_to_{last}_step_{MODULES}");
-        query_number(&self.db, &format!("SELECT COUNT(*) FROM {items} STRAIGHT_JOIN history ON itemid=seq"))
-            .await
+    /// Counts the values of each host's last item that are newer than `since`. The query thus reads as many rows as the
+    /// query for Elpis's reports.
+    pub(crate) async fn count_last_item_values(&self, sender: Sender, since: i64) -> i64 {
+        let items: Vec<String> =
+            (1..=AGENTS).map(|host| (sender.first_id + host * MODULES - 1).to_string()).collect();
+        // As a subquery, the list would read each item's whole history.
+        let sql = format!(
+            "SET STATEMENT in_predicate_conversion_threshold=0 FOR SELECT COUNT(*) FROM history WHERE itemid IN ({}) AND clock>{since}",
+            items.join(",")
+        );
+        query_number(&self.db, &sql).await
     }
 
     pub(crate) async fn truncate_history(&self) -> Result<()> {
@@ -233,10 +253,8 @@ impl Database {
         query_number(&self.db, "SELECT COUNT(*) FROM history_uint WHERE value=0").await
     }
 
-    /// Starts a server with an empty history that monitors only the hosts whose names start with
-    /// `host_prefix`.
+    /// Starts a server that monitors only the hosts whose names start with `host_prefix`.
     pub(crate) async fn start(&self, host_prefix: &str, processes: Processes) -> Result<Server> {
-        self.truncate_history().await?;
         // Status 3 marks templates, which must stay unchanged.
         let select_hosts =
             format!("UPDATE hosts SET status=IF(host LIKE '{host_prefix}-%',0,1) WHERE status IN (0,1)");
