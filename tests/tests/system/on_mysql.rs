@@ -30,7 +30,7 @@ fn stores_reports_alerts_graphs_and_archives() {
     let module = dev.json(&["module", "list", "--agent", "café"])[0]["id"].to_string();
     let row = |n| format!("({module}, UNIX_TIMESTAMP() - 40 * 86400 + {n} * 300, 0, {n})");
     let rows: Vec<String> = (1..=OLD_SAMPLES).map(row).collect();
-    server.sql(&format!("INSERT INTO elpis.tagent_data VALUES {}", rows.join(",")));
+    server.sql(&format!("INSERT INTO elpis.tsample_row VALUES {}", rows.join(",")));
     let old_values = || {
         let series =
             dev.json(&["module", "data", &module, "--from", "41d", "--to", "39d", "--points", "500"]);
@@ -43,10 +43,15 @@ fn stores_reports_alerts_graphs_and_archives() {
     };
     let before = old_values();
     assert_eq!((before.first(), before.last()), (Some(&1.0), Some(&(OLD_SAMPLES as f64))));
+    dev.run(&["job", "run", "compaction"]);
+    dev.wait_until("the samples are in blocks", TIMEOUT, || {
+        server.sql("SELECT COUNT(*) FROM elpis.tsample_row") == ["0"]
+    });
+    assert_eq!(old_values(), before);
 
     server.sql(
         "CREATE USER archiver IDENTIFIED BY 'archive-password'; \
-         GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP ON archive.* TO archiver",
+         GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, CREATE VIEW ON archive.* TO archiver",
     );
     let password_file = dev.dir().join("archive.password");
     std::fs::write(&password_file, "archive-password").unwrap();

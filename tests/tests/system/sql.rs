@@ -136,7 +136,11 @@ fn check_views(dev: &DevCluster) {
         assert_eq!(rows(), *expected, "{statement}");
     }
     // Numeric samples are too many for one result, and cannot hold text.
-    for name in views().map(|view| view.name).chain(["template_item"]).filter(|name| *name != "tagent_data") {
+    for name in views()
+        .map(|view| view.name)
+        .chain(["template_item"])
+        .filter(|name| !["tagent_data", "tsample"].contains(name))
+    {
         let rows = dev.run(&["database", "sql", "--format", "csv", &format!("SELECT * FROM {name}")]);
         let leaks: Vec<&str> = rows
             .lines()
@@ -320,7 +324,7 @@ fn managed_database_serves_views_from_replicas() {
         let mut alter = Command::new("mariadb");
         alter.args(["--no-defaults", "-S", &on_primary, "-u", &dev.env("ELPIS_DATABASE_USER"), "elpis"]);
         let password = std::fs::read_to_string(dev.env("ELPIS_DATABASE_PASSWORD_FILE")).unwrap_or_default();
-        alter.env("MYSQL_PWD", password.trim()).args(["-e", "ALTER TABLE tagent_data COMMENT 'changed'"]);
+        alter.env("MYSQL_PWD", password.trim()).args(["-e", "ALTER TABLE tsample_block COMMENT 'changed'"]);
         assert!(alter.status().unwrap().success());
         report.join().unwrap().unwrap_err()
     });

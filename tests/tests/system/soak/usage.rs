@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// The tables that keep every row of the run: for its verification, or because their retention is not shortened.
 const RETAINED: [&str; 7] =
-    ["tagent_data", "taudit", "taudit_chain", "taudit_head", "tmessage", "tstatus_change", "ttrap"];
+    ["taudit", "taudit_chain", "taudit_head", "tmessage", "tsample_block", "tstatus_change", "ttrap"];
 
 /// The measurements of each round, with the growth that counts as noise, by name.
 #[derive(Default)]
