@@ -187,7 +187,7 @@ impl World {
         let (end, step_s) = (self.end, DAYS * 86_400 / per_module);
         for module in &self.modules {
             let insert = format!(
-                "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
+                "INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) \
                  SELECT {module}, {end} - ({per_module} - seq) * {step_s}, 0, ROUND(50 + 40 * SIN(seq / 97) + RAND(seq) * 9, 2) \
                  FROM seq_1_to_{per_module}"
             );

@@ -84,7 +84,7 @@ async fn archives_to_managed_database_and_survives_its_failover() {
     let module = dev.json(&list)[0]["id"].as_u64().unwrap();
     let mut sql = main_database(&dev).await;
     let old = format!(
-        "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
+        "INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) \
          SELECT {module}, UNIX_TIMESTAMP() - 40 * 86400 + seq * 60, 0, seq FROM seq_1_to_{SAMPLE_COUNT}"
     );
     sql.execute(AssertSqlSafe(old)).await.unwrap();

@@ -27,6 +27,8 @@ pub struct HistoryStatus {
     pub reachable: bool,
     /// Why it is not usable or archiving is paused; empty otherwise.
     pub problem: String,
+    /// Why numeric samples take more space than necessary, and what to do; empty if they do not.
+    pub storage_notice: String,
     /// Server version.
     pub server: String,
     /// Age in days at which numeric samples are archived.
@@ -146,4 +148,6 @@ pub struct HistoryTest {
     pub statements: Vec<String>,
     /// Why the database cannot be used; empty if it can.
     pub problem: String,
+    /// Why numeric samples take more space than necessary, and what to do; empty if they do not.
+    pub storage_notice: String,
 }

@@ -167,13 +167,15 @@ pub(crate) async fn checksum_queries(
         // Read small tables in full, because selecting the newest rows requires a temporary table.
         let small =
             |limit: &u32| column_text(row, "about").parse().is_ok_and(|estimate: u32| estimate < limit / 2);
-        let rows = match max_rows.filter(|limit| !small(limit)) {
-            None => format!("`{name}`"),
-            Some(limit) => format!("(SELECT * FROM `{name}`{order} LIMIT {limit}) AS newest"),
+        let crc = format!("CRC32(CONCAT_WS('#', {columns}))");
+        // That table holds only the checksums, because rows with sample blocks would force it onto the disk.
+        let (crc, rows) = match max_rows.filter(|limit| !small(limit)) {
+            None => (crc.as_str(), format!("`{name}`")),
+            Some(limit) => {
+                ("crc", format!("(SELECT {crc} AS crc FROM `{name}`{order} LIMIT {limit}) AS newest"))
+            }
         };
-        let query = format!(
-            "SELECT CONCAT(COUNT(*), ' ', COALESCE(BIT_XOR(CRC32(CONCAT_WS('#', {columns}))), 0)) AS sum FROM {rows}"
-        );
+        let query = format!("SELECT CONCAT(COUNT(*), ' ', COALESCE(BIT_XOR({crc}), 0)) AS sum FROM {rows}");
         (name, query)
     };
     Ok(rows.iter().map(of).collect())

@@ -2,20 +2,23 @@
 //! database holds its settings ([`crate::HistorySettings`]) and the archiving progress ([`Progress`]).
 
 pub(crate) mod archiver;
+mod blocks;
 mod events;
+mod numbers;
 mod plan;
 pub(crate) mod read;
 pub(crate) mod settings;
 mod setup;
 mod target;
+mod texts;
 
 pub use archiver::ArchiveStats;
 pub use plan::{ArchiveState, Progress};
-pub(crate) use read::{ArchiveBoundary, HistoryClient, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
+pub(crate) use read::{HistoryClient, READ_TIMEOUT, TOTAL_TIMEOUT, query_history};
 pub use setup::{
     HistoryInspection, claim_history, create_history_schema, inspect_history, set_history_retention,
 };
-pub(crate) use target::HistoryTarget;
+pub(crate) use target::{HistoryTarget, history_transaction};
 
 use crate::db::error::number;
 use crate::{HistorySettings, StoreError};

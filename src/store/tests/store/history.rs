@@ -1,6 +1,7 @@
 //! Tests for archiving old samples to the history database. Every sample is archived exactly once, wherever a
 //! run is interrupted.
 
+mod blocks;
 mod events;
 mod hold;
 mod purge;
@@ -18,6 +19,8 @@ use std::time::{Duration, Instant};
 const DAY: i64 = 86_400;
 /// 18 November 2026.
 const NOW: i64 = 1_795_000_000;
+/// Where a pass at `NOW` stops archiving numeric samples.
+const CUTOFF: i64 = (NOW / DAY - 30) * DAY;
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 const SELECT_SAMPLES: &str = "SELECT id_agent_module, utimestamp, n, data FROM tagent_data ORDER BY 1, 2, 3";
 
@@ -32,23 +35,31 @@ struct World {
 fn history_settings_for(db: &TestDb) -> HistorySettings {
     let url = db.endpoint().url.replace("mysql://", "mysql://root@");
     let settings = HistorySettings::default().with_values(&[("url".to_owned(), url)].into()).unwrap();
-    HistorySettings { enabled: true, delay_s: 0, batch_size: 7, ..settings }
+    HistorySettings { enabled: true, delay_s: 0, batch_size: 70, ..settings }
 }
 
-/// Creates 10 modules with one sample every eight hours for the last 60 days, plus one module with densely
-/// packed samples.
+/// Creates modules, and the samples of [`world_on`] in blocks.
 async fn world() -> World {
-    let main = TestDb::fresh().await.unwrap();
+    let world = world_on(TestDb::fresh().await.unwrap()).await;
+    world.add_modules().await;
+    world.compact().await;
+    world
+}
+
+/// Stores rows for 10 module IDs with one sample every eight hours for the last 60 days, plus one with densely packed
+/// samples.
+async fn world_on(main: TestDb) -> World {
     let archive = TestDb::empty().await.unwrap();
     let store = main.store().await.unwrap();
+    main.execute("REPLACE INTO tconfig (token, value) VALUES ('days_purge', '45')").await.unwrap();
     let many = format!(
-        "INSERT INTO tagent_data SELECT m.seq * 3, {NOW} - t.seq * 28800 + m.seq, 0, m.seq / 7 + t.seq \
+        "INSERT INTO tsample_row SELECT m.seq * 3, {NOW} - t.seq * 28800 + m.seq, 0, m.seq / 7 + t.seq \
          FROM seq_1_to_10 m JOIN seq_1_to_180 t"
     );
     main.execute(&many).await.unwrap();
     let at = NOW - 40 * DAY;
     main.execute(&format!(
-        "INSERT INTO tagent_data SELECT 17, {at} + seq DIV 2, seq % 2, -seq FROM seq_1_to_100"
+        "INSERT INTO tsample_row SELECT 17, {at} + seq DIV 2, seq % 2, -seq FROM seq_1_to_100"
     ))
     .await
     .unwrap();
@@ -62,6 +73,21 @@ async fn world() -> World {
 }
 
 impl World {
+    /// The main database's `tagent_data` shows only the samples of existing modules.
+    async fn add_modules(&self) {
+        let agent = "INSERT INTO tagent (id_agent, name, alias, shard) VALUES (1, 'a', 'a', 0)";
+        let modules = "INSERT INTO tagent_module (id_agent_module, id_agent, position, name, id_type_module) \
+            SELECT seq, 1, seq, seq, IF(seq=5, 3, 1) FROM seq_1_to_99";
+        for sql in [agent, modules] {
+            self.main.execute(sql).await.unwrap();
+        }
+    }
+
+    /// Moves the main database's samples into blocks.
+    async fn compact(&self) {
+        assert!(!self.store.compact_samples(&self.job, NOW, TIME_LIMIT).await.unwrap().has_more);
+    }
+
     async fn save_settings(&self) {
         let console = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
         self.store.register(&console).await.unwrap();
@@ -152,7 +178,7 @@ async fn graph_across_the_archive_boundary_matches_a_single_database() {
     // archived.
     let late = NOW - 44 * DAY + 7;
     let insert =
-        format!("INSERT INTO tagent_data VALUES (3, {late}, 0, 77), (99, {late}, 0, 1), (99, {late}, 1, 2)");
+        format!("INSERT INTO tsample_row VALUES (3, {late}, 0, 77), (99, {late}, 0, 1), (99, {late}, 1, 2)");
     single_db.execute(&insert).await.unwrap();
     world.main.execute(&insert).await.unwrap();
     let expected = read_all(&single_db).await;
@@ -235,7 +261,7 @@ fn sorted(mut rows: Vec<String>) -> Vec<String> {
 async fn old_samples_are_copied_and_deleted_a_day_later() {
     let world = world().await;
     let before = sorted(world.main.rows(SELECT_SAMPLES).await.unwrap());
-    let is_old = format!("utimestamp<{}", NOW - 30 * DAY);
+    let is_old = format!("utimestamp<{CUTOFF}");
     let count = world.count(&world.main, &is_old).await;
     assert!(count > 900);
 
@@ -255,10 +281,10 @@ async fn old_samples_are_copied_and_deleted_a_day_later() {
     assert_eq!(world.count(&world.main, &is_old).await, 0);
     assert_eq!(world.all_samples().await, before);
     let progress = world.progress().await;
-    assert_eq!((progress.numbers.moved, progress.numbers.copied), (NOW - 30 * DAY, later - 30 * DAY));
+    assert_eq!((progress.numbers.moved, progress.numbers.copied), (CUTOFF, CUTOFF + DAY));
     // The history database is partitioned by month, like the main database.
     let months = "SELECT partition_name FROM information_schema.partitions WHERE table_schema=DATABASE() \
-        AND table_name='tagent_data' ORDER BY partition_ordinal_position";
+        AND table_name='tsample_block' ORDER BY partition_ordinal_position";
     assert!(world.archive.rows(months).await.unwrap().len() > 2);
 }
 
@@ -269,7 +295,7 @@ async fn late_samples_are_archived_too() {
     world.run(NOW + 2 * DAY).await.unwrap();
     let late = NOW - 50 * DAY + 500;
     // One late sample for a module that had none, and one between existing samples.
-    let insert = format!("INSERT INTO tagent_data VALUES (99, {late}, 0, 1.25), (3, {late}, 0, 0.1)");
+    let insert = format!("INSERT INTO tsample_row VALUES (99, {late}, 0, 1.25), (3, {late}, 0, 0.1)");
     world.main.execute(&insert).await.unwrap();
     let before = world.all_samples().await;
     let moved = world.run(NOW + 4 * DAY).await.unwrap();
@@ -296,7 +322,7 @@ async fn late_sample_does_not_overwrite_an_archived_one() {
     );
     let before = world.archive.rows(&same_second_sql).await.unwrap().len();
     let at = NOW - 40 * DAY + 3;
-    world.main.execute(&format!("INSERT INTO tagent_data VALUES (17, {at}, 0, 0.25)")).await.unwrap();
+    world.main.execute(&format!("INSERT INTO tsample_row VALUES (17, {at}, 0, 0.25)")).await.unwrap();
     for (days, in_main) in [(4, 1), (6, 0), (8, 0)] {
         world.run(NOW + days * DAY).await.unwrap();
         assert_eq!(
@@ -317,7 +343,7 @@ async fn samples_beyond_the_archive_retention_are_not_copied() {
     world.main.execute(&texts).await.unwrap();
     world
         .main
-        .execute(&format!("INSERT INTO tagent_data VALUES (5, {NOW} - 400 * {DAY}, 0, 1)"))
+        .execute(&format!("INSERT INTO tsample_row VALUES (5, {NOW} - 400 * {DAY}, 0, 1)"))
         .await
         .unwrap();
     world
@@ -345,7 +371,7 @@ async fn samples_beyond_the_archive_retention_are_not_copied() {
 async fn run_that_times_out_within_a_module_resumes_there() {
     let mut world = world().await;
     let insert =
-        format!("INSERT INTO tagent_data SELECT 1, {NOW} - 35 * {DAY} + seq, 0, seq FROM seq_1_to_60");
+        format!("INSERT INTO tsample_row SELECT 1, {NOW} - 35 * {DAY} - seq * 9000, 0, seq FROM seq_1_to_60");
     world.main.execute(&insert).await.unwrap();
     let before = world.all_samples().await;
     // Each run copies one batch, because the pause between batches is longer than the run's time limit.
@@ -368,7 +394,7 @@ async fn run_that_times_out_within_a_module_resumes_there() {
     world.run(NOW).await.unwrap();
     world.run(NOW + 2 * DAY).await.unwrap();
     assert_eq!(world.all_samples().await, before);
-    assert_eq!(world.count(&world.main, &format!("utimestamp<{}", NOW - 30 * DAY)).await, 0);
+    assert_eq!(world.count(&world.main, &format!("utimestamp<{CUTOFF}")).await, 0);
 }
 
 #[tokio::test]
@@ -415,9 +441,9 @@ async fn all_samples_stay_readable_after_archiving_stops() {
     // delete them.
     world.settings.enabled = false;
     world.save_settings().await;
-    let both = format!("utimestamp<{}", NOW - 28 * DAY);
-    assert!(world.count(&world.main, &both).await > 0);
-    world.main.execute(&format!("DELETE FROM tagent_data WHERE {both}")).await.unwrap();
+    let copied = CUTOFF + 2 * DAY;
+    assert!(world.count(&world.main, &format!("utimestamp<{copied}")).await > 0);
+    world.main.execute(&format!("DELETE FROM tsample_block WHERE day<{copied}")).await.unwrap();
     for (actual, expected) in read_all(&world.main).await.iter().zip(&expected) {
         assert_eq!(actual, expected);
     }
@@ -436,7 +462,7 @@ async fn slow_history_database_counts_as_unavailable_but_a_busy_one_does_not() {
     assert!(many.into_iter().all(|history| !history.unwrap().history_unavailable));
 
     // Another connection locks the sample table of the history database.
-    let _lock = world.archive.lock_table("tagent_data").await.unwrap();
+    let _lock = world.archive.lock_table("tsample_block").await.unwrap();
     let start = Instant::now();
     let history = reader.module_history(&sample_module, long).await.unwrap();
     assert!(
@@ -473,7 +499,7 @@ async fn archiving_interrupted_at_any_step_loses_and_duplicates_nothing() {
     world.settings.batch_size = 200;
     world.save_settings().await;
     let before = sorted(world.main.rows(SELECT_SAMPLES).await.unwrap());
-    let is_old = format!("utimestamp<{}", NOW - 30 * DAY);
+    let is_old = format!("utimestamp<{CUTOFF}");
     let count = world.count(&world.main, &is_old).await;
     let mut interruptions = 0;
     for now in [NOW, NOW + 2 * DAY, NOW + 4 * DAY] {
@@ -500,7 +526,7 @@ async fn archiving_interrupted_at_any_step_loses_and_duplicates_nothing() {
 async fn purge_keeps_unarchived_samples_and_empty_partitions_are_merged() {
     let world = world().await;
     let months = "SELECT partition_name FROM information_schema.partitions WHERE table_schema=DATABASE() \
-        AND table_name='tagent_data' ORDER BY partition_ordinal_position";
+        AND table_name='tsample_block' ORDER BY partition_ordinal_position";
     // Partition the table like a database that has been running since August.
     let parts: Vec<String> =
         [(8, 1_788_220_800_i64), (9, 1_790_812_800), (10, 1_793_491_200), (11, 1_796_083_200)]
@@ -509,7 +535,7 @@ async fn purge_keeps_unarchived_samples_and_empty_partitions_are_merged() {
     let parts = format!("{}, PARTITION pmax VALUES LESS THAN MAXVALUE", parts.join(", "));
     world
         .main
-        .execute(&format!("ALTER TABLE tagent_data PARTITION BY RANGE (utimestamp) ({parts})"))
+        .execute(&format!("ALTER TABLE tsample_block PARTITION BY RANGE (day) ({parts})"))
         .await
         .unwrap();
     let before = world.all_samples().await;
@@ -549,7 +575,9 @@ async fn purge_keeps_unarchived_samples_and_empty_partitions_are_merged() {
 async fn server_errors_are_reported_and_nothing_is_deleted() {
     let mut world = world().await;
     let before = world.all_samples().await;
-    let full = "CREATE TRIGGER disk_full BEFORE INSERT ON tagent_data FOR EACH ROW \
+    // No sample is old enough for this run, which only switches to blocks.
+    world.run(NOW - 40 * DAY).await.unwrap();
+    let full = "CREATE TRIGGER disk_full BEFORE INSERT ON tsample_block FOR EACH ROW \
         SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO=1114, MESSAGE_TEXT='The table is full'";
     world.archive.execute(full).await.unwrap();
     let error = world.run(NOW).await.unwrap_err().to_string();
@@ -562,10 +590,11 @@ async fn server_errors_are_reported_and_nothing_is_deleted() {
 
     // Simulate a server that stores a different value from the one it was sent.
     let corrupt_trigger =
-        "CREATE TRIGGER odd BEFORE INSERT ON tagent_data FOR EACH ROW SET NEW.data=NEW.data+1";
+        "CREATE TRIGGER odd BEFORE INSERT ON tsample_block FOR EACH ROW SET NEW.time_base=NEW.time_base+1";
     world.archive.execute(corrupt_trigger).await.unwrap();
     let error = world.run(NOW).await.unwrap_err().to_string();
     assert!(error.contains("have other values when read back; they remain in the main database"), "{error}");
+    assert_eq!(world.count(&world.archive, "1").await, 0);
     world.archive.execute("DROP TRIGGER odd").await.unwrap();
 
     // Switch to another account, which initially has no privileges.
@@ -700,7 +729,7 @@ async fn killing_the_server_mid_run_loses_nothing() {
     world.run(NOW).await.unwrap();
     world.run(NOW + 2 * DAY).await.unwrap();
     assert_eq!(world.all_samples().await, before);
-    assert_eq!(world.count(&world.main, &format!("utimestamp<{}", NOW - 30 * DAY)).await, 0);
+    assert_eq!(world.count(&world.main, &format!("utimestamp<{CUTOFF}")).await, 0);
 
     // Graphs still work without the history database, and report that it is unavailable.
     let store = world.main.store().await.unwrap();

@@ -67,7 +67,7 @@ impl Fixture {
         let mut sql = main_database(dev).await;
         for age in ages {
             let insert = format!(
-                "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
+                "INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) \
                  SELECT {}, {} + seq * 800, 0, (RAND() - 0.5) * POW(10, CAST(seq % 40 AS SIGNED) - 20) FROM seq_0_to_99",
                 self.number,
                 self.today - age * DAY
@@ -124,7 +124,7 @@ fn run_job_on(dev: &DevCluster, node: &str, to: &str) -> (bool, String) {
 
 fn numeric_chunks(folder: &Path) -> BTreeSet<String> {
     let names = fs::read_dir(folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name.starts_with("tagent_data-")).collect()
+    names.filter(|name| name.starts_with("tsample_block-")).collect()
 }
 
 fn assert_contains(text: &str, expected: &str) {
@@ -183,16 +183,18 @@ async fn one_restore_brings_back_both_databases() {
     dev.run(&["settings", "set", "--backup-destination", ""]);
 
     // A node without a replica of the history database backs it up: four days of numeric samples, one each of text
-    // samples and events, and two small tables.
-    assert_contains(&run_job(), "uploaded 8 of 8 chunks");
+    // samples and events, and three small tables.
+    assert_contains(&run_job(), "uploaded 9 of 9 chunks");
     assert_eq!(dev.json(&list)[0]["history"], "included");
     let first_chunks = numeric_chunks(&folder);
 
     // The next backup uploads only the day that is new, and the day from which samples were deleted.
     let primary = status["history"]["primary"].as_str().unwrap();
     let socket = dev.dir().join(primary).join("database/history/gate/s");
-    let purge =
-        format!("DELETE FROM history.tagent_data WHERE utimestamp<{}", fixture.today - 70 * DAY + 40_000);
+    let purge = format!(
+        "UPDATE history.tsample_block SET sample_count=50, last_second=49*800, numbers=LEFT(numbers, 50*8) WHERE day={}",
+        fixture.today - 70 * DAY
+    );
     crate::support::writers::connect_directly(&socket)
         .await
         .unwrap()
@@ -200,7 +202,7 @@ async fn one_restore_brings_back_both_databases() {
         .await
         .unwrap();
     fixture.archive(&dev, &[39]).await;
-    assert_contains(&dev.run(&["backup", "now", "--to", &to, "--on", node]), "uploaded 2 of 9 chunks");
+    assert_contains(&dev.run(&["backup", "now", "--to", &to, "--on", node]), "uploaded 2 of 10 chunks");
     let second = dev.json(&list)[0]["id"].as_str().unwrap().to_owned();
 
     // Verification finds a corrupt and a missing chunk, and the job uploads them again for both backups.
@@ -211,9 +213,9 @@ async fn one_restore_brings_back_both_databases() {
     fs::write(&corrupt, bytes).unwrap();
     fs::remove_file(&missing).unwrap();
     let verify = ["backup", "verify", &second, "--from", &to, "--on", node];
-    assert_contains(&dev.try_run(&verify).1, "missing or damaged chunks: 2 of 9");
+    assert_contains(&dev.try_run(&verify).1, "missing or damaged chunks: 2 of 10");
     assert_eq!(dev.json(&list)[0]["history"], "damaged");
-    assert_contains(&run_job(), "uploaded 2 of 9 chunks");
+    assert_contains(&run_job(), "uploaded 2 of 10 chunks");
     assert!(dev.json(&list).as_array().unwrap().iter().all(|backup| backup["history"] == "included"));
     assert!(superseded.exists(), "the first backup needs it");
 
@@ -264,4 +266,56 @@ async fn one_restore_brings_back_both_databases() {
     let (succeeded, output) = new.try_run(&restore);
     assert!(!succeeded, "{output}");
     assert_contains(&output, "the main database was restored, but not the history database: cannot read");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "two minutes: make test-faults"]
+async fn restores_each_sample_layout_over_the_other() {
+    let temp = tempfile::tempdir().unwrap();
+    let [to, key] = ["backups", "key"].map(|name| temp.path().join(name).display().to_string());
+    fs::create_dir(&to).unwrap();
+    let dev = DevCluster::managed(&["--nodes", "1"]);
+    let fixture = Fixture::create(&dev).await;
+    fixture.archive(&dev, &[70, 40]).await;
+    let expected = fixture.archived_data(&dev, 200).await;
+    dev.run(&["history", "off"]);
+    dev.run(&["backup", "key", "--out", &key]);
+    let socket = dev.dir().join("n1/database/history/gate/s");
+    let history = async || crate::support::writers::connect_directly(&socket).await.unwrap();
+    let count = async |table: &str| {
+        let query =
+            sqlx::query_scalar::<_, i64>(AssertSqlSafe(format!("SELECT COUNT(*) FROM history.{table}")));
+        query.fetch_one(&mut history().await).await.unwrap()
+    };
+
+    // At worst, a copy that is made during the conversion has each sample in both tables.
+    let converting = "USE history; INSERT INTO tsample_row SELECT * FROM tagent_data";
+    let released = "USE history; DROP VIEW tagent_data, tsample; DROP TABLE tsample_block, tsample_log, tsample_lock; \
+        RENAME TABLE tsample_row TO tagent_data; DELETE FROM tconfig WHERE token LIKE 'sample%' OR token LIKE 'conversion%'";
+    let mut backups = Vec::new();
+    for layout in [converting, released] {
+        history().await.execute(layout).await.unwrap();
+        backups.push(dev.json(&["backup", "now", "--to", &to])["id"].as_str().unwrap().to_owned());
+        assert_eq!(count("tconfig WHERE token='conversion_paused_until' AND value<>'0'").await, 0);
+    }
+    for id in &backups {
+        let output = dev.run(&["backup", "restore", id, "--from", &to, "--force", "--yes"]);
+        assert_contains(&output, "The history database has been restored.");
+        assert_eq!(count("tagent_data").await, 200);
+        assert_eq!(fixture.archived_data(&dev, 200).await, expected);
+        // The restore has deleted the account that defines the main database's view.
+        let recent = sqlx::query_scalar::<_, f64>("SELECT data FROM tagent_data WHERE id_agent_module=?");
+        assert_eq!(
+            recent.bind(fixture.number).fetch_all(&mut main_database(&dev).await).await.unwrap(),
+            [7.0]
+        );
+
+        dev.run(&["history", "set", "--here"]);
+        dev.run(&["job", "run", "history"]);
+        dev.wait_for_json("the rows are converted", ARCHIVE_TIMEOUT, &["job", "list"], |jobs| {
+            jobs.to_string().contains("200 archived samples converted")
+        });
+        assert_eq!((count("tagent_data").await, count("tsample_row").await), (200, 0));
+        assert_eq!(fixture.archived_data(&dev, 200).await, expected);
+    }
 }

@@ -103,6 +103,7 @@ fn test_result(test: &HistoryTest) -> Markup {
                 strong { "Test passed. " } (test.server) " on " (test.host) " can be used. Nothing was saved."
                 @if test.same_host { " It is on the same host as the main database." }
             }
+            (storage_note(&test.storage_notice))
         } @else {
             div.note.bad role="alert" {
                 strong { "Test failed. " } (test.problem)
@@ -121,6 +122,7 @@ fn progress_panel(view: &View, state: &HistoryStatus) -> Markup {
     let archives_events = state.event_days != 0 || events.rows != 0;
     html! {
         (server_error_banner(problem))
+        (storage_note(&state.storage_notice))
         section.panel { header { h2 { "Progress" } } dl.facts.pad {
             dt { "Server" } dd { @if state.reachable { "available" } @else { "unavailable" } }
             dt { "Archiving" } dd { @if !state.archiving { "stopped" } @else if problem.is_empty() { "on" } @else { "interrupted" } }
@@ -135,6 +137,10 @@ fn progress_panel(view: &View, state: &HistoryStatus) -> Markup {
             }
         } }
     }
+}
+
+fn storage_note(notice: &str) -> Markup {
+    html! { @if !notice.is_empty() { p.note { (notice) } } }
 }
 
 fn server_error_banner(problem: &str) -> Markup {

@@ -97,11 +97,15 @@ fn may_be_incomplete(status: &HistoryStatus, data_kind: &str, from: Option<i64>)
 }
 
 fn print_test_result(scope: &GlobalOptions, test_result: &Value) -> Result<()> {
-    let HistoryTest { url, server, host, same_host, statements, problem, .. } = parse(test_result)?;
+    let HistoryTest { url, server, host, same_host, statements, problem, storage_notice, .. } =
+        parse(test_result)?;
     if scope.json {
         output::print_json(test_result);
     } else if problem.is_empty() {
         output::print_line(&output::sanitize(&format!("{url} can be used: {server} on {host}")));
+        if !storage_notice.is_empty() {
+            output::print_line(&output::sanitize(&storage_notice));
+        }
         if same_host {
             output::print_line(
                 "it runs on the same host as the main database, so `elpis history set` requires \
@@ -149,6 +153,9 @@ fn format_status(status: &HistoryStatus) -> Vec<String> {
             "{} rows were past the history retention and were deleted instead of archived",
             status.expired()
         ));
+    }
+    if !status.storage_notice.is_empty() {
+        lines.push(status.storage_notice.clone());
     }
     lines
 }
@@ -236,5 +243,7 @@ mod tests {
         assert_eq!(format_status(&status)[3], "events are archived after 90 days; 4 copied");
         status["events"]["watermark"] = 86_400.into();
         assert!(format_status(&status)[3].contains("4 copied; most of those before "));
+        status["storage_notice"] = "Grant a privilege.".into();
+        assert_eq!(format_status(&status)[4], "Grant a privilege.");
     }
 }

@@ -1,17 +1,21 @@
 //! Row counts and checksums of the Elpis tables, used to compare a restored backup with the original.
 
-use super::TableChecksum;
+use super::{TableChecksum, with_timeout};
 use crate::Error;
-use crate::sql::{column_text, quoted};
+use crate::sql::{column_text, is_missing_table, quoted};
 use crate::verify::{checksum_queries, query_checksum, snapshot_coordinates};
-use sqlx::mysql::MySqlConnection;
+use sqlx::mysql::{MySqlConnection, MySqlDatabaseError};
 use sqlx::{AssertSqlSafe, Executor};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Timeout for one query, such as the checksum of a table.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The error for a table that was created or rebuilt after the snapshot.
+const TABLE_DEFINITION_CHANGED: u16 = 1412;
+const SELECT_TABLE_NAMES: &str = "SELECT TABLE_NAME AS name FROM information_schema.TABLES \
+    WHERE TABLE_SCHEMA='elpis' AND TABLE_TYPE='BASE TABLE'";
 
 /// Starts a consistent snapshot that lasts until the connection is closed. Returns the snapshot's binary log
 /// position as `file:offset`.
@@ -62,6 +66,33 @@ pub(super) async fn table_checksums(
         conn.execute("ROLLBACK TO SAVEPOINT table_done").await.map_err(failed)?;
     }
     Ok(tables)
+}
+
+/// Returns the names of the Elpis tables.
+pub(super) async fn table_names(conn: &mut MySqlConnection) -> Result<BTreeSet<String>, Error> {
+    let rows =
+        with_timeout("MariaDB did not respond", sqlx::raw_sql(SELECT_TABLE_NAMES).fetch_all(conn)).await?;
+    let rows = rows.map_err(|error| Error::Sql("listing tables", error))?;
+    Ok(rows.iter().map(|row| column_text(row, "name")).collect())
+}
+
+/// Like [`table_checksums`] on a running database, which had the tables `names` before the snapshot. A snapshot does
+/// not cover the schema, so this returns `None` if a table has been renamed or rebuilt, as happens to the table of
+/// samples when they are converted to blocks.
+pub(super) async fn snapshot_checksums(
+    conn: &mut MySqlConnection,
+    names: &BTreeSet<String>,
+) -> Result<Option<BTreeMap<String, TableChecksum>>, Error> {
+    let is_rebuilt = |error: &sqlx::Error| {
+        let error =
+            error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
+        error.is_some_and(|error| error.number() == TABLE_DEFINITION_CHANGED)
+    };
+    let tables = match table_checksums(conn).await {
+        Err(Error::Sql(_, error)) if is_rebuilt(&error) || is_missing_table(&error) => return Ok(None),
+        tables => tables?,
+    };
+    Ok((table_names(conn).await? == *names).then_some(tables))
 }
 
 /// Returns the `value` column of a query's first row, or an empty string if there is none.

@@ -2,7 +2,7 @@
 //! and checksums from the same snapshot.
 
 use super::catalog::{BackupEntry, DATA_FILE, MANIFEST_FILE, MANIFEST_VERSION, Manifest, backup_id, find};
-use super::checksums::{begin_snapshot, gtid_at, query_value, table_checksums};
+use super::checksums::{begin_snapshot, gtid_at, query_value, snapshot_checksums, table_names};
 use super::data_keys::read_backup_key;
 use super::destination::{Destination, PARTIAL_PREFIX};
 use super::history;
@@ -181,7 +181,7 @@ async fn create_in(
         if let Some(entry) = attempt(&folder, to, origin, recipients, shared_disk).await? {
             return Ok(entry);
         }
-        tracing::warn!("rows were written between the copy and the checksum snapshot; retrying");
+        tracing::warn!("the database changed between the copy and its checksums; retrying");
     }
     let too_busy = "this machine is too busy to take a consistent checksum snapshot; try again later, or on another \
         node";
@@ -242,7 +242,7 @@ fn now() -> i64 {
 }
 
 /// Makes one attempt at a backup. Returns `None` if the checksum snapshot does not match the copy's binary
-/// log position.
+/// log position or its tables.
 async fn attempt(
     folder: &DatabaseDir,
     to: &Path,
@@ -257,6 +257,7 @@ async fn attempt(
     create_private_dir(&path).map_err(write_failed)?;
     let mut part = PartialBackup(Some(path.clone()));
     let mut conn = connect(folder.socket()).await?;
+    let names = table_names(&mut conn).await?;
     let mut child = spawn_mariadb_backup(folder, "tmp/backup-out", Stdio::piped())?;
     let (Some(copy), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
         return Err(Error::Other("cannot capture the output of mariadb-backup".to_owned()));
@@ -285,6 +286,7 @@ async fn attempt(
         return Ok(None);
     }
     let gtid = gtid_at(&mut conn, &log).await?;
+    let Some(tables) = snapshot_checksums(&mut conn, &names).await? else { return Ok(None) };
     let manifest = Manifest {
         version: MANIFEST_VERSION,
         at,
@@ -303,7 +305,7 @@ async fn attempt(
         uncompressed_bytes: copied,
         history: history::read_location(&mut conn).await?,
         backup_key: read_backup_key(&mut conn).await?,
-        tables: table_checksums(&mut conn).await?,
+        tables,
     };
     // The data keys in the copy are wrapped to the backup key of the snapshot, so the copy must be encrypted
     // to the same key.

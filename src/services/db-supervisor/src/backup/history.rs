@@ -5,7 +5,7 @@
 //! chunks that made up the database at one time. Copies share chunks, so only changed days are uploaded.
 //!
 //! ```text
-//! DIR/history-UUID/tagent_data-20261104-ROWS-SUM-KEYS.BYTES.age      a chunk
+//! DIR/history-UUID/tsample_block-20261104-ROWS-SUM-KEYS.BYTES.age    a chunk
 //! DIR/history-UUID/index-TIME-TOTAL.BYTES.age                        the index of a copy, written last
 //! ```
 //!
@@ -16,6 +16,7 @@
 
 mod backoff;
 mod chunk;
+mod conversion;
 mod export;
 mod import;
 mod plan;

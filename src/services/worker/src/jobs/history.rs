@@ -47,6 +47,7 @@ fn summarize(archived: Option<&ArchiveStats>) -> String {
             events_copied,
             events_deleted,
             expired,
+            converted,
             has_more: more,
             ..
         }) => {
@@ -60,10 +61,14 @@ fn summarize(archived: Option<&ArchiveStats>) -> String {
                     "; {expired} rows were past the history retention and were deleted instead of archived"
                 ),
             };
+            let converted = match converted {
+                0 => String::new(),
+                _ => format!("; {converted} archived samples converted to blocks"),
+            };
             let more = if *more { "; the next run will continue" } else { "" };
             format!(
                 "{copied} samples archived, {deleted} previously archived samples deleted from the \
-                 main database{events}{expired}{more}"
+                 main database{events}{expired}{converted}{more}"
             )
         }
     }
@@ -86,6 +91,8 @@ mod tests {
         );
         let archived = ArchiveStats { events_copied: 3, ..ArchiveStats::default() };
         assert!(summarize(Some(&archived)).ends_with("main database; events: 3 archived, 0 deleted"));
+        let archived = ArchiveStats { converted: 9, ..ArchiveStats::default() };
+        assert!(summarize(Some(&archived)).ends_with("database; 9 archived samples converted to blocks"));
         assert_eq!(
             summarize(Some(&ArchiveStats { expired: 4, ..ArchiveStats::default() })),
             "0 samples archived, 0 previously archived samples deleted from the main database; 4 rows were past \

@@ -1,85 +1,57 @@
 //! Archives old samples to the history database in batches. Every step is idempotent: rows have unique keys,
 //! and a row is deleted from the main database only after it was found in the history database.
 
-use super::events;
 use super::plan::{ArchiveState, Progress};
 use super::target::HistoryTarget;
+use super::{events, numbers, texts};
 use crate::admin::retention::purge::partitions;
-use crate::db::bulk::{delete_samples_sql, pad_keys, placeholders};
-use crate::db::columns::Reader;
-use crate::db::pool::run;
+use crate::db::pool::{read, run};
+use crate::db::samples;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, HistorySettings, Store, StoreError, Writer, boxed};
 use elpis_monitor::Value;
 use elpis_monitor::clock::ClockHistory;
-use sqlx::AssertSqlSafe;
-use sqlx::mysql::{MySqlConnection, MySqlRow};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Size of the range of module IDs that is processed together. Not all IDs in the range need be in use.
-const MODULE_RANGE: u32 = 100;
-/// Maximum number of rows in one delete, so that they are locked only briefly.
-const DELETE_BATCH_SIZE: usize = 500;
-/// Maximum number of text samples in a batch, because they are large.
-const MAX_TEXT_BATCH_SIZE: u32 = 300;
-
-/// Returns the table for text or numeric samples, which has the same name in both databases.
-pub(super) fn table(is_text: bool) -> &'static str {
-    if is_text { "tagent_data_string" } else { "tagent_data" }
-}
-
-/// Builds the query for the next module that has samples, which reads only the index. A query for a list of
-/// modules could too, but with stale statistics the optimizer scans all samples for it.
-fn next_module_sql(table: &str) -> String {
-    format!("SELECT MIN(id_agent_module) FROM {table} WHERE id_agent_module>?")
-}
-
-fn old_samples_sql(table: &str) -> String {
-    format!(
-        "SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module IN ({}) AND utimestamp<? \
-         ORDER BY id_agent_module, utimestamp, n LIMIT ?",
-        placeholders(MODULE_RANGE as usize)
-    )
-}
-
-/// Builds the query for a module's remaining old samples after a given row.
-fn remaining_samples_sql(table: &str) -> String {
-    format!(
-        "SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module=? AND utimestamp<? \
-         AND (utimestamp>? OR (utimestamp=? AND n>?)) ORDER BY utimestamp, n LIMIT ?"
-    )
-}
+/// Maximum size of the range of module IDs that is processed together. Not all IDs in the range need be in use.
+pub(super) const MODULE_RANGE: u32 = 100;
+/// Maximum number of samples in one delete, so that they are locked only briefly.
+const DELETE_BATCH_SIZE: usize = 2048;
 
 #[cfg(feature = "testdb")]
 pub(crate) fn test_statements() -> Vec<String> {
-    let for_table = |table| {
-        [
-            next_module_sql(table),
-            old_samples_sql(table),
-            remaining_samples_sql(table),
-            delete_samples_sql(table),
-        ]
-    };
-    [false, true]
-        .into_iter()
-        .flat_map(|is_text| for_table(table(is_text)))
-        .chain(events::test_statements())
-        .collect()
+    texts::test_statements().into_iter().chain(events::test_statements()).collect()
 }
 
 /// Module, time, ordinal.
 pub(super) type SampleKey = (u32, i64, u16);
 pub(super) type Sample = (SampleKey, Value);
 
-pub(super) fn parse_sample(row: &MySqlRow, is_text: bool) -> Result<Sample, sqlx::Error> {
-    let mut r = Reader::new(row);
-    let key = (r.take()?, r.take()?, r.take()?);
-    Ok((key, if is_text { Value::Text(r.take()?) } else { Value::Number(r.take()?) }))
+/// Samples that are archived together: all old ones of several modules, or some of one module.
+pub(super) struct Batch {
+    /// In ascending order.
+    pub(super) rows: Vec<Sample>,
+    pub(super) last_module: u32,
+    /// Whether that module may have further old samples.
+    pub(super) has_more: bool,
 }
 
-pub(super) fn keys_json(rows: &[SampleKey]) -> String {
-    serde_json::to_string(rows).unwrap_or_default()
+impl Batch {
+    /// Makes a batch from the first `limit` samples of the modules up to `last_module`.
+    pub(super) fn of_modules(mut rows: Vec<Sample>, limit: u32, last_module: u32) -> Batch {
+        let Some(incomplete) = rows.last().map(|row| row.0.0).filter(|_| rows.len() >= limit as usize) else {
+            return Batch { rows, last_module, has_more: false };
+        };
+        // Leave that module for the next batch, unless it is the only one.
+        match rows.partition_point(|row| row.0.0 < incomplete) {
+            0 => Batch { rows, last_module: incomplete, has_more: true },
+            complete => {
+                rows.truncate(complete);
+                Batch { rows, last_module: incomplete - 1, has_more: false }
+            }
+        }
+    }
 }
 
 /// Statistics of one archiving run.
@@ -95,7 +67,9 @@ pub struct ArchiveStats {
     pub events_copied: u64,
     /// Number of archived events deleted from the main database.
     pub events_deleted: u64,
-    /// Whether the run reached its time limit before the pass was complete.
+    /// Number of samples in the history database that were converted from rows to blocks.
+    pub converted: u64,
+    /// Whether the run ended before the pass or the conversion was complete.
     pub has_more: bool,
     /// Whether there was nothing to do, because the copied samples are still within the overlap period.
     pub is_idle: bool,
@@ -123,25 +97,19 @@ impl Store {
         let mut progress = self.saved_state::<Progress>(w).await?.for_database(&history.id);
         let mut stats = ArchiveStats { is_idle: true, ..ArchiveStats::default() };
         let clock = &self.clock(now).await.map_err(CommitError::NotCommitted)?;
-        let mut target = None;
-        if history.runs_on_nodes() {
-            let target = target.insert(HistoryTarget::connect(&history).await?);
-            if target.is_disk_low().await? {
-                // Purge now instead of at the end of the pass, because the pass cannot finish without free
-                // space.
-                target.purge(false, clock).await?;
-                target.purge(true, clock).await?;
-                target.purge_events(clock).await?;
-            }
+        let target = &HistoryTarget::connect(&history).await?;
+        if target.is_disk_low().await? {
+            // Purge now instead of at the end of the pass, because the pass cannot finish without free space.
+            target.purge(false, clock).await?;
+            target.purge(true, clock).await?;
+            target.purge_events(clock).await?;
         }
+        // Archiving works in any layout, so a failure is reported only afterwards.
+        let switched = target.follow_layout(self).await;
         for (is_text, days) in [(false, history.days), (true, history.text_days)] {
             let next = progress.samples(is_text).start_or_resume_pass(clock, days, history.overlap_h);
             let Some(next) = next.filter(|_| days > 0 && !stats.has_more) else { continue };
-            *progress.samples_mut(is_text) = next;
-            let target = match &mut target {
-                Some(target) => target,
-                none => none.insert(HistoryTarget::connect(&history).await?),
-            };
+            *progress.samples_mut(is_text) = if is_text { next } else { next.in_whole_days() };
             let archiver =
                 SampleArchiver { main: self, target, history: &history, w, is_text, clock, deadline };
             archiver.run(&mut progress, &mut stats).await?;
@@ -149,13 +117,13 @@ impl Store {
         let next = progress.events.start_or_resume_pass(clock, history.event_days, history.overlap_h);
         if let Some(next) = next.filter(|_| history.event_days > 0 && !stats.has_more) {
             progress.events = next;
-            let target = match &mut target {
-                Some(target) => target,
-                none => none.insert(HistoryTarget::connect(&history).await?),
-            };
             let archiver =
                 events::EventArchiver { main: self, target, history: &history, w, clock, deadline };
             archiver.run(&mut progress, &mut stats).await?;
+        }
+        switched?;
+        if !stats.has_more {
+            target.convert(clock.now(), deadline, &mut stats).await?;
         }
         Ok(Some(stats))
     }
@@ -193,16 +161,18 @@ impl SampleArchiver<'_> {
         }
         // Save the progress first: readers must know about it before the first row is deleted.
         self.save_progress(progress).await?;
+        let mut width = MODULE_RANGE;
         while let Some(pass) = &progress.samples(self.is_text).pass {
             if Instant::now() >= self.deadline {
                 stats.has_more = true;
                 break;
             }
-            if let Some(first) =
-                self.next_module_with_samples(pass.done).await.map_err(CommitError::NotCommitted)?
-            {
-                let modules: Vec<u32> = (first..=first.saturating_add(MODULE_RANGE - 1)).collect();
-                self.archive_modules(progress, &modules, interrupted_at).await?;
+            let batch = match pass.at {
+                Some(last) => Some(self.read_remaining(last, pass.cutoff).await?),
+                None => self.read_next_modules(pass.done, &mut width, pass.cutoff).await?,
+            };
+            if let Some(batch) = batch {
+                self.archive_modules(progress, batch, interrupted_at).await?;
             } else {
                 let elapsed_s = i64::try_from(started.elapsed().as_secs()).unwrap_or(0);
                 progress.samples_mut(self.is_text).finish_pass(self.clock.now() + elapsed_s);
@@ -236,93 +206,55 @@ impl SampleArchiver<'_> {
         Ok(())
     }
 
-    async fn next_module_with_samples(&self, after: u32) -> Result<Option<u32>, StoreError> {
-        let mut conn = self.main.acquire().await?;
-        run!(conn, "reading which modules have samples", |c| {
-            let query = sqlx::query_scalar(AssertSqlSafe(next_module_sql(table(self.is_text))));
-            Ok(query.bind(after).fetch_one(&mut *c).await?)
-        })
-    }
-
-    async fn read_old_samples(
+    /// Reads the first batch of the modules after `done`. `None` = none of them has samples.
+    async fn read_next_modules(
         &self,
-        modules: &[u32],
+        done: u32,
+        width: &mut u32,
         cutoff: i64,
-        max_rows: u32,
-    ) -> Result<Vec<Sample>, StoreError> {
-        let mut conn = self.main.acquire().await?;
-        run!(conn, "reading old samples", |c| {
-            let mut query = sqlx::query(AssertSqlSafe(old_samples_sql(table(self.is_text))));
-            for module in pad_keys(modules, MODULE_RANGE as usize) {
-                query = query.bind(*module);
-            }
-            let rows = query.bind(cutoff).bind(max_rows).fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(|row| parse_sample(row, self.is_text)).collect::<Result<_, _>>()?)
-        })
+    ) -> Result<Option<Batch>, CommitError> {
+        let size = self.history.batch_size;
+        let work = async {
+            read!(self.main, "reading old samples", |c| {
+                if self.is_text {
+                    let Some(first) = texts::next_module(c, done).await? else { return Ok(None) };
+                    return Ok(Some(texts::read_modules(c, first, cutoff, size).await?));
+                }
+                let Some(first) = samples::next_module(c, done).await? else { return Ok(None) };
+                Ok(Some(numbers::read_modules(c, first.0, width, cutoff, size).await?))
+            })
+        };
+        work.await.map_err(CommitError::NotCommitted)
     }
 
-    /// Reads a module's remaining old samples after this row.
-    async fn read_remaining_samples(
-        &self,
-        last: SampleKey,
-        cutoff: i64,
-        max_rows: u32,
-    ) -> Result<Vec<Sample>, StoreError> {
-        let mut conn = self.main.acquire().await?;
-        run!(conn, "reading old samples", |c| {
-            let query = sqlx::query(AssertSqlSafe(remaining_samples_sql(table(self.is_text))))
-                .bind(last.0)
-                .bind(cutoff);
-            let query = query.bind(last.1).bind(last.1).bind(last.2).bind(max_rows);
-            let rows = query.fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(|row| parse_sample(row, self.is_text)).collect::<Result<_, _>>()?)
-        })
+    /// Reads a module's next batch after this sample.
+    async fn read_remaining(&self, last: SampleKey, cutoff: i64) -> Result<Batch, CommitError> {
+        let size = self.history.batch_size;
+        let work = async {
+            read!(self.main, "reading old samples", |c| Ok(match self.is_text {
+                true => texts::read_module(c, last, cutoff, size).await?,
+                false => numbers::read_module(c, last.0, Some(last), cutoff, size).await?,
+            }))
+        };
+        work.await.map_err(CommitError::NotCommitted)
     }
 
-    /// Archives the samples of a range of modules. At least the first module is processed, as far as time
-    /// permits.
+    /// Archives a batch and, as far as time permits, the rest of its last module.
     async fn archive_modules(
         &self,
         progress: &mut Progress,
-        modules: &[u32],
+        mut batch: Batch,
         interrupted_at: u32,
     ) -> Result<(), CommitError> {
-        let (cutoff, at) =
-            progress.samples(self.is_text).pass.as_ref().map_or((0, None), |pass| (pass.cutoff, pass.at));
-        let batch_size = if self.is_text {
-            self.history.batch_size.min(MAX_TEXT_BATCH_SIZE)
-        } else {
-            self.history.batch_size
-        };
-        let is_full = |rows: &[Sample]| rows.len() >= batch_size as usize;
-        let failed = CommitError::NotCommitted;
-        let (mut rows, mut done) = match at {
-            Some(last) => {
-                (self.read_remaining_samples(last, cutoff, batch_size).await.map_err(failed)?, last.0)
-            }
-            None => {
-                let rows = self.read_old_samples(modules, cutoff, batch_size).await.map_err(failed)?;
-                (rows, modules.last().copied().unwrap_or(u32::MAX))
-            }
-        };
-        if let (None, true, Some(last)) = (at, is_full(&rows), rows.last().map(|row| row.0.0)) {
-            // The last module may have more rows, so leave it for the next call unless it is the only one.
-            let before = rows.partition_point(|row| row.0.0 < last);
-            if before > 0 {
-                rows.truncate(before);
-                done = rows.last().map_or(done, |row| row.0.0);
-            } else {
-                done = last;
-            }
-        }
-        if let (Some(pass), false) = (&mut progress.samples_mut(self.is_text).pass, rows.is_empty()) {
-            pass.begun = done;
+        let cutoff = progress.samples(self.is_text).pass.as_ref().map_or(0, |pass| pass.cutoff);
+        let done = batch.last_module;
+        if let (Some(pass), false) = (&mut progress.samples_mut(self.is_text).pass, batch.rows.is_empty()) {
+            pass.begun = done.max(interrupted_at);
             self.save_progress(progress).await?;
         }
         loop {
-            let more = is_full(&rows);
-            self.archive_batch(progress.samples_mut(self.is_text), &rows, interrupted_at).await?;
-            let (true, Some(last)) = (more, rows.last().map(|row| row.0)) else { break };
+            self.archive_batch(progress.samples_mut(self.is_text), &batch.rows, interrupted_at).await?;
+            let (true, Some(last)) = (batch.has_more, batch.rows.last().map(|row| row.0)) else { break };
             if Instant::now() >= self.deadline {
                 if let Some(pass) = &mut progress.samples_mut(self.is_text).pass {
                     // This run has not copied any of the remaining rows.
@@ -330,10 +262,10 @@ impl SampleArchiver<'_> {
                 }
                 return Ok(());
             }
-            rows = self.read_remaining_samples(last, cutoff, batch_size).await.map_err(failed)?;
+            batch = self.read_remaining(last, cutoff).await?;
         }
         if let Some(pass) = &mut progress.samples_mut(self.is_text).pass {
-            (pass.done, pass.begun, pass.at) = (done, done, None);
+            (pass.done, pass.begun, pass.at) = (done, done.max(interrupted_at), None);
         }
         Ok(())
     }
@@ -366,14 +298,18 @@ impl SampleArchiver<'_> {
             self.target.add(self.is_text, &renumbered.iter().collect::<Vec<_>>()).await?;
             copied += renumbered.len();
             known.extend(found);
+            known.sort_unstable();
         }
         state.rows += copied as u64;
         let to_delete = known.into_iter().filter(|key| state.may_delete(interrupted_at, key.0, key.1));
         let to_delete: Vec<SampleKey> = to_delete.collect();
         let expired: Vec<SampleKey> = expired.iter().map(|row| row.0).collect();
         for (keys, count) in [(&expired, &mut state.expired), (&to_delete, &mut state.deleted)] {
-            for part in keys.chunks(DELETE_BATCH_SIZE) {
+            let mut remaining = keys.as_slice();
+            while !remaining.is_empty() {
+                let (part, rest) = remaining.split_at(numbers::whole_blocks(remaining, DELETE_BATCH_SIZE));
                 *count += self.delete(part).await?;
+                remaining = rest;
             }
         }
         if copied > 0 || !to_delete.is_empty() || !expired.is_empty() {
@@ -384,11 +320,8 @@ impl SampleArchiver<'_> {
     }
 
     async fn delete(&self, rows: &[SampleKey]) -> Result<u64, CommitError> {
-        let json = keys_json(rows);
         let deleted: Result<u64, TxAbort> = fenced!(self.main, self.w, "deleting archived samples", |c| {
-            let c: &mut MySqlConnection = c;
-            let query = sqlx::query(AssertSqlSafe(delete_samples_sql(table(self.is_text)))).bind(&json);
-            Ok(query.execute(&mut *c).await?.rows_affected())
+            Ok(if self.is_text { texts::delete(c, rows).await? } else { numbers::delete(c, rows).await? })
         });
         Ok(deleted?)
     }

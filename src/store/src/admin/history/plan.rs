@@ -10,6 +10,11 @@ use serde::{Deserialize, Serialize};
 
 const HOUR: i64 = 3600;
 
+/// Returns the start of the UTC day, which is also where a block of numeric samples starts.
+pub(super) fn start_of_day(at: i64) -> i64 {
+    at.saturating_sub(at.rem_euclid(24 * HOUR))
+}
+
 /// An event's time and ID. Events are archived in this order.
 pub(super) type EventKey = (i64, u64);
 
@@ -113,6 +118,14 @@ impl ArchiveState {
             pass: Some(Pass { cutoff, ..Pass::default() }),
             ..current
         })
+    }
+
+    /// Limits the pass to whole days, so that it does not divide any block.
+    pub(super) fn in_whole_days(self) -> ArchiveState {
+        ArchiveState {
+            pass: self.pass.map(|pass| Pass { cutoff: start_of_day(pass.cutoff), ..pass }),
+            ..self
+        }
     }
 
     /// Completes the pass after it has processed all rows.

@@ -15,10 +15,13 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(18);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The privileges that Elpis needs on the history database.
 const REQUIRED_PRIVILEGES: [&str; 7] = ["SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "ALTER", "DROP"];
+/// Without this privilege, numeric samples stay in the row layout.
+const VIEW_PRIVILEGE: &str = "CREATE VIEW";
 /// A table that exists in every main database, used to recognize one.
 const MAIN_DATABASE_TABLE: &str = "tagent_module";
 
-const SERVER_INFO: &str = "SELECT VERSION(), @@hostname, CURRENT_USER(), COALESCE(CURRENT_ROLE(), '')";
+const SERVER_INFO: &str = "SELECT VERSION(), @@hostname";
+const ACCOUNT: &str = "SELECT CURRENT_USER(), COALESCE(CURRENT_ROLE(), '')";
 const GRANTED: &str = "SELECT privilege_type FROM information_schema.user_privileges WHERE grantee IN (?, ?) UNION \
     SELECT privilege_type FROM information_schema.schema_privileges WHERE grantee IN (?, ?) AND ? LIKE table_schema";
 const TABLES: &str = "SELECT table_name FROM information_schema.tables WHERE table_schema=?";
@@ -26,7 +29,7 @@ const TABLES: &str = "SELECT table_name FROM information_schema.tables WHERE tab
 const UNCACHED_SIZES: &str = "/*!80000 SET SESSION information_schema_stats_expiry=0 */";
 const TABLE_SIZES: &str = "SELECT CAST(table_name AS CHAR), CAST(COALESCE(table_rows, 0) AS SIGNED), \
     CAST(COALESCE(data_length, 0) AS SIGNED), CAST(COALESCE(index_length, 0) AS SIGNED) \
-    FROM information_schema.tables WHERE table_schema=? ORDER BY 1";
+    FROM information_schema.tables WHERE table_schema=? AND table_type<>'VIEW' ORDER BY 1";
 const PROBE_JSON_TABLE: &str = "SELECT COUNT(*) FROM JSON_TABLE('[1]', '$[*]' COLUMNS (v INT PATH '$')) t";
 const SET_RETENTION: &str = "INSERT INTO tconfig (token, value) VALUES ('days_purge', ?), ('string_purge', ?), ('event_purge', ?) \
     ON DUPLICATE KEY UPDATE value=VALUES(value)";
@@ -56,6 +59,8 @@ pub struct HistoryInspection {
     pub statements: Vec<String>,
     /// Why the database cannot be used; empty = it can be used.
     pub problem: String,
+    /// Why numeric samples take more space than necessary, and what to do; empty = they do not.
+    pub storage_notice: String,
     /// The database's own ID; empty if it has no tables yet.
     pub id: String,
     /// The cluster that owns the database; empty if none does.
@@ -96,23 +101,15 @@ async fn run_inspection(
     let (server, name) = endpoint.server_options()?;
     let mut conn = connect(server).await?;
     inspection.reachable = true;
-    let (version, host, account, role): (String, String, String, String) =
-        sqlx::query_as(SERVER_INFO).fetch_one(&mut conn).await?;
+    let (version, host): (String, String) = sqlx::query_as(SERVER_INFO).fetch_one(&mut conn).await?;
     (inspection.server, inspection.host) = (version, host);
-    let account = quote_account(&account);
-    let granted: Vec<String> = {
-        let role = format!("'{role}'@''");
-        let query = sqlx::query_scalar(GRANTED).bind(&account).bind(&role).bind(&account).bind(&role);
-        query.bind(&name).fetch_all(&mut conn).await?
-    };
-    let missing_privileges: Vec<&str> = REQUIRED_PRIVILEGES
-        .into_iter()
-        .filter(|privilege| granted.iter().all(|one| !one.eq_ignore_ascii_case(privilege)))
-        .collect();
+    let (account, granted) = privileges(&mut conn, &name).await?;
+    let missing_privileges: Vec<&str> =
+        REQUIRED_PRIVILEGES.into_iter().filter(|privilege| !includes(&granted, privilege)).collect();
     if !missing_privileges.is_empty() {
         inspection.statements = vec![
             format!("CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb4"),
-            format!("GRANT {} ON `{name}`.* TO {account}", REQUIRED_PRIVILEGES.join(", ")),
+            format!("GRANT {}, {VIEW_PRIVILEGE} ON `{name}`.* TO {account}", REQUIRED_PRIVILEGES.join(", ")),
         ];
         inspection.missing_privileges =
             missing_privileges.iter().map(|privilege| (*privilege).to_owned()).collect();
@@ -123,6 +120,12 @@ async fn run_inspection(
             missing_privileges.join(", ")
         );
         return Ok(());
+    }
+    if !includes(&granted, VIEW_PRIVILEGE) {
+        inspection.storage_notice = format!(
+            "The account lacks a privilege that Elpis needs to set up and maintain block storage, which takes about a \
+             tenth of the space. Run this on that server as its administrator: GRANT {VIEW_PRIVILEGE} ON `{name}`.* TO {account}"
+        );
     }
     if let Err(error) = sqlx::query_scalar::<_, i64>(PROBE_JSON_TABLE).fetch_one(&mut conn).await {
         if !has_error_number(&error, &[1064, 1305, 1630]) {
@@ -166,6 +169,24 @@ async fn run_inspection(
     }
     let _ = conn.close().await;
     Ok(())
+}
+
+/// Returns the SQL name of the connection's account, and its privileges on a database.
+async fn privileges(c: &mut MySqlConnection, database: &str) -> Result<(String, Vec<String>), StoreError> {
+    let (account, role): (String, String) = sqlx::query_as(ACCOUNT).fetch_one(&mut *c).await?;
+    let (account, role) = (quote_account(&account), format!("'{role}'@''"));
+    let query = sqlx::query_scalar(GRANTED).bind(&account).bind(&role).bind(&account).bind(&role);
+    let granted = query.bind(database).fetch_all(c).await?;
+    Ok((account, granted))
+}
+
+fn includes(granted: &[String], privilege: &str) -> bool {
+    granted.iter().any(|one| one.eq_ignore_ascii_case(privilege))
+}
+
+/// Returns whether the connection's account may create the views that block storage needs.
+pub(super) async fn may_create_views(c: &mut MySqlConnection, database: &str) -> Result<bool, StoreError> {
+    Ok(includes(&privileges(c, database).await?.1, VIEW_PRIVILEGE))
 }
 
 /// Stores the retention periods in the history database. Its tables must exist.

@@ -1,14 +1,13 @@
 //! The archiver's write access to the history database.
 
-use super::archiver::{Sample, SampleKey, keys_json, parse_sample, table};
-use super::explain_error;
+use super::archiver::{Sample, SampleKey};
+use super::{explain_error, numbers, texts};
 use crate::admin::retention::purge::{EVENTS as PURGE_EVENTS, TEXTS as PURGE_TEXTS, partitions};
-use crate::db::bulk::{Binder, Bulk, delete_samples_sql};
 use crate::db::pool::run;
 use crate::{CommitError, HistoryRetention, HistorySettings, Store, StoreError};
 use elpis_monitor::Value;
 use elpis_monitor::clock::ClockHistory;
-use sqlx::AssertSqlSafe;
+use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -19,26 +18,55 @@ const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('histor
     'string_purge', 'event_purge')";
 /// Reads the low disk space flag, which the node with the history database's primary writes.
 const IS_DISK_LOW: &str = "SELECT COUNT(*) FROM tconfig WHERE token='disk_is_short' AND value='1'";
-const INSERT_NUMERIC: Bulk = Bulk {
-    head: "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES ",
-    row: "(?,?,?,?)",
-    tail: " ON DUPLICATE KEY UPDATE data=VALUES(data)",
-    idempotent: true,
-};
-const INSERT_TEXT: Bulk = Bulk {
-    head: "INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES ",
-    ..INSERT_NUMERIC
-};
 
-/// Builds the query for the samples with the given keys or, without `same_n`, for all samples in the same
-/// seconds.
-fn lookup_sql(table: &str, same_n: bool) -> String {
-    let n = if same_n { " AND d.n=v.n" } else { "" };
-    format!(
-        "SELECT d.id_agent_module, d.utimestamp, d.n, d.data FROM JSON_TABLE(?, '$[*]' COLUMNS \
-         (id INT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]', n SMALLINT UNSIGNED PATH '$[2]')) v \
-         STRAIGHT_JOIN {table} d ON d.id_agent_module=v.id AND d.utimestamp=v.t{n}"
-    )
+/// `history_transaction!(target, "activity", |c| work)` runs one transaction in the history database, and retries it after
+/// a lock conflict. The work is a block that may use `?` and evaluates to `Result<_, StoreError>`.
+macro_rules! history_transaction {
+    ($target:expr, $activity:expr, |$c:ident| $body:expr) => {{
+        let mut conflicts = 0;
+        loop {
+            let mut conn = match $target.store.acquire().await {
+                Ok(conn) => conn,
+                Err(error) => break Err($target.commit_error(&error)),
+            };
+            let result = crate::db::pool::run!(conn, $activity, |c| {
+                sqlx::Executor::execute(&mut *c, crate::db::transaction::BEGIN).await?;
+                let work = async {
+                    let $c: &mut sqlx::mysql::MySqlConnection = c;
+                    $body
+                };
+                let result: Result<_, crate::StoreError> = work.await;
+                if result.is_ok() {
+                    sqlx::Executor::execute(&mut *c, crate::db::transaction::COMMIT).await?;
+                }
+                result
+            });
+            let error = match result {
+                Ok(value) => break Ok(value),
+                Err(error) => error,
+            };
+            // Closing the connection rolls the transaction back.
+            conn.discard();
+            conflicts += 1;
+            if !error.is_lock_conflict() || conflicts > crate::db::transaction::MAX_CONFLICT_RETRIES {
+                break Err($target.commit_error(&error));
+            }
+        }
+    }};
+}
+pub(crate) use history_transaction;
+
+/// Returns all samples that have the module and the second of one of these keys.
+async fn in_same_seconds(
+    c: &mut MySqlConnection,
+    is_text: bool,
+    keys: &[SampleKey],
+) -> Result<Vec<Sample>, StoreError> {
+    Ok(if is_text {
+        texts::in_same_seconds(c, keys).await?
+    } else {
+        numbers::in_same_seconds(c, keys).await?
+    })
 }
 
 /// Handles late samples whose keys are already used by other samples in the history database. Returns the
@@ -150,32 +178,22 @@ impl<'a> HistoryTarget<'a> {
         CommitError::NotCommitted(explain_error(self.history, error))
     }
 
-    /// Returns the archived values for these keys.
+    /// Returns the archived values in the seconds of these keys.
     pub(super) async fn find(
         &self,
         is_text: bool,
         rows: &[SampleKey],
     ) -> Result<HashMap<SampleKey, Value>, CommitError> {
-        Ok(self.read(is_text, rows, true).await?.into_iter().collect())
+        Ok(self.read(is_text, rows).await?.into_iter().collect())
     }
 
-    async fn read(
-        &self,
-        is_text: bool,
-        rows: &[SampleKey],
-        same_n: bool,
-    ) -> Result<Vec<Sample>, CommitError> {
+    async fn read(&self, is_text: bool, rows: &[SampleKey]) -> Result<Vec<Sample>, CommitError> {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
         let work = async {
             let mut conn = self.store.acquire().await?;
-            run!(conn, "looking up archived samples", |c| {
-                let query =
-                    sqlx::query(AssertSqlSafe(lookup_sql(table(is_text), same_n))).bind(keys_json(rows));
-                let rows = query.fetch_all(&mut *c).await?;
-                Ok(rows.iter().map(|row| parse_sample(row, is_text)).collect::<Result<_, _>>()?)
-            })
+            run!(conn, "looking up archived samples", |c| in_same_seconds(c, is_text, rows).await)
         };
         work.await.map_err(|error| self.commit_error(&error))
     }
@@ -187,66 +205,35 @@ impl<'a> HistoryTarget<'a> {
         is_text: bool,
         rows: &[&Sample],
     ) -> Result<(Vec<SampleKey>, Vec<Sample>), CommitError> {
-        let archived = self.read(is_text, &rows.iter().map(|row| row.0).collect::<Vec<_>>(), false).await?;
+        let archived = self.read(is_text, &rows.iter().map(|row| row.0).collect::<Vec<_>>()).await?;
         Ok(renumber_late_samples(rows, &archived))
     }
 
-    /// Writes samples and reads them back to verify them. Their keys must be unused.
+    /// Writes samples, and commits them only if they read back unchanged. Their keys must be unused.
     pub(super) async fn add(&self, is_text: bool, rows: &[&Sample]) -> Result<(), CommitError> {
         if rows.is_empty() {
             return Ok(());
         }
         self.ensure_free_space().await?;
-        let work = async {
-            let mut conn = self.store.acquire().await?;
-            run!(conn, "copying samples", |c| {
-                let bind = |q: &mut Binder, (key, value): &&Sample| {
-                    q.add(key.0);
-                    q.add(key.1);
-                    q.add(key.2);
-                    match value {
-                        Value::Number(number) => q.add(*number),
-                        Value::Text(text) => q.add(text.as_str()),
-                    }
-                };
-                let size = |(_, value): &&Sample| match value {
-                    Value::Number(_) => 32,
-                    Value::Text(text) => 32 + text.len(),
-                };
-                let bulk = if is_text { INSERT_TEXT } else { INSERT_NUMERIC };
-                Ok(bulk.run(c, rows, size, bind).await?)
-            })
-        };
-        work.await.map_err(|error| self.commit_error(&error))?;
-        let copied = self.find(is_text, &rows.iter().map(|row| row.0).collect::<Vec<_>>()).await?;
-        let lost = rows.iter().filter(|row| copied.get(&row.0) != Some(&row.1));
-        let lost: Vec<SampleKey> = lost.map(|row| row.0).collect();
-        if !lost.is_empty() {
-            // Remove the bad copies, because a different value would later be mistaken for a separate sample.
-            self.remove_samples(is_text, &lost).await?;
-        }
-        match lost.len() {
-            0 => Ok(()),
-            lost => Err(CommitError::NotCommitted(StoreError::History(format!(
-                "the history database {}:{} accepted {} samples, but {lost} of them are missing or \
-                 have other values when read back; they remain in the main database",
-                self.history.host,
-                self.history.port,
-                rows.len()
-            )))),
-        }
-    }
-
-    async fn remove_samples(&self, is_text: bool, rows: &[SampleKey]) -> Result<(), CommitError> {
-        let work = async {
-            let mut conn = self.store.acquire().await?;
-            run!(conn, "removing samples that failed verification", |c| {
-                let query =
-                    sqlx::query(AssertSqlSafe(delete_samples_sql(table(is_text)))).bind(keys_json(rows));
-                Ok(query.execute(&mut *c).await.map(|_| ())?)
-            })
-        };
-        work.await.map_err(|error| self.commit_error(&error))
+        let keys: Vec<SampleKey> = rows.iter().map(|row| row.0).collect();
+        history_transaction!(self, "copying samples", |c| {
+            match is_text {
+                true => texts::insert(c, rows).await?,
+                false => numbers::insert(c, rows).await?,
+            }
+            let copied: HashMap<SampleKey, Value> =
+                in_same_seconds(c, is_text, &keys).await?.into_iter().collect();
+            match rows.iter().filter(|row| copied.get(&row.0) != Some(&row.1)).count() {
+                0 => Ok(()),
+                lost => Err(StoreError::History(format!(
+                    "the history database {}:{} accepted {} samples, but {lost} of them are missing or \
+                     have other values when read back; they remain in the main database",
+                    self.history.host,
+                    self.history.port,
+                    rows.len()
+                ))),
+            }
+        })
     }
 
     /// Returns the retention cutoff: older samples are deleted from the history database after the pass,
@@ -288,8 +275,7 @@ impl<'a> HistoryTarget<'a> {
             let mut conn = self.store.acquire().await?;
             if !is_text {
                 return run!(conn, "dropping monthly partitions", |c| {
-                    let list = partitions::list(c).await?;
-                    partitions::maintain(c, &list, clock.now(), Some(&(i64::MIN..oldest))).await.map(|_| ())
+                    partitions::maintain(c, clock.now(), Some(&(i64::MIN..oldest))).await.map(|_| ())
                 });
             }
             drop(conn);

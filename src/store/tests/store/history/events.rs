@@ -11,10 +11,10 @@ const COUNT_EVENTS: &str = "SELECT COUNT(*) FROM tevent";
 /// Creates an agent with modules 1 to 5, 200 days of events and no samples. Modules 1 to 4 were unknown for
 /// one day in every eight. Module 5 has been critical for 100 days.
 async fn world() -> World {
-    let mut world = super::world().await;
+    let mut world = super::world_on(TestDb::fresh().await.unwrap()).await;
     let main = &world.main;
     for sql in [
-        "DELETE FROM tagent_data".to_owned(),
+        "DELETE FROM tsample_row".to_owned(),
         "INSERT INTO tagent (id_agent, shard, name, alias) VALUES (1, 1, 'web', 'Web é')".to_owned(),
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) SELECT seq, 1, seq, CONCAT('m', seq) \
          FROM seq_1_to_5"

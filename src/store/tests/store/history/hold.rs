@@ -12,12 +12,8 @@ const SELECT_COUNTS: &str = "SELECT (SELECT COUNT(*) FROM tagent_data), (SELECT 
 async fn setup_backlog() -> (World, Writer) {
     let mut world = world().await;
     for sql in [
-        "ALTER TABLE tagent_data PARTITION BY RANGE (utimestamp) (PARTITION p202610 VALUES LESS THAN (1793491200), \
+        "ALTER TABLE tsample_block PARTITION BY RANGE (day) (PARTITION p202610 VALUES LESS THAN (1793491200), \
          PARTITION p202611 VALUES LESS THAN (1796083200), PARTITION pmax VALUES LESS THAN MAXVALUE)"
-            .to_owned(),
-        "INSERT INTO tagent (id_agent, name, alias, shard) VALUES (1, 'a', 'a', 0)".to_owned(),
-        "INSERT INTO tagent_module (id_agent_module, id_agent, position, name, id_type_module) \
-         SELECT seq, 1, seq, seq, IF(seq=5, 3, 1) FROM seq_1_to_30"
             .to_owned(),
         format!("INSERT INTO tagent_data_string SELECT 5, {NOW} - seq * {DAY}, 0, 'x' FROM seq_1_to_100"),
         format!(

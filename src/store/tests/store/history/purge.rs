@@ -10,7 +10,7 @@ async fn modules_with_rows(db: &TestDb, table: &str) -> String {
 
 #[tokio::test]
 async fn only_requested_purges_reach_the_history_database() {
-    let mut world = world().await;
+    let mut world = world_on(TestDb::fresh().await.unwrap()).await;
     // Module 17 was deleted long ago. Module 30 has never existed in this cluster.
     for sql in [
         "INSERT INTO tagent (id_agent, name, alias, shard) VALUES (1, 'a', 'a', 0), (2, 'b', 'b', 0)"
@@ -19,7 +19,7 @@ async fn only_requested_purges_reach_the_history_database() {
          SELECT seq * 3, IF(seq=1, 1, 2), seq, seq FROM seq_1_to_9"
             .to_owned(),
         format!(
-            "INSERT INTO tagent_data SELECT 27, {OLD} - 2000 + seq DIV 2, 1 + seq % 2, 1 FROM seq_1_to_2500"
+            "INSERT INTO tsample_row SELECT 27, {OLD} - 2000 + seq DIV 2, 1 + seq % 2, 1 FROM seq_1_to_2500"
         ),
         format!(
             "INSERT INTO tagent_data_string SELECT m.seq, {NOW} - d.seq * 20 * {DAY}, 0, 'x' FROM seq_24_to_27_step_3 m JOIN seq_0_to_1 d"
@@ -32,6 +32,7 @@ async fn only_requested_purges_reach_the_history_database() {
     }
     world.settings = HistorySettings { text_days: 10, event_days: 10, batch_size: 1000, ..world.settings };
     world.save_settings().await;
+    world.compact().await;
     world.run(NOW).await.unwrap();
     world.run(NOW + 2 * DAY).await.unwrap();
     world.main.execute("UPDATE tagent_module SET delete_pending=1 WHERE id_agent_module=27").await.unwrap();
@@ -60,7 +61,7 @@ async fn only_requested_purges_reach_the_history_database() {
     assert_eq!(world.store.purge_postponement().await.unwrap(), purged.history_problem);
     assert!(purged.history_problem.unwrap().contains("belongs to another cluster"));
     assert_eq!(world.count(&world.archive, "TRUE").await, before);
-    assert_eq!(modules_with_rows(&world.main, "tagent_data").await, "3 6 9 12 15 18 21 24 30");
+    assert_eq!(modules_with_rows(&world.main, "tsample_block").await, "3 6 9 12 15 18 21 24 30");
     assert_eq!(modules_with_rows(&world.main, "tagent_data_string").await, "24");
 
     // A later request must not displace the part of the first one that is still waiting.

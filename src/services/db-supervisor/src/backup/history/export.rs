@@ -1,9 +1,10 @@
 //! Creates a copy of the history database, uploading only the chunks that the destination lacks.
 
 use super::chunk::ChunkWriter;
+use super::conversion::{self, copy_order};
 use super::plan::{batches, first_copy_since, is_recheck_due};
 use super::position::{ArchivePosition, read_position};
-use super::repository::{Chunk, HistoryCopy, INDEX_VERSION, Index, Repository};
+use super::repository::{Chunk, HistoryCopy, Index, Repository};
 use super::server::{DAY_SECS, HistoryServer, Table, TableScan};
 use crate::Error;
 use crate::backup::create::PartialBackup;
@@ -109,13 +110,11 @@ pub async fn back_up_history(
         remaining: upload_limit,
         upload: HistoryUpload::default(),
     };
-    let mut index = Index { version: INDEX_VERSION, position, tables: Vec::new() };
-    for table in exporter.server.tables().await? {
-        if !table.is_temporary() {
-            let chunks = exporter.copy_table(&table).await?;
-            index.tables.push((table, chunks));
-        }
+    let index = exporter.copy_database(position).await;
+    if !matches!(index, Err(Error::UploadPaused(_))) {
+        conversion::resume(&mut exporter.server).await;
     }
+    let index = index?;
     // List the files again, in case another node has meanwhile deleted chunks that no index referred to.
     exporter.repository = Repository::open(&entry.destination, &entry.manifest.uuid).await?;
     exporter.write_index(&index, at).await.map(Some)
@@ -134,6 +133,26 @@ struct Exporter {
 }
 
 impl Exporter {
+    /// Uploads the changed days of all tables, and returns the index.
+    async fn copy_database(&mut self, position: ArchivePosition) -> Result<Index, Error> {
+        let views = self.server.views().await?;
+        let tables = copy_order(self.server.tables().await?);
+        conversion::pause(&mut self.server, &tables).await;
+        let mut copied = Vec::new();
+        for table in tables {
+            let chunks = self.copy_table(&table).await?;
+            copied.push((table, chunks));
+        }
+        // Each step toward blocks changes a view before it is recorded in `tconfig`.
+        if self.server.views().await? != views {
+            return Err(Error::Other(
+                "the history database changed its storage format while it was being copied; try again"
+                    .to_owned(),
+            ));
+        }
+        Ok(Index::new(position, copied, views))
+    }
+
     /// Uploads the changed days of a table, and returns all of its chunks.
     async fn copy_table(&mut self, table: &Table) -> Result<Vec<Chunk>, Error> {
         let scan = self.server.scan(table).await?;
@@ -146,7 +165,7 @@ impl Exporter {
                 && (!is_check_due || self.repository.check(&chunk, &self.secrets).await?);
             if is_stored { chunks.push(chunk) } else { changed.push(chunk) }
         }
-        for days in batches(&changed) {
+        for days in batches(&changed, table.row_weight()) {
             if self.remaining.is_zero() {
                 return Err(Error::UploadPaused(self.upload.uploaded_chunks));
             }

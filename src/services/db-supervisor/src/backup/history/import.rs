@@ -2,10 +2,11 @@
 //! are loaded into new tables, which replace the existing ones only once they are complete.
 
 use super::chunk::is_corruption;
+use super::conversion::PAUSE_TOKEN;
 use super::plan::restore_candidates;
 use super::position::{ArchivePosition, read_position};
 use super::repository::{Chunk, Index, Repository, format_day};
-use super::server::{HistoryServer, LOADING_PREFIX, REPLACED_PREFIX, Table, identifier};
+use super::server::{HistoryServer, LOADING_PREFIX, REPLACED_PREFIX, Table, VIEWS, identifier};
 use crate::Error;
 use crate::backup::data_keys::KeyRing;
 use crate::backup::local_node::{cluster_uuid, history_password};
@@ -262,18 +263,25 @@ async fn drop_temporary_tables(server: &mut HistoryServer) -> Result<(), Error> 
     Ok(())
 }
 
-/// Makes the cluster with this UUID the owner of the loaded tables, and replaces the existing tables with them.
+/// Makes the cluster with this UUID the owner of the loaded tables, and replaces the existing tables and views.
 async fn activate_tables(server: &mut HistoryServer, index: &Index, uuid: &str) -> Result<(), Error> {
     let operation = "activating the restored history tables";
-    // The low disk space flag referred to the disk of the original cluster.
+    // The low disk space flag referred to the disk of the original cluster, and the pause to this copy.
     let claim = format!(
         "UPDATE {LOADING_PREFIX}tconfig SET value=IF(token='cluster', {}, '0') \
-         WHERE token IN ('cluster', 'disk_is_short')",
+         WHERE token IN ('cluster', 'disk_is_short', '{PAUSE_TOKEN}')",
         quoted(uuid)?
     );
     server.run(operation, &claim).await?;
-    let swap = swap_statement(&server.tables().await?, index);
-    server.run_once(operation, &swap).await.map(drop)
+    let existing = server.tables().await?;
+    // What is a view in one storage format is a table in another.
+    let views = VIEWS.into_iter().filter(|view| existing.iter().all(|table| table.name != *view));
+    let drop_views = format!("DROP VIEW IF EXISTS {}", views.collect::<Vec<_>>().join(", "));
+    let previous_views = server.views().await?;
+    server.run(operation, &drop_views).await?;
+    let swapped = server.run_once(operation, &swap_statement(&existing, index)).await.map(drop);
+    let created = server.create_views(if swapped.is_ok() { &index.views } else { &previous_views }).await;
+    swapped.and(created)
 }
 
 /// Returns the statement that atomically replaces all existing tables with the loaded tables of `index`.
@@ -296,7 +304,7 @@ mod tests {
     fn one_statement_replaces_the_tables_that_exist() {
         let table = |name: &str| Table { name: name.to_owned(), ..Table::default() };
         let tables = vec![(table("a"), Vec::new()), (table("b"), Vec::new())];
-        let index = Index { version: 1, position: ArchivePosition::default(), tables };
+        let index = Index::new(ArchivePosition::default(), tables, Vec::new());
         let new = "`restoring_a` TO `a`, `restoring_b` TO `b`";
         let existing = ["restoring_a", "restoring_b", "replaced_x", "a", "c"].map(table);
         assert_eq!(swap_statement(&existing[..3], &index), format!("RENAME TABLE {new}"));

@@ -11,17 +11,17 @@ const MAX_BATCH_ROWS: u64 = 100_000_000;
 /// Number of days within which every unchanged chunk is read back once.
 const RECHECK_PERIOD_DAYS: i64 = 30;
 
-/// Groups the days of these chunks into batches. Numeric samples have no index on their time, so reading one
-/// day costs as much as reading its month.
-pub(super) fn batches(chunks: &[Chunk]) -> Vec<Vec<i64>> {
+/// Groups the days of these chunks into batches. Samples in single rows have no index on their time, so reading
+/// one day costs as much as reading its month. Each row counts `row_weight` times.
+pub(super) fn batches(chunks: &[Chunk], row_weight: u64) -> Vec<Vec<i64>> {
     let (mut batches, mut rows) = (Vec::<Vec<i64>>::new(), 0);
     for chunk in chunks {
-        rows += chunk.fingerprint.rows;
+        rows += chunk.fingerprint.rows * row_weight;
         match batches.last_mut() {
             Some(batch) if batch.len() < MAX_BATCH_DAYS && rows <= MAX_BATCH_ROWS => batch.push(chunk.day),
             _ => {
                 batches.push(vec![chunk.day]);
-                rows = chunk.fingerprint.rows;
+                rows = chunk.fingerprint.rows * row_weight;
             }
         }
     }
@@ -93,7 +93,10 @@ mod tests {
         let sizes = |rows: &[u64]| {
             let chunk =
                 |(day, rows): (i64, &u64)| Chunk::new("t", day, Fingerprint { rows: *rows, sum: 0 }, &[]);
-            batches(&(0..).zip(rows).map(chunk).collect::<Vec<_>>()).iter().map(Vec::len).collect::<Vec<_>>()
+            batches(&(0..).zip(rows).map(chunk).collect::<Vec<_>>(), 1)
+                .iter()
+                .map(Vec::len)
+                .collect::<Vec<_>>()
         };
         assert_eq!(sizes(&[1; 70]), [32, 32, 6]);
         assert_eq!(sizes(&[MAX_BATCH_ROWS + 1, MAX_BATCH_ROWS - 1, 1, 1]), [1, 2, 1]);

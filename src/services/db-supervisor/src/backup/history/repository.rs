@@ -15,20 +15,32 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-/// Version of the index format.
-pub(super) const INDEX_VERSION: u16 = 1;
+/// The latest version of the index format. Version 1 has neither views nor sample blocks.
+const INDEX_VERSION: u16 = 2;
 const DAMAGED_SUFFIX: &str = ".damaged";
 
 /// The contents of a copy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Index {
-    pub(super) version: u16,
+    version: u16,
     /// The archiving position before the first row was read.
     pub(super) position: ArchivePosition,
     pub(super) tables: Vec<(Table, Vec<Chunk>)>,
+    /// The statements that create the views, in order.
+    #[serde(default)]
+    pub(super) views: Vec<String>,
 }
 
 impl Index {
+    /// Uses the lowest possible version, so that the copy remains readable after a rollback.
+    pub(super) fn new(
+        position: ArchivePosition,
+        tables: Vec<(Table, Vec<Chunk>)>,
+        views: Vec<String>,
+    ) -> Index {
+        Index { version: if views.is_empty() { 1 } else { INDEX_VERSION }, position, tables, views }
+    }
+
     pub(super) fn chunks(&self) -> impl Iterator<Item = &Chunk> {
         self.tables.iter().flat_map(|(_, chunks)| chunks)
     }
@@ -158,7 +170,7 @@ impl Repository {
                 Err(error) => return Err(self.read_error(&stem, error)),
             }
         }
-        let index = serde_json::from_str::<Index>(&json).ok().filter(|index| index.version == INDEX_VERSION);
+        let index = serde_json::from_str::<Index>(&json).ok().filter(|index| index.version <= INDEX_VERSION);
         let unsupported = || io::Error::other("a newer version of Elpis wrote it; update this node");
         index.map(Some).ok_or_else(|| self.read_error(&stem, unsupported()))
     }
@@ -261,6 +273,15 @@ mod tests {
         assert_eq!(open().await.files.len(), 1);
         open().await.retain(|_| false).await.unwrap();
         assert_eq!(open().await.files.len(), 0);
+    }
+
+    #[test]
+    fn an_index_without_views_has_the_released_format() {
+        let released =
+            r#"{"version":1,"position":{"database":"h","copied":[1,0,0],"moved":[0,0,0]},"tables":[]}"#;
+        let Index { position, tables, views, .. } = serde_json::from_str(released).unwrap();
+        assert_eq!(Index::new(position.clone(), tables, views).version, 1);
+        assert_eq!(Index::new(position, Vec::new(), vec!["CREATE VIEW".to_owned()]).version, 2);
     }
 
     #[tokio::test]

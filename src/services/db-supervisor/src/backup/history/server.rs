@@ -24,6 +24,11 @@ pub(super) const REPLACED_PREFIX: &str = "replaced_";
 /// Approximate number of rows that one statement reads. Short statements let the archiver change partitions
 /// in between.
 const ROWS_PER_STATEMENT: u64 = 1_000_000;
+/// Approximate size of a block of samples in a chunk, in rows of one sample.
+const BLOCK_WEIGHT: u64 = 100;
+/// The names that can be views, each after those that it reads. The last two exist only during the switch to blocks.
+pub(super) const VIEWS: [&str; 5] =
+    ["tsample_row", "tsample", "tagent_data", "tagent_data_new", "tsample_row_old"];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Errors of a server that is starting or changing its role: no such account or database yet, shutting down,
@@ -36,6 +41,8 @@ const SELECT_COLUMNS: &str = "SELECT c.TABLE_NAME AS table_name, c.COLUMN_NAME A
     AND k.SEQ_IN_INDEX=1) AS is_key FROM information_schema.COLUMNS c WHERE c.TABLE_SCHEMA=DATABASE() \
     AND c.TABLE_NAME IN (SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA=DATABASE() \
     AND TABLE_TYPE='BASE TABLE') ORDER BY c.TABLE_NAME, c.ORDINAL_POSITION";
+const SELECT_VIEWS: &str =
+    "SELECT TABLE_NAME AS name FROM information_schema.VIEWS WHERE TABLE_SCHEMA=DATABASE()";
 const SELECT_ID: &str = "SELECT value FROM tconfig WHERE token='history_id'";
 
 /// A table of the history database.
@@ -62,23 +69,38 @@ impl Table {
 
     /// Returns whether the table has one chunk per day. All rows of any other table belong to day 0.
     pub(super) fn is_dated(&self) -> bool {
-        self.columns.iter().any(|(name, _)| name == "utimestamp")
+        self.time_column().is_some()
     }
 
-    fn day_sql(&self) -> &'static str {
-        if self.is_dated() { "GREATEST(utimestamp, 0) DIV 86400" } else { "0" }
+    fn has_column(&self, column: &str) -> bool {
+        self.columns.iter().any(|(name, _)| name == column)
+    }
+
+    /// Returns the column with the Unix time that assigns a row to a day.
+    fn time_column(&self) -> Option<&'static str> {
+        ["utimestamp", "day"].into_iter().find(|column| self.has_column(column))
+    }
+
+    fn has_blocks(&self) -> bool {
+        self.has_column("is_open")
+    }
+
+    /// Returns the approximate size of a row, relative to one that holds a single sample.
+    pub(super) fn row_weight(&self) -> u64 {
+        if self.has_blocks() { BLOCK_WEIGHT } else { 1 }
+    }
+
+    fn day_sql(&self) -> String {
+        self.time_column()
+            .map_or_else(|| "0".to_owned(), |time| format!("GREATEST({time}, 0) DIV {DAY_SECS}"))
     }
 
     /// Returns the condition for the rows of these days, in a form that can use partitions and indexes.
     fn days_sql(&self, days: &[i64]) -> String {
-        let range = |day: &i64| match *day {
-            _ if !self.is_dated() => "TRUE".to_owned(),
-            0 => format!("utimestamp<{DAY_SECS}"),
-            day => format!(
-                "utimestamp BETWEEN {} AND {}",
-                day * DAY_SECS,
-                (day * DAY_SECS).saturating_add(DAY_SECS - 1)
-            ),
+        let Some(time) = self.time_column() else { return "TRUE".to_owned() };
+        let range = |day: &i64| match day * DAY_SECS {
+            0 => format!("{time}<{DAY_SECS}"),
+            start => format!("{time} BETWEEN {start} AND {}", start.saturating_add(DAY_SECS - 1)),
         };
         days.iter().map(range).collect::<Vec<_>>().join(" OR ")
     }
@@ -135,6 +157,16 @@ fn number<T: std::str::FromStr>(row: &MySqlRow, column: &str) -> Result<T, Error
     let text = column_text(row, column);
     text.parse()
         .map_err(|_| Error::Other(format!("the history database returned {text:?} instead of a number")))
+}
+
+/// Turns the output of `SHOW CREATE VIEW` into idempotent statements that any account may run. They drop the view first:
+/// to replace it, MariaDB would change the owner of a file, which its service may not do.
+fn recreation(view: &str, definition: &str) -> Option<String> {
+    let (create, rest) = definition.split_once(" DEFINER=")?;
+    Some(format!(
+        "DROP VIEW IF EXISTS {view}; {create} SQL SECURITY {}",
+        rest.split_once(" SQL SECURITY ")?.1
+    ))
 }
 
 impl HistoryServer {
@@ -214,21 +246,72 @@ impl HistoryServer {
         Ok(tables.into_values().collect())
     }
 
+    /// Returns the statements that create the views of samples, in order.
+    pub(super) async fn views(&mut self) -> Result<Vec<String>, Error> {
+        let operation = "listing the views of the history database";
+        let rows = self.run(operation, SELECT_VIEWS).await?;
+        let existing: Vec<String> = rows.iter().map(|row| column_text(row, "name")).collect();
+        let mut statements = Vec::new();
+        for view in VIEWS {
+            if existing.iter().any(|name| name == view) {
+                let rows = self.run(operation, &format!("SHOW CREATE VIEW {view}")).await?;
+                let statement =
+                    rows.first().and_then(|row| recreation(view, &column_text(row, "Create View")));
+                let unexpected = || Error::Other(format!("the view {view} has an unexpected definition"));
+                statements.push(statement.ok_or_else(unexpected)?);
+            }
+        }
+        Ok(statements)
+    }
+
+    /// Runs statements that [`HistoryServer::views`] has returned.
+    pub(super) async fn create_views(&mut self, statements: &[String]) -> Result<(), Error> {
+        for statement in statements {
+            self.run("creating a view in the history database", statement).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns a condition for each day of a table of blocks, because samples can move between the blocks of a day. Finds
+    /// the days one by one: to group by them, the server would read the whole table in one statement.
+    async fn day_ranges(&mut self, operation: &'static str, name: &str) -> Result<Vec<String>, Error> {
+        let (mut ranges, mut day) = (Vec::new(), i64::MIN);
+        loop {
+            let [sealed, open] = [0, 1].map(|is_open| {
+                format!("(SELECT day FROM {name} FORCE INDEX (PRIMARY) WHERE is_open={is_open} AND day>{day} ORDER BY day LIMIT 1)")
+            });
+            let next = format!("{sealed} UNION ALL {open} ORDER BY day LIMIT 1");
+            let Some(row) = self.run(operation, &next).await?.pop() else { return Ok(ranges) };
+            day = number(&row, "day")?;
+            ranges.push(format!("is_open IN (0, 1) AND day={day}"));
+        }
+    }
+
+    /// Returns conditions that divide a table into parts, each of which one statement reads.
+    async fn key_ranges(&mut self, table: &Table) -> Result<Vec<String>, Error> {
+        let (operation, name) = ("dividing a table of the history database", identifier(&table.name));
+        if table.has_blocks() {
+            return self.day_ranges(operation, &name).await;
+        }
+        let (mut ranges, mut rest) = (Vec::new(), "TRUE".to_owned());
+        while let Some(key) = table.key.as_deref().map(identifier) {
+            let sql = format!(
+                "SELECT {key} AS value FROM {name} WHERE {rest} ORDER BY {key} LIMIT 1 OFFSET {ROWS_PER_STATEMENT}"
+            );
+            let Some(row) = self.run(operation, &sql).await?.pop() else { break };
+            let last: i128 = number(&row, "value")?;
+            ranges.push(format!("{rest} AND {key}<={last}"));
+            rest = format!("{key}>{last}");
+        }
+        ranges.push(rest);
+        Ok(ranges)
+    }
+
     /// Computes the fingerprints of a table on the server.
     pub(super) async fn scan(&mut self, table: &Table) -> Result<TableScan, Error> {
         let operation = "computing the checksums of the history database";
-        let (name, mut scan, mut start) =
-            (identifier(&table.name), TableScan::default(), Some("TRUE".to_owned()));
-        while let Some(mut range) = start.take() {
-            if let Some(key) = table.key.as_deref().map(identifier) {
-                let sql = format!(
-                    "SELECT {key} AS value FROM {name} WHERE {range} ORDER BY {key} LIMIT 1 OFFSET {ROWS_PER_STATEMENT}"
-                );
-                if let Some(row) = self.run(operation, &sql).await?.first() {
-                    let last: i128 = number(row, "value")?;
-                    (range, start) = (format!("{range} AND {key}<={last}"), Some(format!("{key}>{last}")));
-                }
-            }
+        let (name, mut scan) = (identifier(&table.name), TableScan::default());
+        for range in self.key_ranges(table).await? {
             let sql = format!(
                 "SELECT {} AS chunk_day, COUNT(*) AS row_count, SUM(CRC32({})) AS crc_sum FROM {name} \
                  WHERE {range} GROUP BY 1",

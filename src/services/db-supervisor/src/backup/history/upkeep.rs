@@ -167,7 +167,7 @@ async fn prune_expired(
 mod tests {
     use super::super::chunk::{ChunkWriter, Fingerprint};
     use super::super::position::ArchivePosition;
-    use super::super::repository::{Chunk, INDEX_VERSION};
+    use super::super::repository::Chunk;
     use super::super::server::Table;
     use super::*;
 
@@ -185,7 +185,7 @@ mod tests {
         for (at, days) in [(1, vec![0, 1]), (2, vec![1, 2, 3]), (3, vec![3, 4])] {
             let chunks: Vec<Chunk> = days.into_iter().map(chunk).collect();
             let tables = vec![(Table::default(), chunks)];
-            let index = Index { version: INDEX_VERSION, position: ArchivePosition::default(), tables };
+            let index = Index::new(ArchivePosition::default(), tables, Vec::new());
             let mut writer = ChunkWriter::create(&file, &recipients).unwrap();
             writer.write_line(&serde_json::to_vec(&index).unwrap()).unwrap();
             writer.finish().unwrap();
