@@ -95,7 +95,7 @@ async fn sample_file_bytes(db: &TestDb) -> Result<f64> {
 }
 
 fn measure_statistics(cluster: &Cluster<'_>, report: &mut Report) -> Result<()> {
-    cluster.run(&["report", "add", "Benchmark", "--period", "30d"])?;
+    cluster.run(&["report", "add", "Benchmark", "--group", "Unknown", "--period", "30d"])?;
     cluster.run(&[
         "report",
         "item",
