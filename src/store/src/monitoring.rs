@@ -4,6 +4,7 @@ pub mod agent_contacts;
 pub(crate) mod agents;
 pub(crate) mod alerts;
 pub mod availability;
+pub(crate) mod cache;
 pub(crate) mod checklist;
 pub mod custom_fields;
 pub mod derived;
@@ -16,6 +17,7 @@ pub(crate) mod module_alerts;
 pub(crate) mod modules;
 pub(crate) mod notifications;
 pub(crate) mod on_call;
+pub(crate) mod overview;
 pub(crate) mod problems;
 pub(crate) mod queries;
 pub mod saved_graphs;
@@ -50,11 +52,12 @@ const CORE: Entity = Entity {
             notifications::commands::STATEMENTS, module_alerts::commands::STATEMENTS,
             modules::commands::STATEMENTS, problems::commands::STATEMENTS, agents::delete::STATEMENTS,
             undo::STATEMENTS, on_call::overrides::STATEMENTS, notifications::STATEMENTS,
-            agents::create::STATEMENTS, graphs::module_events::STATEMENTS, graphs::agent_graphs::STATEMENTS,
-            graphs::unknown_periods::STATEMENTS, agents::info::STATEMENTS, graphs::samples::STATEMENTS,
+            agents::create::STATEMENTS, graphs::module_events::STATEMENTS, graphs::module_history::STATEMENTS,
+            graphs::unknown_periods::STATEMENTS, agents::info::STATEMENTS, graphs::samples::list::STATEMENTS,
             events::STATEMENTS, module_alerts::STATEMENTS, problems::STATEMENTS,
             problems::collect::STATEMENTS, problems::deliveries::STATEMENTS, checklist::STATEMENTS,
             queries::STATEMENTS, agents::list::STATEMENTS, modules::list::STATEMENTS,
+            agents::states::STATEMENTS, cache::STATEMENTS, problems::modules::STATEMENTS,
             modules::names::STATEMENTS, suggestions::STATEMENTS, scoped::STATEMENTS,
             self_monitoring::OTHER_MODULES, notifications::log::STATEMENTS, agents::create::sql_texts(),
             events::sql_texts(), modules::commands::UPDATE, modules::renames::STATEMENTS;

@@ -52,10 +52,11 @@ pub fn parse_module_id(text: &str) -> Result<ModuleId, ApiError> {
 }
 
 pub async fn find_module(store: &ScopedStore, id: ModuleId) -> Result<ModuleRow, ApiError> {
-    let row = store.module(id).await?;
-    row.ok_or_else(|| {
-        ApiError::not_found(format!("module {id} not found; `elpis module list` shows all modules"))
-    })
+    store.module(id).await?.ok_or_else(|| module_not_found(id))
+}
+
+pub fn module_not_found(id: ModuleId) -> ApiError {
+    ApiError::not_found(format!("module {id} not found; `elpis module list` shows all modules"))
 }
 
 pub fn parse_module_path(text: &str) -> Result<ModuleId, ErrorPage> {

@@ -5,7 +5,7 @@
 
 use crate::recording::can_expire;
 use crate::{ModuleHistory, SampleValue, Timeline};
-use elpis_monitor::{ValueKind, effective_interval};
+use elpis_monitor::{SampleRun, SampleSink, ValueKind, effective_interval};
 use std::ops::Range;
 
 /// A module's statistics over a period. A value is `None` if there is no data to calculate it from.
@@ -36,10 +36,14 @@ struct WeightedValues {
 
 impl WeightedValues {
     fn add(&mut self, value: f64, weight: i64) {
+        self.add_total(value * weight as f64, value, weight);
+    }
+
+    fn add_total(&mut self, total: f64, mean: f64, weight: i64) {
         self.weight += weight;
         let share = weight as f64 / self.weight as f64;
-        self.mean = self.mean * (1.0 - share) + value * share;
-        self.total += value * weight as f64;
+        self.mean = self.mean * (1.0 - share) + mean * share;
+        self.total += total;
     }
 }
 
@@ -61,8 +65,8 @@ pub struct StatisticsBuilder {
 
 impl StatisticsBuilder {
     /// Creates a builder for a period that is not empty and ends no later than now, and adds `history.samples`. To stream
-    /// the samples instead, leave that list empty and call [`Self::push`] from the store's
-    /// `SampleReader::for_each_number`. `unknown_interval` is the setting of that name.
+    /// the samples instead, leave that list empty and use the builder as a [`SampleSink`].
+    /// `unknown_interval` is the setting of that name.
     pub fn new(
         history: &ModuleHistory<'_>,
         period: &Range<i64>,
@@ -153,5 +157,29 @@ impl StatisticsBuilder {
     fn include_in_extremes(&mut self, value: f64) {
         let (min, max) = self.extremes.unwrap_or((value, value));
         self.extremes = Some((min.min(value), max.max(value)));
+    }
+}
+
+impl SampleSink for StatisticsBuilder {
+    fn push(&mut self, at: i64, value: f64) {
+        StatisticsBuilder::push(self, at, value);
+    }
+
+    fn push_run(&mut self, run: &SampleRun) -> bool {
+        let (span, seconds) = (run.first.0..run.last.0, run.seconds());
+        // A run is too short for any of its samples to expire.
+        let is_covered = span.start >= self.period.start
+            && span.end < self.period.end
+            && self.overrides.spans_in(&span).all(|(_, replacement)| replacement.is_none());
+        if !is_covered || seconds == 0 || self.is_async {
+            return false;
+        }
+        self.add_current_until(span.start);
+        self.current = Some(run.last);
+        self.include_in_extremes(run.min);
+        self.include_in_extremes(run.max);
+        self.covered_s += seconds;
+        self.values.add_total(run.weighted_sum, run.weighted_sum / seconds as f64, seconds);
+        true
     }
 }

@@ -3,7 +3,7 @@
 
 mod histogram;
 
-use crate::UNCHANGED_STORE_INTERVAL_S;
+use crate::{SampleRun, SampleSink, UNCHANGED_STORE_INTERVAL_S};
 use histogram::Histogram;
 use serde::Serialize;
 
@@ -148,7 +148,8 @@ pub struct GraphBuilder {
     at: i64,
     bucket: i64,
     open_bucket: Bucket,
-    histogram: Histogram,
+    /// `None` if the percentile is not needed.
+    histogram: Option<Histogram>,
     /// The individual samples; `None` once there are too many.
     samples: Option<Vec<(i64, f64)>>,
     graph: Graph,
@@ -168,10 +169,16 @@ impl GraphBuilder {
             at: window.from,
             bucket: 0,
             open_bucket: Bucket::default(),
-            histogram: Histogram::default(),
+            histogram: Some(Histogram::default()),
             samples: Some(Vec::new()),
             graph: Graph::default(),
         }
+    }
+
+    /// Omits the percentile, which is the only result that needs every sample.
+    #[must_use]
+    pub fn without_percentile(self) -> GraphBuilder {
+        GraphBuilder { histogram: None, ..self }
     }
 
     /// Adds the next sample. Samples must be in ascending order of time.
@@ -198,7 +205,9 @@ impl GraphBuilder {
             if until > gap_start {
                 self.graph.gaps.push((gap_start.max(self.window.from), until));
             }
-            self.histogram.add(value, until.min(gap_start) - self.at);
+            if let Some(histogram) = &mut self.histogram {
+                histogram.add(value, until.min(gap_start) - self.at);
+            }
         }
         while self.at < until {
             let edge = self.window.bucket_start(self.bucket + 1);
@@ -235,7 +244,31 @@ impl GraphBuilder {
             let ends = samples.iter().skip(1).map(|(at, _)| *at).chain([end]);
             samples.iter().zip(ends).map(|((at, value), to)| Point::flat((*at, to), *value)).collect()
         });
-        Graph { samples, last, p95: self.histogram.percentile(0.95), ..self.graph }
+        let p95 = self.histogram.and_then(|histogram| histogram.percentile(0.95));
+        Graph { samples, last, p95, ..self.graph }
+    }
+}
+
+impl SampleSink for GraphBuilder {
+    fn push(&mut self, at: i64, value: f64) {
+        GraphBuilder::push(self, at, value);
+    }
+
+    fn push_run(&mut self, run: &SampleRun) -> bool {
+        let (from, to, seconds) = (run.first.0, run.last.0, run.seconds());
+        let is_in_one_bucket = from >= self.at
+            && to < self.window.data_end()
+            && self.window.bucket_at(from) == self.window.bucket_at(to);
+        if !is_in_one_bucket || seconds == 0 || self.histogram.is_some() || self.samples.is_some() {
+            return false;
+        }
+        self.advance_to(from);
+        self.open_bucket.include(from, run.min);
+        self.open_bucket.include(from, run.max);
+        let mean = (run.weighted_sum / seconds as f64).max(run.min).min(run.max);
+        self.open_bucket.add_span(from, mean, seconds);
+        (self.at, self.current) = (to, Some(run.last));
+        true
     }
 }
 

@@ -37,6 +37,7 @@ mod process;
 mod reevaluate;
 mod rollup;
 pub mod safe_mode;
+mod sample_sink;
 pub mod schedule;
 pub mod secret_url;
 pub mod self_monitoring;
@@ -69,6 +70,7 @@ pub use process::{
 };
 pub use reevaluate::reevaluate_thresholds;
 pub use rollup::{RollupStatus, StatusCounts};
+pub use sample_sink::{SampleRun, SampleSink};
 pub use setting::{AgentOverrides, AgentSettings, SettingValues};
 pub use shard::{SHARDS, Shard, data_file_prefix};
 pub use threshold::parse_status_tag;

@@ -39,8 +39,7 @@ pub(crate) use state::{enqueue_notifications, load, write};
 pub(crate) const ENTITY: Entity = Entity {
     statements: by_role! {
         Data: cascade::STATEMENTS, compound::STATEMENTS, rules::STATEMENTS, state::for_results();
-        Worker: delivery::READ_DELIVERY, outbox::STATEMENTS, resolves::STATEMENTS, rules::STATEMENTS,
-            sparklines::samples_sql();
+        Worker: delivery::READ_DELIVERY, outbox::STATEMENTS, resolves::STATEMENTS, rules::STATEMENTS;
         Console: compound::commands::STATEMENTS, delivery::STATEMENTS, rules::commands::STATEMENTS,
             channels::STATEMENTS, rules::STATEMENTS, compound::STATEMENTS, rules::BUMP_REVISION,
             outbox::CHANNELS, outbox::CHANNEL_LIMITS, cascade::STATEMENTS, scope_coverage::STATEMENTS,

@@ -1,6 +1,6 @@
 //! The samples and events that graphs show.
 
-pub(crate) mod agent_graphs;
 pub(crate) mod module_events;
+pub(crate) mod module_history;
 pub(crate) mod samples;
 pub(crate) mod unknown_periods;

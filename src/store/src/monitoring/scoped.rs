@@ -10,12 +10,13 @@ use crate::monitoring::agent_contacts::StoredContacts;
 use crate::{
     AgentFilter, AgentRow, AgentSummary, DataSources, DeliverySettings, EventFilter, EventList, EventRow,
     Group, GroupSettings, LinkedProblem, ModuleEvent, ModuleFilter, ModuleHistory, ModulePattern, ModuleRow,
-    ModuleSearch, NameMatches, Overview, Problem, ProblemFilter, ProblemPage, ProblemQuery, Samples,
+    ModuleSearch, NameMatches, Overview, Problem, ProblemFilter, ProblemPage, ProblemQuery, Samples, Scanned,
     ScopedStore, StoreError, WordMatches, boxed,
 };
 use elpis_monitor::graph::{Graph, Window};
-use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, Module, ModuleId, Value};
+use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, Module, ModuleId, SampleSink, Value};
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
 
 statements! {
     AGENT_IN_SCOPE = concat!("SELECT 1 FROM tagent WHERE id_agent=? AND ", in_scope!("id_group"));
@@ -85,10 +86,10 @@ impl ScopedStore {
         monitors_anything() -> Result<bool>;
         overview(now: i64) -> Result<Overview>;
         problem_outlines(now: i64, filter: &ProblemFilter) -> Result<Vec<Problem>>;
+        problems_with_overview(now: i64, filter: &ProblemFilter, query: ProblemQuery) -> Result<(ProblemPage, Overview)>;
         resolve_agent(key: &str, now: i64) -> Result<Option<AgentRow>>;
         search_modules(search: &ModuleSearch) -> Result<(Vec<ModuleId>, u64)>;
         search_names(search: &ModuleSearch) -> Result<NameMatches>;
-        status_overview(now: i64) -> Result<Overview>;
         suggest_module_names(words: &[&str]) -> Result<Vec<String>>;
         suggest_modules(words: &[&str]) -> Result<Vec<(ModuleId, String, String)>>;
     }
@@ -110,13 +111,51 @@ impl ScopedStore {
 
     agent_reads! {
         SampleReader, |store| store.sample_reader();
-        agent_graphs(agent: AgentId, modules: &[&Module], span: (i64, i64), now: i64) of agent
-            => Result<Vec<ModuleHistory>>;
-        for_each_number(module: &Module, span: (i64, i64), visit: &mut (dyn FnMut(i64, f64) + Send)) of module.agent
-            => Result<(bool, bool)>;
         module_history(module: &Module, window: Window) of module.agent => Result<ModuleHistory>;
         newest_with_status(module: &Module, span: (i64, i64), max_rows: u32) of module.agent
             => Result<(Vec<(i64, Value)>, bool)>;
+    }
+
+    /// Returns the small graphs of numeric modules for their agent's page, in the same order.
+    #[boxed]
+    pub async fn agent_graphs(
+        &self,
+        rows: &[&ModuleRow],
+        span: (i64, i64),
+        now: i64,
+    ) -> Result<Vec<ModuleHistory>> {
+        let modules = self.require_modules_in_scope(rows.iter().copied())?;
+        self.store.sample_reader().agent_graphs(&modules, span, now).await
+    }
+
+    /// Calls [`SampleReader::module_histories`](crate::SampleReader::module_histories) if the modules are in the scope.
+    #[boxed]
+    pub async fn module_histories(&self, rows: &[&ModuleRow], window: Window) -> Result<Vec<ModuleHistory>> {
+        let modules = self.require_modules_in_scope(rows.iter().copied())?;
+        self.store.sample_reader().module_histories(&modules, window).await
+    }
+
+    /// Calls [`SampleReader::scan_period`](crate::SampleReader::scan_period) if the modules are in the scope.
+    #[boxed]
+    pub async fn scan_period<S: SampleSink + Send + 'static>(
+        &self,
+        rows: &[ModuleRow],
+        sinks: Vec<S>,
+        period: Range<i64>,
+    ) -> Result<(Vec<Scanned<S>>, bool)> {
+        let modules = self.require_modules_in_scope(rows.iter())?;
+        self.store.sample_reader().scan_period(&modules, sinks, period).await
+    }
+
+    fn require_modules_in_scope<'a>(
+        &self,
+        rows: impl Iterator<Item = &'a ModuleRow>,
+    ) -> Result<Vec<&'a Module>> {
+        rows.map(|row| match self.scope.contains(row.group.0) {
+            true => Ok(&row.module),
+            false => Err(StoreError::NotFound(format!("agent {}", row.module.agent))),
+        })
+        .collect()
     }
 
     /// Calls [`Store::sparklines`](crate::Store::sparklines) for those modules that are in the scope.

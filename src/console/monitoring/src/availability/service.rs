@@ -5,11 +5,11 @@ use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
 use elpis_availability::{Availability, Combination};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
-use elpis_monitor::Value;
+use elpis_monitor::SampleSink;
 use elpis_reports::availability::input::{Input, LoadedSamples};
 use elpis_reports::availability::report;
 use elpis_store::availability::SelectedModules;
-use elpis_store::{ModuleRow, ScopedStore};
+use elpis_store::{ModuleRow, Scanned, ScopedStore};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 pub(super) const MAX_STATUS_CHANGES: u32 = 1_000_000;
 /// Limits of a report by value, which reads every sample.
 const MAX_VALUE_MODULES: usize = 10;
-const MAX_SAMPLES_PER_MODULE: u32 = 100_000;
+const MAX_SAMPLES_PER_MODULE: usize = 100_000;
 /// A console calculates one report at a time, so that reports leave it a core and database connections.
 static REPORT_SLOT: Semaphore = Semaphore::const_new(1);
 const SLOT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,6 +28,22 @@ pub async fn run_blocking<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     let result = tokio::task::spawn_blocking(work).await;
     result.map_err(|error| ApiError::internal(format!("the calculation failed: {error}")))?
+}
+
+/// Collects the last sample before a period and those in it.
+#[derive(Clone, Default)]
+struct SampleList(Vec<(i64, f64)>);
+
+impl SampleSink for SampleList {
+    fn push(&mut self, at: i64, value: f64) {
+        if !self.has_overflowed() {
+            self.0.push((at, value));
+        }
+    }
+
+    fn has_overflowed(&self) -> bool {
+        self.0.len() > 1 + MAX_SAMPLES_PER_MODULE
+    }
 }
 
 async fn load_samples(
@@ -42,26 +58,27 @@ async fn load_samples(
             modules.len()
         )));
     }
-    let mut loaded = LoadedSamples::default();
-    for ModuleRow { module, .. } in modules {
-        let refuse = |why: &str| Err(ApiError::bad_request(format!("module: {} {why}", module.name)));
-        if module.is_text() || !module.history_data {
+    let refuse =
+        |row: &ModuleRow, why: &str| Err(ApiError::bad_request(format!("module: {} {why}", row.module.name)));
+    if let Some(row) = modules.iter().find(|row| row.module.is_text() || !row.module.history_data) {
+        return refuse(
+            row,
+            "stores no numeric history, so a value range cannot apply to it; report by status",
+        );
+    }
+    let lists = vec![SampleList::default(); modules.len()];
+    let (scanned, history_unavailable) = store.scan_period(modules, lists, period.clone()).await?;
+    let mut loaded = LoadedSamples { history_unavailable, ..LoadedSamples::default() };
+    for (row, Scanned { sink, truncated }) in modules.iter().zip(scanned) {
+        if truncated {
             return refuse(
-                "stores no numeric history, so a value range cannot apply to it; report by status",
+                row,
+                &format!(
+                    "has more than {MAX_SAMPLES_PER_MODULE} samples in this period; select a shorter one"
+                ),
             );
         }
-        let stored = store.samples(module, period.start, period.end, MAX_SAMPLES_PER_MODULE).await?;
-        if stored.truncated {
-            return refuse(&format!(
-                "has more than {MAX_SAMPLES_PER_MODULE} samples in this period; select a shorter one"
-            ));
-        }
-        let numbers = stored.before.into_iter().chain(stored.rows).filter_map(|(at, value)| match value {
-            Value::Number(number) => Some((at, number)),
-            Value::Text(_) => None,
-        });
-        loaded.by_module.insert(module.id, numbers.collect());
-        loaded.history_unavailable |= stored.history_unavailable;
+        loaded.by_module.insert(row.module.id, sink.0);
     }
     Ok(loaded)
 }

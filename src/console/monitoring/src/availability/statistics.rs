@@ -1,6 +1,6 @@
 //! The minimum, maximum, average and sum of modules over a period.
 
-use super::service::MAX_STATUS_CHANGES;
+use super::service::{MAX_STATUS_CHANGES, run_blocking};
 use elpis_api::reports::ReportValue;
 use elpis_availability::{Statistics, StatisticsBuilder};
 use elpis_console_core::http::error::ApiError;
@@ -9,7 +9,7 @@ use elpis_console_core::ui::{count_of, ellipsize};
 use elpis_reports::availability::input::{Input, LoadedSamples};
 use elpis_reports::availability::report::format_coverage;
 use elpis_store::availability::SelectedModules;
-use elpis_store::{ModuleRow, ScopedStore};
+use elpis_store::{ModuleRow, Scanned, ScopedStore};
 use std::ops::Range;
 
 /// Returns the share of the period that the statistics describe.
@@ -18,11 +18,15 @@ pub fn coverage(statistics: &Statistics, period: &Range<i64>) -> ReportValue {
     number(Some(percent), |percent| format_coverage(Some(percent)))
 }
 
+fn builders(input: &Input, period: &Range<i64>) -> Result<Vec<StatisticsBuilder>, ApiError> {
+    let (unknown_interval, outages) = (input.data.settings.unknown_interval, &input.data.monitoring_outages);
+    let rows = input.selected.modules.iter();
+    rows.map(|row| Ok(StatisticsBuilder::new(&input.history(row)?, period, unknown_interval, outages)))
+        .collect()
+}
+
 /// Returns the statistics of numeric modules in the same order, and remarks about missing data. A module with too many
 /// samples has no values.
-///
-/// The status histories are read in batches. The samples are streamed from one module at a time, which bounds the memory
-/// and the duration of each query, and occupies only one connection.
 pub async fn calculate(
     store: &ScopedStore,
     selected: SelectedModules,
@@ -31,16 +35,14 @@ pub async fn calculate(
 ) -> Result<(Vec<(ModuleRow, Statistics)>, Vec<String>), ApiError> {
     let data = store.availability_data(&selected.modules, period, MAX_STATUS_CHANGES).await?;
     let input = Input { selected, data, samples: LoadedSamples::default(), now };
-    let (mut results, mut oversized, mut history_unavailable) = (Vec::new(), Vec::new(), false);
-    let (unknown_interval, outages) = (input.data.settings.unknown_interval, &input.data.monitoring_outages);
-    for row in &input.selected.modules {
-        let mut builder = StatisticsBuilder::new(&input.history(row)?, period, unknown_interval, outages);
-        let mut push = |at, value| builder.push(at, value);
-        let (is_truncated, is_incomplete) =
-            store.for_each_number(&row.module, (period.start, period.end), &mut push).await?;
-        history_unavailable |= is_incomplete;
-        oversized.extend(is_truncated.then_some(row));
-        results.push(if is_truncated { Statistics::default() } else { builder.finish() });
+    let builder_period = period.clone();
+    let (builders, input) = run_blocking(move || Ok((builders(&input, &builder_period)?, input))).await?;
+    let (scanned, history_unavailable) =
+        store.scan_period(&input.selected.modules, builders, period.clone()).await?;
+    let (mut results, mut oversized) = (Vec::new(), Vec::new());
+    for (row, Scanned { sink, truncated }) in input.selected.modules.iter().zip(scanned) {
+        oversized.extend(truncated.then_some(row));
+        results.push(if truncated { Statistics::default() } else { sink.finish() });
     }
     let mut notes = Vec::new();
     if !oversized.is_empty() {

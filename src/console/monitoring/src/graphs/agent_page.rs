@@ -48,8 +48,8 @@ pub(super) async fn show(
     if list_query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
-    let modules: Vec<_> = page.rows.iter().map(|row| &row.module).collect();
-    let mut histories = store.agent_graphs(agent.agent.id, &modules, options.span, view.now).await?;
+    let modules: Vec<_> = page.rows.iter().collect();
+    let mut histories = store.agent_graphs(&modules, options.span, view.now).await?;
     histories.iter_mut().for_each(|history| service::end_unknown_at(history, view.now));
     let search = list_query.search();
     let filter: Vec<_> = (!search.is_empty()).then(|| ("q", search.to_owned())).into_iter().collect();

@@ -61,8 +61,11 @@ impl Comparison {
             candidates: Vec::new(),
         };
         options.added_modules.retain(|id| *id != module.id.0);
-        for id in &options.added_modules {
-            let row = lookup::find_module(store, ModuleId(*id)).await?;
+        let ids: Vec<ModuleId> = options.added_modules.iter().copied().map(ModuleId).collect();
+        let rows = if ids.is_empty() { Vec::new() } else { store.modules_by_id(&ids).await? };
+        for id in ids {
+            let row = rows.iter().find(|row| row.module.id == id).cloned();
+            let row = row.ok_or_else(|| lookup::module_not_found(id))?;
             check_numeric(module, &row.module)
                 .map_err(|why| ApiError::bad_request(format!("{why}. Remove {id} from the URL")))?;
             comparison.push(row);

@@ -87,8 +87,10 @@ impl ModuleGraph {
             lines.push(line);
         }
         let comparison = Comparison::load(store, module, &mut options).await?;
-        for added in comparison.drawn() {
-            let history = store.module_history(&added.row.module, window(span)?).await?;
+        let added_rows: Vec<&ModuleRow> = comparison.drawn().map(|added| &added.row).collect();
+        let added_histories = store.module_histories(&added_rows, window(span)?).await?;
+        history.truncated |= added_histories.iter().any(|added| added.truncated);
+        for (added, history) in comparison.drawn().zip(added_histories) {
             history_unavailable |= history.history_unavailable;
             let is_on_right_axis = added.placement == Placement::RightAxis;
             lines.push(Series { is_on_right_axis, ..Series::new(&added.class, &added.row.module, &history) });

@@ -36,7 +36,7 @@ pub(crate) async fn setup(world: &World) -> i64 {
         ),
         format!("INSERT INTO tstatus_change VALUES {}", changes.collect::<Vec<_>>().join(",")),
         format!("INSERT INTO tmonitoring_outage VALUES ({}, {})", at(720), at(780)),
-        format!("INSERT INTO tagent_data VALUES (1, {}, 0, 5), (1, {}, 0, 9), (1, {}, 0, 5)", at(-5), at(240), at(360)),
+        format!("INSERT INTO tsample_row VALUES (1, {}, 0, 5), (1, {}, 0, 9), (1, {}, 0, 5)", at(-5), at(240), at(360)),
     ] {
         world.db.execute(&sql).await.unwrap();
     }
@@ -153,7 +153,7 @@ async fn past_metrics_survive_changed_downtimes_and_purges() {
 
     let job = Writer::for_job("purge", 1);
     store.acquire_job(&job, "Deletes", "n1").await.unwrap();
-    world.db.execute("DELETE FROM tagent_data").await.unwrap();
+    world.db.execute("DELETE FROM tsample_row").await.unwrap();
     world.db.execute("UPDATE tagent_module SET delete_pending=1 WHERE id_agent_module=3").await.unwrap();
     store.purge(&job, world.now()).await.unwrap();
     assert_eq!(minutes(&world, day, "module=id:1").await, expected);

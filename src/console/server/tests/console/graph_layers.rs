@@ -13,10 +13,10 @@ async fn start_with_outage() -> (World, i64) {
     fill(&world, 2).await;
     let now = world.now();
     for sql in [
-        "DELETE FROM tagent_data".to_owned(),
+        "DELETE FROM tsample_row".to_owned(),
         "DELETE FROM tevent".to_owned(),
         format!(
-            "INSERT INTO tagent_data SELECT m.seq, {now}-300*t.seq, 0, IF(m.seq=36, 9, 1)*ROUND(50+49*SIN(t.seq/9+m.seq)) \
+            "INSERT INTO tsample_row SELECT m.seq, {now}-300*t.seq, 0, IF(m.seq=36, 9, 1)*ROUND(50+49*SIN(t.seq/9+m.seq)) \
              FROM seq_20_to_39 m, seq_1_to_288 t WHERE t.seq NOT BETWEEN 25 AND 49"
         ),
         format!(

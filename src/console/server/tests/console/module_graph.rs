@@ -3,7 +3,9 @@
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
+use elpis_store::{COMPACTION_JOB, Writer};
 use serde_json::Value;
+use std::time::Duration;
 
 const DAY: i64 = 86_400;
 
@@ -13,9 +15,9 @@ async fn start_with_history() -> (World, i64) {
     let world = World::start().await;
     crate::support::fixtures::fill(&world, 1).await;
     let now = world.now();
-    world.db.execute("DELETE FROM tagent_data").await.unwrap();
+    world.db.execute("DELETE FROM tsample_row").await.unwrap();
     let hours =
-        format!("INSERT INTO tagent_data SELECT 20, {now}-3600*seq, 0, seq MOD 24 FROM seq_1_to_{}", 40 * 24);
+        format!("INSERT INTO tsample_row SELECT 20, {now}-3600*seq, 0, seq MOD 24 FROM seq_1_to_{}", 40 * 24);
     world.db.execute(&hours).await.unwrap();
     (world, now)
 }
@@ -82,10 +84,13 @@ async fn api_returns_history_as_a_time_series() {
 async fn a_year_of_samples_loads_quickly() {
     let (world, now) = start_with_history().await;
     let rows = format!(
-        "INSERT INTO tagent_data SELECT 21, {now}-300*seq, 0, seq MOD 100 FROM seq_1_to_{}",
+        "INSERT INTO tsample_row SELECT 21, {now}-300*seq, 0, seq MOD 100 FROM seq_1_to_{}",
         365 * 288
     );
     world.db.execute(&rows).await.unwrap();
+    let (store, job) = (world.db.store().await.unwrap(), Writer::for_job(COMPACTION_JOB, 1));
+    store.acquire_job(&job, "Compacts samples", "n1").await.unwrap();
+    while store.compact_samples(&job, now, Duration::from_secs(30)).await.unwrap().has_more {}
     let mut web = WebClient::signed_in(&world).await;
     let data = format!("/api/v1/modules/21/data?from={}", now - 365 * DAY);
     for path in ["/modules/21?span=31536000", &data] {
@@ -109,7 +114,7 @@ async fn a_year_of_samples_loads_quickly() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn graph_page_shows_all_selected_layers() {
     let (world, now) = start_with_history().await;
-    let hours = format!("INSERT INTO tagent_data SELECT 21, {now}-3600*seq, 0, 5 FROM seq_1_to_{}", 40 * 24);
+    let hours = format!("INSERT INTO tsample_row SELECT 21, {now}-3600*seq, 0, 5 FROM seq_1_to_{}", 40 * 24);
     world.db.execute(&hours).await.unwrap();
     let events = format!(
         "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \

@@ -40,7 +40,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
     let world = World::start().await;
     let day = setup(&world).await;
     for sql in [
-        format!("INSERT INTO tagent_data VALUES (3, {day}, 0, 7)"),
+        format!("INSERT INTO tsample_row VALUES (3, {day}, 0, 7)"),
         format!(
             "INSERT INTO tevent (id_agent, id_agent_module, id_group, utimestamp, event_type, severity, event) VALUES \
              (1, 1, 2, {day}, 'going_up_critical', 4, 'first'), (1, 1, 2, {day}+60, 'going_up_critical', 4, '<i>second'), \

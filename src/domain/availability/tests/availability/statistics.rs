@@ -2,7 +2,7 @@
 
 use elpis_availability::{ModuleHistory, Statistics, StatisticsBuilder};
 use elpis_monitor::downsample::downsample_rows;
-use elpis_monitor::{Agent, Module, ModuleState, ModuleType, Status};
+use elpis_monitor::{Agent, Module, ModuleState, ModuleType, SampleRun, SampleSink, Status};
 use std::ops::Range;
 
 const DAY: i64 = 86_400;
@@ -90,4 +90,30 @@ fn downsampling_does_not_change_the_statistics() {
     let after = of(&rows);
     assert_eq!((after.min, after.max, after.covered_s), (before.min, before.max, DAY));
     assert!((after.average.unwrap() - before.average.unwrap()).abs() < 0.001, "{before:?} {after:?}");
+}
+
+#[test]
+fn a_run_is_accepted_only_if_it_yields_the_same_statistics_as_its_samples() {
+    let samples = [(900, 3.0), (1100, 4.0), (1200, -1.0), (1200, 9.0), (1500, 2.0)];
+    let run = SampleRun { first: samples[1], last: samples[4], min: -1.0, max: 9.0, weighted_sum: 3100.0 };
+    let outage = |from, to| vec![(0, Status::Normal), (from, Status::Unknown), (to, Status::Normal)];
+    for (kind, period, changes, is_accepted) in [
+        ("generic_data", 1000..2000, vec![], true),
+        ("generic_data", 1000..2000, outage(1800, 1900), true),
+        ("generic_data", 1000..2000, outage(1400, 1500), false),
+        ("generic_data", 1101..2000, vec![], false),
+        ("generic_data", 1000..1500, vec![], false),
+        ("async_data", 1000..2000, vec![], false),
+    ] {
+        let (agent, state) = (&Agent { interval_s: 100, ..Agent::default() }, &ModuleState::default());
+        let (module, changes) = (&module(kind), &changes[..]);
+        let history =
+            ModuleHistory { agent, module, state, changes, late: &[], disabled: &[], samples: &samples[..1] };
+        let mut builder = StatisticsBuilder::new(&history, &period, 2, &[]);
+        assert_eq!(builder.push_run(&run), is_accepted, "{kind} {period:?} {changes:?}");
+        if !is_accepted {
+            samples[1..].iter().for_each(|&(at, value)| builder.push(at, value));
+        }
+        assert_eq!(builder.finish(), calculate(module, period, &samples, changes));
+    }
 }

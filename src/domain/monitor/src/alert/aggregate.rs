@@ -1,5 +1,6 @@
 //! Aggregates of a module's stored samples, for conditions such as `avg of last 15 min above 90`.
 
+use crate::{SampleRun, SampleSink};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 use serde::{Deserialize, Serialize};
@@ -46,41 +47,79 @@ impl PeriodStart {
     }
 }
 
-/// The stored samples of one module in a period.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct SampleSummary {
-    /// The value at the start of the period: the last sample before it.
-    pub carried: Option<f64>,
-    /// The time of the first sample within the period; `None` if there is none.
-    pub first_at: Option<i64>,
-    /// The sum, minimum or maximum of the samples in the period. For the average: the sum of each value times
-    /// its duration in seconds.
-    pub total: f64,
-    /// For the average: the last value.
-    pub last: f64,
+/// Calculates an aggregate from the samples since the start of a period. Those after its end count too, because an
+/// agent's clock may be slightly ahead.
+#[derive(Clone, Copy, Debug)]
+pub struct AggregateBuilder {
+    function: Aggregate,
+    period: (i64, i64),
+    carried: Option<f64>,
+    first_at: Option<i64>,
+    last: Option<(i64, f64)>,
+    /// The sum, minimum or maximum of the samples. For the average: the sum of each value times its duration.
+    total: f64,
 }
 
-impl Aggregate {
-    /// Computes the aggregate for the period `(from, to)`, in Unix seconds. Returns `None` if the module had
-    /// no value in that period.
-    pub fn compute(self, summary: SampleSummary, (from, to): (i64, i64)) -> Option<f64> {
-        let SampleSummary { carried, first_at, total, last } = summary;
-        let Some(first_at) = first_at else {
-            return if self == Aggregate::Sum { Some(0.0) } else { carried };
+impl AggregateBuilder {
+    /// Creates a builder for a period in Unix seconds. `carried` is the value of the last sample before it.
+    pub fn new(function: Aggregate, period: (i64, i64), carried: Option<f64>) -> AggregateBuilder {
+        let total = match function {
+            Aggregate::Sum | Aggregate::Avg => 0.0,
+            Aggregate::Min => f64::INFINITY,
+            Aggregate::Max => f64::NEG_INFINITY,
+        };
+        AggregateBuilder { function, period, carried, first_at: None, last: None, total }
+    }
+
+    /// Returns the aggregate, or `None` if the module had no value in the period.
+    pub fn finish(self) -> Option<f64> {
+        let AggregateBuilder { function, period: (from, to), carried, total, .. } = self;
+        let Some((first_at, (_, last))) = self.first_at.zip(self.last) else {
+            return if function == Aggregate::Sum { Some(0.0) } else { carried };
         };
         let carried = carried.filter(|_| first_at > from);
-        Some(match self {
+        Some(match function {
             Aggregate::Sum => total,
             Aggregate::Min => carried.map_or(total, |carried| carried.min(total)),
             Aggregate::Max => carried.map_or(total, |carried| carried.max(total)),
-            Aggregate::Avg => match carried {
-                Some(carried) => {
+            Aggregate::Avg => match (carried, total + self.weighted_last(to)) {
+                (Some(carried), total) => {
                     (total + carried * (first_at - from) as f64) / (to.max(first_at) - from) as f64
                 }
-                None if to > first_at => total / (to - first_at) as f64,
-                None => last,
+                (None, total) if to > first_at => total / (to - first_at) as f64,
+                (None, _) => last,
             },
         })
+    }
+
+    /// Returns the last value times its duration within the period, if it lasts until the given time.
+    fn weighted_last(&self, until: i64) -> f64 {
+        self.last.map_or(0.0, |(at, value)| value * (until.min(self.period.1) - at).max(0) as f64)
+    }
+}
+
+impl SampleSink for AggregateBuilder {
+    fn push(&mut self, at: i64, value: f64) {
+        self.total = match self.function {
+            Aggregate::Sum => self.total + value,
+            Aggregate::Min => self.total.min(value),
+            Aggregate::Max => self.total.max(value),
+            Aggregate::Avg => self.total + self.weighted_last(at),
+        };
+        (self.first_at, self.last) = (self.first_at.or(Some(at)), Some((at, value)));
+    }
+
+    fn push_run(&mut self, run: &SampleRun) -> bool {
+        self.total = match self.function {
+            Aggregate::Min => self.total.min(run.min),
+            Aggregate::Max => self.total.max(run.max),
+            Aggregate::Avg if run.last.0 <= self.period.1 => {
+                self.total + self.weighted_last(run.first.0) + run.weighted_sum
+            }
+            Aggregate::Sum | Aggregate::Avg => return false,
+        };
+        (self.first_at, self.last) = (self.first_at.or(Some(run.first.0)), Some(run.last));
+        true
     }
 }
 
@@ -102,16 +141,16 @@ mod tests {
 
     #[test]
     fn earlier_value_carries_over_until_first_sample() {
-        let unchanged = SampleSummary { carried: Some(95.0), ..SampleSummary::default() };
-        let all = [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg];
-        assert_eq!(
-            all.map(|aggregate| aggregate.compute(unchanged, (0, 100))),
-            [0.0, 95.0, 95.0, 95.0].map(Some)
-        );
-        // 10 for 90 seconds, then 100 for 10 seconds.
-        let rose = SampleSummary { carried: Some(10.0), first_at: Some(90), total: 1000.0, last: 100.0 };
-        assert_eq!(Aggregate::Avg.compute(rose, (0, 100)), Some(19.0));
-        assert_eq!(Aggregate::Min.compute(SampleSummary { total: 100.0, ..rose }, (0, 100)), Some(10.0));
-        assert_eq!(Aggregate::Avg.compute(SampleSummary::default(), (0, 100)), None);
+        let of = |carried, samples: &[(i64, f64)]| {
+            [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg].map(|function| {
+                let mut builder = AggregateBuilder::new(function, (0, 100), carried);
+                samples.iter().for_each(|&(at, value)| builder.push(at, value));
+                builder.finish()
+            })
+        };
+        assert_eq!(of(Some(95.0), &[]), [0.0, 95.0, 95.0, 95.0].map(Some));
+        assert_eq!(of(Some(10.0), &[(90, 100.0)]), [100.0, 10.0, 100.0, 19.0].map(Some));
+        assert_eq!(of(Some(1.0), &[(0, 4.0), (103, 6.0)]), [10.0, 4.0, 6.0, 4.0].map(Some));
+        assert_eq!(of(None, &[]), [Some(0.0), None, None, None]);
     }
 }

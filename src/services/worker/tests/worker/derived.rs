@@ -72,7 +72,7 @@ async fn derived_modules_follow_their_inputs_through_outages_and_a_failover() {
     world.send_values("web-2", &[("HTTP", "generic_proc", "1"), ("Requests", "", "10")]).await;
     let disk = world.module_id("web-1", "Disk").await;
     let history = format!(
-        "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
+        "INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) \
          SELECT {disk}, UNIX_TIMESTAMP()-seq*300, 0, 70-seq*10/288 FROM seq_1_to_600"
     );
     world.db.execute(&history).await.unwrap();
@@ -80,7 +80,7 @@ async fn derived_modules_follow_their_inputs_through_outages_and_a_failover() {
     world.send_values("web-2", &[("Load", "", "14"), ("Job", "async_proc", "1")]).await;
     let load = world.module_id("web-2", "Load").await;
     let history = format!(
-        "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) \
+        "INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) \
          SELECT {load}, UNIX_TIMESTAMP()-w.seq*604800+h.seq*21600-10800, 0, IF(h.seq=0, 12-w.seq%2*4, 99) \
          FROM seq_1_to_4 w, seq_0_to_1 h"
     );

@@ -65,7 +65,6 @@ pub(crate) fn for_results() -> Vec<String> {
         [READ_STATES, READ_DETAILS, READ_ACKNOWLEDGEMENTS]
             .map(|head| in_list_sql(head, "a.shard", KEYS_PER_QUERY)),
     );
-    statements.extend(super::aggregates::test_statements());
     statements
 }
 

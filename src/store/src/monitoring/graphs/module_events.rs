@@ -14,8 +14,6 @@ use sqlx::query::QueryAs;
 use std::cmp::Reverse;
 
 statements! {
-    STATE_EVENTS = "SELECT utimestamp, id_event, event_type FROM tevent WHERE id_agent_module=? AND utimestamp<? \
-        AND event_type LIKE 'going\\_%' ORDER BY id_event DESC LIMIT ?";
     MODULE_EVENTS = concat!("SELECT utimestamp, id_event, event_type, severity, IF(?, e.event, ", scoped_event_text!(), ") \
         FROM tevent e WHERE id_agent_module=? \
         AND utimestamp>=? AND utimestamp<? AND ", in_scope!("id_group"), " ORDER BY utimestamp DESC, id_event DESC LIMIT ?");
@@ -34,8 +32,7 @@ pub struct ModuleEvent {
     pub text: String,
 }
 
-/// A query row. In both row types, the time and the event id come first.
-type StateRow = (i64, u64, String);
+/// Time, event ID, type, severity and text.
 type Row = (i64, u64, String, u8, String);
 
 /// Calls [`newest_of_query`] for a statement. `binds` are its parameters before its limit.
@@ -83,26 +80,6 @@ where
     rows.dedup_by_key(|row| sort_key(row));
     rows.truncate(max_rows as usize);
     Ok((rows, false))
-}
-
-impl Store {
-    /// Returns the time and type of a module's latest state events in a range, in ascending order.
-    /// The events before the range determine its initial state. The last state event before the archive boundary
-    /// stays in the main database, so a range after the boundary does not need the history database.
-    pub(crate) async fn state_events_in(
-        &self,
-        module: ModuleId,
-        (from, to): (i64, i64),
-        max_rows: u32,
-    ) -> PartialResult<Vec<(i64, String)>> {
-        let binds = [module.0.into(), to];
-        let (rows, history_unavailable) =
-            newest(self, (STATE_EVENTS, &binds), from, max_rows, |row: &StateRow| (row.0, row.1)).await?;
-        Ok((
-            rows.into_iter().rev().map(|(at, _, event_type)| (at, event_type)).collect(),
-            history_unavailable,
-        ))
-    }
 }
 
 impl SampleReader<'_> {

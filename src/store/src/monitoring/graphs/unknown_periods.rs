@@ -1,22 +1,37 @@
-//! Periods in which a module was unknown although it has no events of its own for them. When a whole agent stops
-//! reporting, the data server raises one event for the agent instead of one for each module.
+//! The periods in which modules were unknown, according to events. When a whole agent stops reporting, the data server
+//! raises one event for the agent instead of one for each module.
 
 use crate::admin::history::PartialResult;
+use crate::db::bulk::pad_keys;
 use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::monitoring::graphs::module_events::newest;
-use crate::{Store, StoreError};
+use crate::{Store, StoreError, boxed};
+use elpis_monitor::Module;
 use elpis_monitor::graph::unknown_periods;
-use elpis_monitor::{AgentId, Module};
+use std::collections::HashMap;
 
-/// Maximum number of an agent's own state events that are read.
-const MAX_AGENT_EVENTS: u32 = 10_000;
+/// Number of placeholders in `id_list!`.
+const MAX_IDS: usize = 50;
+/// Maximum number of state events that a query reads for each module or agent, on average.
+const MAX_EVENTS_PER_ID: u32 = 10_000;
+/// Maximum number of state events that a query reads in total.
+const MAX_EVENTS: u32 = 50_000;
 /// The end of a period that has not ended.
 const OPEN_END: i64 = i64::MAX;
 
+macro_rules! id_list {
+    () => {
+        " IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,\
+         ?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
+    };
+}
+
 statements! {
-    AGENT_STATE_EVENTS = "SELECT utimestamp, id_event, event_type FROM tevent WHERE id_agent=? AND id_agent_module=0 \
-        AND utimestamp<? AND event_type LIKE 'going\\_%' ORDER BY id_event DESC LIMIT ?";
+    MODULE_STATE_EVENTS = concat!("SELECT utimestamp, id_event, event_type, id_agent_module FROM tevent WHERE id_agent_module", id_list!(),
+        " AND utimestamp<? AND event_type LIKE 'going\\_%' ORDER BY id_event DESC LIMIT ?");
+    AGENT_STATE_EVENTS = concat!("SELECT utimestamp, id_event, event_type, id_agent FROM tevent WHERE id_agent", id_list!(),
+        " AND id_agent_module=0 AND utimestamp<? AND event_type LIKE 'going\\_%' ORDER BY id_event DESC LIMIT ?");
     CURRENT_STATES = "SELECT s.id_agent_module, CAST(s.status=3 AS SIGNED), CAST(s.last_status_change AS SIGNED), a.`interval` \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=v.id STRAIGHT_JOIN tagent a ON a.id_agent=s.id_agent";
@@ -24,75 +39,84 @@ statements! {
 
 /// A module's current status.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CurrentState {
+struct CurrentState {
     is_unknown: bool,
     since: i64,
     agent_interval_s: u32,
 }
 
-/// The data from which the periods of some modules of one agent are derived.
-#[derive(Debug, Default)]
-pub(crate) struct AgentOutages {
-    /// The periods without reports, in ascending order.
-    periods: Vec<(i64, i64)>,
-    states: Vec<(u32, CurrentState)>,
-}
+/// The time and type of state events, oldest first, by module or agent ID.
+type StateEvents = HashMap<u32, Vec<(i64, String)>>;
 
-impl AgentOutages {
-    /// `events` has the time and type of the agent's own state events, oldest first.
-    pub(crate) fn new(events: &[(i64, String)], states: Vec<(u32, CurrentState)>) -> AgentOutages {
-        AgentOutages { periods: unknown_periods(events, &[], (0, OPEN_END)), states }
+/// Returns the periods in which a module was unknown according to its current state and its agent's `outages`. They
+/// may overlap.
+fn implied_periods(module: &Module, state: Option<CurrentState>, outages: &[(i64, i64)]) -> Vec<(i64, i64)> {
+    let ongoing =
+        state.filter(|state| state.is_unknown && state.since > 0).map(|state| (state.since, OPEN_END));
+    if !module.is_reported() || !module.is_synchronous() || module.ignore_unknown {
+        return ongoing.into_iter().collect();
     }
-
-    fn state(&self, module: &Module) -> Option<CurrentState> {
-        self.states.iter().find(|(id, _)| *id == module.id.0).map(|(_, state)| *state)
-    }
-
-    pub(crate) fn agent_interval_s(&self, module: &Module) -> Option<u32> {
-        self.state(module).map(|state| state.agent_interval_s)
-    }
-
-    /// Returns the periods in which `module` was unknown. They may overlap and exceed the requested range.
-    pub(crate) fn unknown_periods(&self, module: &Module) -> Vec<(i64, i64)> {
-        let state = self.state(module);
-        let ongoing =
-            state.filter(|state| state.is_unknown && state.since > 0).map(|state| (state.since, OPEN_END));
-        if !module.is_reported() || !module.is_synchronous() || module.ignore_unknown {
-            return ongoing.into_iter().collect();
-        }
-        // A module with a longer interval than its agent's becomes unknown later, or not at all.
-        let delay_s =
-            state.map_or(0, |state| 2 * i64::from(module.interval_s.saturating_sub(state.agent_interval_s)));
-        let period = |&(begin, end): &(i64, i64)| match state {
-            // The agent's recovery event is missing, for example because the agent was quiet at that time.
-            Some(state) if end == OPEN_END && !state.is_unknown => (begin + delay_s, state.since),
-            _ => (begin + delay_s, end),
-        };
-        self.periods.iter().map(period).filter(|(begin, end)| begin < end).chain(ongoing).collect()
-    }
+    // A module with a longer interval than its agent's becomes unknown later, or not at all.
+    let delay_s =
+        state.map_or(0, |state| 2 * i64::from(module.interval_s.saturating_sub(state.agent_interval_s)));
+    let period = |&(begin, end): &(i64, i64)| match state {
+        // The agent's recovery event is missing, for example because the agent was quiet at that time.
+        Some(state) if end == OPEN_END && !state.is_unknown => (begin + delay_s, state.since),
+        _ => (begin + delay_s, end),
+    };
+    outages.iter().map(period).filter(|(begin, end)| begin < end).chain(ongoing).collect()
 }
 
 impl Store {
-    /// Reads the outages of `agent` that begin before the end of the range, and the states of its `modules`.
-    pub(crate) async fn agent_outages(
+    /// Returns each module's unknown periods within a range, in ascending order.
+    #[boxed]
+    pub(crate) async fn recorded_unknown_periods(
         &self,
-        agent: AgentId,
         modules: &[&Module],
-        (from, to): (i64, i64),
-    ) -> PartialResult<AgentOutages> {
-        let sort_key = |row: &(i64, u64, String)| (row.0, row.1);
-        let binds = [agent.0.into(), to];
-        let (rows, history_unavailable) =
-            newest(self, (AGENT_STATE_EVENTS, &binds), from, MAX_AGENT_EVENTS, sort_key).await?;
-        let events: Vec<_> = rows.into_iter().rev().map(|(at, _, event_type)| (at, event_type)).collect();
-        Ok((AgentOutages::new(&events, self.current_states(modules).await?), history_unavailable))
+        range: (i64, i64),
+    ) -> PartialResult<Vec<Vec<(i64, i64)>>> {
+        let (mut periods, mut history_unavailable) = (Vec::new(), false);
+        let states = self.current_states(modules).await?;
+        for batch in modules.chunks(MAX_IDS) {
+            let (ids, agents): (Vec<u32>, Vec<u32>) =
+                batch.iter().map(|module| (module.id.0, module.agent.0)).unzip();
+            let (of_modules, modules_unavailable) =
+                self.latest_state_events(MODULE_STATE_EVENTS, &ids, range).await?;
+            let (of_agents, agents_unavailable) =
+                self.latest_state_events(AGENT_STATE_EVENTS, &agents, range).await?;
+            history_unavailable |= modules_unavailable || agents_unavailable;
+            for module in batch {
+                let [own, of_agent] = [of_modules.get(&module.id.0), of_agents.get(&module.agent.0)]
+                    .map(|events| events.map(Vec::as_slice).unwrap_or_default());
+                let outages = unknown_periods(of_agent, &[], (0, OPEN_END));
+                let implied = implied_periods(module, states.get(&module.id.0).copied(), &outages);
+                periods.push(unknown_periods(own, &implied, range));
+            }
+        }
+        Ok((periods, history_unavailable))
     }
 
-    /// Reads the current status of each module, with the module's ID.
-    pub(crate) async fn current_states(
+    /// Reads the latest state events before the end of a range. The last one before the archive boundary stays in the
+    /// main database, so a range after the boundary does not need the history database for its initial state.
+    async fn latest_state_events(
         &self,
-        modules: &[&Module],
-    ) -> Result<Vec<(u32, CurrentState)>, StoreError> {
+        sql: &'static str,
+        ids: &[u32],
+        (from, to): (i64, i64),
+    ) -> PartialResult<StateEvents> {
+        let binds: Vec<i64> = pad_keys(ids, MAX_IDS).map(|id| i64::from(*id)).chain([to]).collect();
+        let limit = MAX_EVENTS.min(MAX_EVENTS_PER_ID * ids.len() as u32);
+        let sort_key = |row: &(i64, u64, String, u32)| (row.0, row.1);
+        let (rows, history_unavailable) = newest(self, (sql, &binds), from, limit, sort_key).await?;
+        let mut events = StateEvents::new();
+        for (at, _, event_type, id) in rows.into_iter().rev() {
+            events.entry(id).or_default().push((at, event_type));
+        }
+        Ok((events, history_unavailable))
+    }
+
+    /// Reads the current status of each module, by its ID.
+    async fn current_states(&self, modules: &[&Module]) -> Result<HashMap<u32, CurrentState>, StoreError> {
         let ids = serde_json::Value::from_iter(modules.iter().map(|module| module.id.0)).to_string();
         let states: Vec<(u32, i64, i64, u32)> = read!(self, "reading module states", |c| {
             Ok(sqlx::query_as(CURRENT_STATES).bind(&ids).fetch_all(&mut *c).await?)
@@ -107,21 +131,21 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_monitor::ModuleType;
+    use elpis_monitor::{AgentId, ModuleType};
 
     #[test]
     fn outage_applies_only_to_modules_that_it_made_unknown() {
         let module = Module::with_defaults(AgentId(1), "cpu", ModuleType::GENERIC_DATA);
-        let outages = |is_unknown, since| AgentOutages {
-            periods: vec![(100, 200), (1000, OPEN_END)],
-            states: vec![(module.id.0, CurrentState { is_unknown, since, agent_interval_s: 60 })],
+        let periods = |module: &Module, is_unknown, since| {
+            let state = CurrentState { is_unknown, since, agent_interval_s: 60 };
+            implied_periods(module, Some(state), &[(100, 200), (1000, OPEN_END)])
         };
-        assert_eq!(outages(false, 1500).unknown_periods(&module), [(100, 200), (1000, 1500)]);
-        assert_eq!(outages(false, 200).unknown_periods(&module), [(100, 200)]);
+        assert_eq!(periods(&module, false, 1500), [(100, 200), (1000, 1500)]);
+        assert_eq!(periods(&module, false, 200), [(100, 200)]);
         let slow = Module { interval_s: 160, ..module.clone() };
-        assert_eq!(outages(false, 1500).unknown_periods(&slow), [(1200, 1500)]);
+        assert_eq!(periods(&slow, false, 1500), [(1200, 1500)]);
         let exempt = Module { ignore_unknown: true, ..module.clone() };
-        assert_eq!(outages(false, 1500).unknown_periods(&exempt), []);
-        assert_eq!(outages(true, 900).unknown_periods(&module).last(), Some(&(900, OPEN_END)));
+        assert_eq!(periods(&exempt, false, 1500), []);
+        assert_eq!(periods(&module, true, 900).last(), Some(&(900, OPEN_END)));
     }
 }

@@ -27,7 +27,7 @@ const ROWS: &str = "SET @now=UNIX_TIMESTAMP();
     VALUES (700001, 700001, 0, 1, 1, 'zqx-module', 'zqx-unit', 'zqx description'), (700002, 700001, 1, 3, 1, 'zqx-text', '', '');
     INSERT INTO tmodule_state (id_agent_module, id_agent, data, status, known_status, utimestamp, last_status_change)
     VALUES (700001, 700001, '97', 1, 1, @now, @now-60), (700002, 700001, 'zqx value', 2, 2, @now, @now-60);
-    INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES (700001, @now-60, 0, 97);
+    INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) VALUES (700001, @now-60, 0, 97);
     INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES (700002, @now-60, 0, 'zqx value');
     INSERT INTO tevent (id_event, id_agent, id_agent_module, id_group, utimestamp, event_type, severity, event) VALUES
     (700001, 700001, 700001, 700001, @now-50, 'going_up_critical', 4, 'zqx event'),

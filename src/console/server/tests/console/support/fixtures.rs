@@ -202,7 +202,7 @@ async fn fill_values(world: &World) {
         );
     }
     for sql in [
-        format!("INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES {samples}"),
+        format!("INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) VALUES {samples}"),
         format!(
             "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES {events}"
         ),
