@@ -5,6 +5,7 @@ pub(crate) mod downgrade;
 pub(crate) mod intake;
 pub(crate) mod late_samples;
 pub(crate) mod load;
+mod ordinals;
 mod sample_marks;
 
 use crate::DbRole::{Data, Worker};

@@ -20,6 +20,8 @@ pub struct Outcome {
     pub sample: Option<(i64, Value)>,
     /// The sample row to store.
     pub row: Option<(i64, Value)>,
+    /// Whether the row is certainly later than all earlier samples, so that its second has no stored sample.
+    pub is_newest_row: bool,
     /// Whether `state.increment` has changed (`tagent_data_inc`).
     pub increment_changed: bool,
     /// The events to record, in order.
@@ -356,6 +358,7 @@ pub(crate) fn build_outcome(
     Outcome {
         state: next,
         sample: None,
+        is_newest_row: row.as_ref().is_some_and(|(time, _)| *time > before.timestamp.max(before.last_try)),
         row,
         increment_changed,
         events,

@@ -2,6 +2,7 @@
 
 use elpis_monitor::clock::ClockHistory;
 use elpis_monitor::export::Sample;
+use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, Event, Module, ModuleId, ModuleState, Outcome, SampleKey, SampleMark,
     StatusCounts, Value,
@@ -45,6 +46,8 @@ pub struct BatchBuilder {
     schedules: Vec<(ModuleId, i64, u32)>,
     reports: Vec<[u8; 32]>,
     content_keys: Vec<([u8; 32], i64)>,
+    /// The form in which each report key or content key is stored, if it differs.
+    pub stored_keys: HashMap<[u8; 32], [u8; 32]>,
     /// The numeric samples received, including those that needed no row.
     pub sample_counts: elpis_store::SampleCounts,
     /// The additions to the status history.
@@ -98,12 +101,17 @@ impl BatchBuilder {
             return state;
         }
         self.value_count += 1;
-        if module.history_data && matches!(sample, Some((_, Value::Number(_)))) {
+        if module.history_data && matches!(sample, Some((_, Value::Number(_)))) && !is_built_in(&agent.name) {
             self.sample_counts.count(row.is_some());
         }
         self.add_sample(module.id, sample);
         if let Some((utimestamp, value)) = row {
             let next = self.ordinals.entry((module.id, utimestamp)).or_insert(0);
+            // The batch's first new sample in a second settles this for the others.
+            let may_be_first = *next == 0 || !self.late_rows.is_empty();
+            if may_be_first && !outcome.is_newest_row {
+                self.occupied_seconds.insert((module.id, utimestamp));
+            }
             self.rows.push(Row { module: module.id, utimestamp, n: *next, value });
             *next = next.saturating_add(1);
         }
@@ -137,11 +145,6 @@ impl BatchBuilder {
         if let (Some(samples), Some((time, value))) = (&mut self.samples, sample) {
             samples.push(Sample { module, time, value });
         }
-    }
-
-    /// Records that earlier batches may have stored samples of the module in this second.
-    pub fn mark_maybe_occupied(&mut self, module: ModuleId, second: i64) {
-        self.occupied_seconds.insert((module, second));
     }
 
     /// Records a contact with the agent's modules of this kind. `remote_node` is the node that ran the
@@ -265,12 +268,10 @@ impl BatchBuilder {
         // executions always need one.
         let has_executions = !(self.executions.is_empty() && self.remote_runs.is_empty());
         let needs_flush = has_executions || (self.reports.is_empty() && !self.is_empty());
-        let new_sample_count = self.rows.len();
-        let mut rows = self.rows;
-        let mut obsolete = Vec::new();
+        let (mut late_rows, mut obsolete) = (Vec::new(), Vec::new());
         for ((module, (utimestamp, n)), value) in self.late_rows {
             match value {
-                Some(value) => rows.push(Row { module, utimestamp, n, value }),
+                Some(value) => late_rows.push(Row { module, utimestamp, n, value }),
                 None => obsolete.push((module, utimestamp, n)),
             }
         }
@@ -287,7 +288,9 @@ impl BatchBuilder {
             untimed_reports: self.content_keys,
             remote_runs: self.remote_runs,
             flush: needs_flush.then_some(Flush { number, executions: self.executions, now }),
-            rows,
+            stored_keys: self.stored_keys,
+            rows: self.rows,
+            late_rows,
             redundant_samples: obsolete,
             sample_marks: self.sample_marks,
             sample_counts: self.sample_counts,
@@ -305,7 +308,7 @@ impl BatchBuilder {
             schedules: self.schedules,
             ..Batch::new(writer)
         };
-        SealedBatch { batch, new_sample_count, occupied_seconds: self.occupied_seconds.into_iter().collect() }
+        SealedBatch { batch, occupied_seconds: self.occupied_seconds.into_iter().collect() }
     }
 }
 
@@ -316,24 +319,19 @@ pub struct SealedBatch {
     pub batch: Batch,
     /// The (module, second) pairs to query right before the write, for [`SealedBatch::shift_ordinals`].
     pub occupied_seconds: Vec<(ModuleId, i64)>,
-    /// Number of leading rows that are new samples. The remaining rows are changes made by late samples.
-    new_sample_count: usize,
 }
 
 impl SealedBatch {
     /// Keeps the batch from replacing what was recorded before the clock was set back.
     pub fn protect_history(&mut self, clock: &ClockHistory) {
-        let until = clock.recorded_until();
-        self.batch.status_history.postpone_to(until);
-        if clock.now() < until {
-            let rows = self.batch.rows.iter().take(self.new_sample_count);
-            self.occupied_seconds.extend(rows.map(|row| (row.module, row.utimestamp)));
-        }
+        self.batch.status_history.postpone_to(clock.recorded_until());
+        let rows = self.batch.rows.iter().filter(|row| clock.may_repeat(row.utimestamp));
+        self.occupied_seconds.extend(rows.map(|row| (row.module, row.utimestamp)));
     }
 
     /// Shifts the ordinals of new samples past those of the samples already stored in the same second.
     pub fn shift_ordinals(&mut self, next: &HashMap<(ModuleId, i64), u16>) {
-        for row in self.batch.rows.iter_mut().take(self.new_sample_count) {
+        for row in &mut self.batch.rows {
             if let Some(first) = next.get(&(row.module, row.utimestamp)) {
                 row.n = row.n.saturating_add(*first);
             }
@@ -367,7 +365,9 @@ mod tests {
         }
         let writer = Writer { name: "n1/network-server".into(), session: 1, incarnation: 2 };
         let seen = LastSamples::default();
-        (builder.seal(writer, 9, 5000, |_| Some(&seen)).batch, state)
+        let sealed = builder.seal(writer, 9, 5000, |_| Some(&seen));
+        assert_eq!(sealed.occupied_seconds, [], "punctual samples need no lookup");
+        (sealed.batch, state)
     }
 
     #[test]
@@ -396,5 +396,23 @@ mod tests {
         assert_eq!(batch.rows[0].value, Value::Number(2.0));
         let (batch, _) = super::tests::build_batch("generic_data", &[(1000, "1"), (1000, "2"), (1000, "3")]);
         assert_eq!(batch.rows.iter().map(|row| row.n).collect::<Vec<_>>(), [0, 1, 2]);
+    }
+
+    #[test]
+    fn self_monitoring_does_not_count_for_the_disk_forecast() {
+        let settings = GlobalSettings::default();
+        let ctx = Context { now: 1000, local_offset_s: 0, mute: false, settings: &settings };
+        let reading = Reading { time: 1000, raw: "1".to_owned(), given_status: None };
+        for (name, received) in [("web-1", 1), (elpis_monitor::self_monitoring::AGENT_NAME, 0)] {
+            let agent = Agent { name: name.into(), interval_s: 300, ..Agent::default() };
+            let module = Module::with_defaults(agent.id, "m", ModuleType::GENERIC_DATA);
+            let mut builder = BatchBuilder::default();
+            builder.add_outcome(
+                &agent,
+                &module,
+                process(&agent, &module, &ModuleState::new(&module), &reading, &ctx),
+            );
+            assert_eq!(builder.sample_counts.received, received);
+        }
     }
 }

@@ -31,6 +31,7 @@ mod metrics;
 mod open_batch;
 mod poison;
 mod rejections;
+mod report_keys;
 mod report_split;
 mod report_timing;
 mod reports;

@@ -104,6 +104,8 @@ impl DatabaseDir {
     /// A binary log is limited to 1/40 of the disk, because only whole logs can be purged. The system
     /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
     /// disk size in bytes, or 0 if unknown.
+    ///
+    /// The binary log cache holds a data server's batch, which would otherwise pass through a temporary file.
     fn render_config(&self, memory_mib: u32, disk: u64) -> String {
         let (data, tmp) = (self.data_dir(), self.path("tmp"));
         let redo_mib = (memory_mib / 4).clamp(48, 1024);
@@ -115,7 +117,7 @@ impl DatabaseDir {
              datadir={}\ntmpdir={}\nsocket={}\npid-file={}\n\
              skip-networking\nskip-name-resolve\nskip-slave-start\nread-only=ON\nevent-scheduler=OFF\n\
              log-bin=binlog\nlog-slave-updates=ON\nrelay-log=relay\n\
-             binlog-format=ROW\nbinlog-row-image=FULL\nbinlog-annotate-row-events=OFF\n\
+             binlog-format=ROW\nbinlog-row-image=FULL\nbinlog-annotate-row-events=OFF\nbinlog-cache-size=1M\n\
              binlog-expire-logs-seconds=0\nmax-binlog-size={log_mib}M\nsync-binlog=1\n\
              gtid-domain-id=0\ngtid-strict-mode=ON\n\
              rpl-semi-sync-slave-enabled=ON\nrpl-semi-sync-master-enabled=OFF\n\

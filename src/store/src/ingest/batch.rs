@@ -3,7 +3,7 @@
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, States, Store, StoreError, Writer};
 use elpis_monitor::{AgentId, AgentInfo, Event, ModuleId, StatusCounts, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -28,8 +28,13 @@ pub struct Batch {
     /// The keys and arrival times (Unix seconds) of reports without a timestamp. Such a key depends only on
     /// the name and content, so an identical report that arrives some time later counts as a new one.
     pub untimed_reports: Vec<([u8; 32], i64)>,
-    /// The samples. Text goes to `tagent_data_string`, numbers to `tagent_data`.
+    /// The form in which a key of `reports` or `untimed_reports` is stored, if it differs. It is part of the batch, so that
+    /// every attempt to commit uses the same.
+    pub stored_keys: HashMap<[u8; 32], [u8; 32]>,
+    /// The new samples. No stored sample may have the same module, time and ordinal.
     pub rows: Vec<Row>,
+    /// The samples that late samples added or changed. They replace stored ones.
+    pub late_rows: Vec<Row>,
     /// The stored samples that late samples made redundant: module, time, ordinal.
     pub redundant_samples: Vec<(ModuleId, i64, u16)>,
     /// The samples next to which late samples may arrive.
@@ -73,7 +78,9 @@ impl Batch {
             untimed_reports: Vec::new(),
             flush: None,
             remote_runs: BTreeMap::new(),
+            stored_keys: HashMap::new(),
             rows: Vec::new(),
+            late_rows: Vec::new(),
             redundant_samples: Vec::new(),
             sample_marks: Vec::new(),
             sample_counts: crate::SampleCounts::default(),
@@ -98,6 +105,7 @@ impl Batch {
         self.reports.is_empty()
             && self.flush.is_none()
             && self.rows.is_empty()
+            && self.late_rows.is_empty()
             && self.redundant_samples.is_empty()
             && self.sample_marks.is_empty()
             && self.states.is_empty()
@@ -112,6 +120,15 @@ impl Batch {
             && self.alerts.is_empty()
             && self.admission.is_empty()
             && self.exports.is_empty()
+    }
+
+    /// Returns whether a second commit would be detected.
+    fn is_keyed(&self) -> bool {
+        !self.reports.is_empty() || self.flush.is_some()
+    }
+
+    fn stored_key(&self, key: &[u8; 32]) -> [u8; 32] {
+        *self.stored_keys.get(key).unwrap_or(key)
     }
 
     /// Returns the latest server time that occurs in the batch.
@@ -226,10 +243,9 @@ pub enum Committed {
 impl Store {
     /// Writes a batch atomically, in one transaction.
     pub async fn commit(&self, b: &Batch) -> Result<Committed, CommitError> {
-        let keyed = !b.reports.is_empty() || b.flush.is_some();
         let is_idempotent =
             b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty() && b.admission.is_empty();
-        if !(keyed || is_idempotent && b.exports.is_empty()) {
+        if !(b.is_keyed() || is_idempotent && b.exports.is_empty()) {
             return Err(CommitError::NotCommitted(StoreError::invalid(
                 "a batch with counts or events needs report keys or a flush, so that it is applied \
                  only once",
@@ -265,8 +281,9 @@ impl Store {
                 Err(error) => Err(CommitError::NotCommitted(error)),
             };
         }
-        match self.recorded_reports(&b.reports).await {
-            Ok(known) if b.reports.iter().all(|key| known.contains(key)) => Ok(Committed::AlreadyDone),
+        let keys: Vec<_> = b.reports.iter().map(|key| b.stored_key(key)).collect();
+        match self.recorded_reports(&keys).await {
+            Ok(known) if keys.iter().all(|key| known.contains(key)) => Ok(Committed::AlreadyDone),
             Ok(_) => Err(CommitError::NotCommitted(StoreError::PartiallyRecorded)),
             Err(error) => Err(CommitError::NotCommitted(error)),
         }

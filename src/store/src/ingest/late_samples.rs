@@ -3,12 +3,13 @@
 use super::sample_marks::{self, MAX_MARKS};
 use crate::db::bulk::{delete_samples_sql, pad_keys};
 use crate::db::pool::run;
+use crate::db::samples::{self, Sample, Series};
 use crate::db::schema_state::is_schema_outdated;
 use crate::{Store, StoreError, boxed};
-use elpis_monitor::{ModuleId, StoredSeries, Value};
+use elpis_monitor::{ModuleId, SampleKey, StoredSeries, Value};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::MySqlConnection;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// Number of modules per query.
 pub(super) const MODULES_PER_QUERY: usize = 16;
@@ -17,25 +18,73 @@ pub(super) const MODULES_PER_QUERY: usize = 16;
 const MAX_NUMERIC_ROWS: u32 = 5_000;
 const MAX_TEXT_ROWS: u32 = 300;
 
-/// Builds the query for the last row up to a time and the rows after it.
-fn adjacent_samples_sql(table: &str, max_rows: u32) -> String {
+const TEXT_TABLE: &str = "tagent_data_string";
+
+type StoredRows = Vec<(ModuleId, SampleKey, Value)>;
+
+/// Builds the query for the last text up to a time and the texts after it.
+fn adjacent_texts_sql() -> String {
+    let select =
+        format!("SELECT id_agent_module, utimestamp, n, data FROM {TEXT_TABLE} WHERE id_agent_module=?");
     let per_module = format!(
-        "(SELECT id_agent_module, utimestamp, n, data FROM {table} WHERE id_agent_module=? AND utimestamp<=? \
-         ORDER BY utimestamp DESC, n DESC LIMIT 1) UNION ALL (SELECT id_agent_module, utimestamp, n, data \
-         FROM {table} WHERE id_agent_module=? AND utimestamp>? ORDER BY utimestamp, n LIMIT {max_rows})"
+        "({select} AND utimestamp<=? ORDER BY utimestamp DESC, n DESC LIMIT 1) UNION ALL \
+         ({select} AND utimestamp>? ORDER BY utimestamp, n LIMIT {MAX_TEXT_ROWS})"
     );
-    vec![per_module.as_str(); MODULES_PER_QUERY].join(" UNION ALL ")
+    [per_module.as_str(); MODULES_PER_QUERY].join(" UNION ALL ")
 }
 
 #[cfg(feature = "testdb")]
 pub(crate) fn sql_texts() -> Vec<String> {
-    let for_table = |table, max_rows| [adjacent_samples_sql(table, max_rows), delete_samples_sql(table)];
-    [for_table("tagent_data", MAX_NUMERIC_ROWS), for_table("tagent_data_string", MAX_TEXT_ROWS)].concat()
+    vec![adjacent_texts_sql(), delete_samples_sql(TEXT_TABLE)]
 }
 
-/// Deletes rows that late samples made redundant. During a rolling update the DELETE privilege may be
+async fn adjacent_texts(
+    c: &mut MySqlConnection,
+    modules: &[(ModuleId, i64)],
+) -> Result<StoredRows, sqlx::Error> {
+    let mut query = sqlx::query_as(AssertSqlSafe(adjacent_texts_sql()));
+    for (module, since) in pad_keys(modules, MODULES_PER_QUERY) {
+        query = query.bind(module.0).bind(*since).bind(module.0).bind(*since);
+    }
+    let rows: Vec<(u32, i64, u16, String)> = query.fetch_all(c).await?;
+    Ok(rows.into_iter().map(|(id, at, n, text)| (ModuleId(id), (at, n), Value::Text(text))).collect())
+}
+
+/// Reads each module's last number up to its time, and the numbers after it.
+async fn adjacent_numbers(
+    c: &mut MySqlConnection,
+    modules: &[(ModuleId, i64)],
+) -> Result<StoredRows, sqlx::Error> {
+    let mut by_time: BTreeMap<i64, Vec<ModuleId>> = BTreeMap::new();
+    for (module, since) in modules {
+        by_time.entry(since + 1).or_default().push(*module);
+    }
+    let row = |module, sample: Sample| (module, sample.key(), Value::Number(sample.value));
+    let mut rows = StoredRows::new();
+    // The modules of a report nearly always have the same time.
+    for (start, modules) in by_time {
+        let before = samples::last_each(c, &modules, i64::MIN..start).await?;
+        rows.extend(before.into_iter().map(|(module, sample)| row(module, sample)));
+        let all = samples::read(c, &modules, start..i64::MAX, MAX_NUMERIC_ROWS).await?;
+        for module in modules {
+            let after: Vec<Sample> = match &all {
+                Some(all) => all
+                    .get(&module)
+                    .into_iter()
+                    .flat_map(Series::iter)
+                    .take(MAX_NUMERIC_ROWS as usize)
+                    .collect(),
+                None => samples::first(c, module, start..i64::MAX, MAX_NUMERIC_ROWS).await?,
+            };
+            rows.extend(after.into_iter().map(|sample| row(module, sample)));
+        }
+    }
+    Ok(rows)
+}
+
+/// Deletes texts that late samples made redundant. During a rolling update the DELETE privilege may be
 /// missing. That is harmless, because such a row only repeats the preceding value.
-pub(crate) async fn delete_redundant(
+pub(crate) async fn delete_redundant_texts(
     c: &mut MySqlConnection,
     rows: &[(ModuleId, i64, u16)],
 ) -> Result<(), sqlx::Error> {
@@ -44,17 +93,13 @@ pub(crate) async fn delete_redundant(
     }
     let list: Vec<(u32, i64, u16)> = rows.iter().map(|(module, at, n)| (module.0, *at, *n)).collect();
     let json = serde_json::to_string(&list).unwrap_or_default();
-    for table in ["tagent_data", "tagent_data_string"] {
-        match sqlx::query(AssertSqlSafe(delete_samples_sql(table))).bind(&json).execute(&mut *c).await {
-            Err(error) if is_schema_outdated(&error) => {
-                tracing::debug!(%error, "redundant samples were not deleted");
-            }
-            other => {
-                other?;
-            }
+    match sqlx::query(AssertSqlSafe(delete_samples_sql(TEXT_TABLE))).bind(&json).execute(c).await {
+        Err(error) if is_schema_outdated(&error) => {
+            tracing::debug!(%error, "redundant samples were not deleted");
+            Ok(())
         }
+        other => other.map(drop),
     }
-    Ok(())
 }
 
 impl Store {
@@ -66,8 +111,7 @@ impl Store {
         modules: &[(ModuleId, i64)],
         text: bool,
     ) -> Result<HashMap<ModuleId, StoredSeries>, StoreError> {
-        let (table, max_rows) =
-            if text { ("tagent_data_string", MAX_TEXT_ROWS) } else { ("tagent_data", MAX_NUMERIC_ROWS) };
+        let max_rows = if text { MAX_TEXT_ROWS } else { MAX_NUMERIC_ROWS };
         let mut found: HashMap<ModuleId, StoredSeries> =
             modules.iter().map(|(module, _)| (*module, StoredSeries::default())).collect();
         if modules.is_empty() {
@@ -75,22 +119,11 @@ impl Store {
         }
         let mut conn = self.acquire().await?;
         for chunk in modules.chunks(MODULES_PER_QUERY) {
-            let rows: Vec<(u32, i64, u16, Value)> =
-                run!(conn, "reading samples adjacent to late samples", |c| {
-                    let mut query = sqlx::query(AssertSqlSafe(adjacent_samples_sql(table, max_rows)));
-                    for (module, since) in pad_keys(chunk, MODULES_PER_QUERY) {
-                        query = query.bind(module.0).bind(*since).bind(module.0).bind(*since);
-                    }
-                    let value = |row: &sqlx::mysql::MySqlRow| {
-                        let mut r = crate::db::columns::Reader::new(row);
-                        let (id, at, n) = (r.take()?, r.take()?, r.take()?);
-                        let value = if text { Value::Text(r.take()?) } else { Value::Number(r.take()?) };
-                        Ok::<_, sqlx::Error>((id, at, n, value))
-                    };
-                    Ok(query.fetch_all(&mut *c).await?.iter().map(value).collect::<Result<Vec<_>, _>>()?)
-                })?;
-            for (id, at, n, value) in rows {
-                found.entry(ModuleId(id)).or_default().rows.push(((at, n), value));
+            let rows = run!(conn, "reading samples adjacent to late samples", |c| {
+                Ok(if text { adjacent_texts(c, chunk).await? } else { adjacent_numbers(c, chunk).await? })
+            })?;
+            for (module, key, value) in rows {
+                found.entry(module).or_default().rows.push((key, value));
             }
             let marks = run!(conn, "reading the gaps around late samples", |c| Ok(sample_marks::read(
                 c, chunk

@@ -7,7 +7,7 @@ use crate::db::columns::{self, Reader, agent_columns, module_columns, state_colu
 use crate::db::global_settings::SETTINGS;
 use crate::db::pool::run;
 use crate::{LastSamples, LoadedAgent, ServerKind, Store, StoreError, boxed};
-use elpis_monitor::{AgentId, AgentInfo, AgentOverrides, ModuleId};
+use elpis_monitor::{AgentId, AgentInfo, AgentOverrides};
 use futures_util::TryStreamExt;
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, Row};
@@ -27,14 +27,6 @@ const MODULES: &str = concat!(
      WHERE m.id_module IN (1, 2) AND m.delete_pending=0 AND "
 );
 const RECORDED_REPORTS: &str = "SELECT report_key, utimestamp FROM treport_done WHERE report_key IN (";
-/// Finds the stored samples for given (module, second) pairs. The pairs are joined with OR, so that each is a
-/// range scan of the key.
-const MAX_ORDINALS: [&str; 2] = [
-    "SELECT id_agent_module, utimestamp, MAX(n) FROM tagent_data WHERE ",
-    "SELECT id_agent_module, utimestamp, MAX(n) FROM tagent_data_string WHERE ",
-];
-/// Number of (module, second) pairs per query.
-const SECONDS_PER_QUERY: usize = 64;
 
 /// Returns this file's SQL texts, for the tests that prepare them.
 #[cfg(feature = "testdb")]
@@ -50,16 +42,11 @@ pub(crate) fn sql_texts() -> Vec<String> {
 #[cfg(feature = "testdb")]
 pub(crate) fn report_statements() -> Vec<String> {
     let mut sql_texts = vec![in_list_sql(RECORDED_REPORTS, "", 32)];
-    sql_texts.extend(MAX_ORDINALS.map(max_ordinals_sql));
+    sql_texts.push(super::ordinals::texts_sql());
     sql_texts.extend(crate::ingest::late_samples::sql_texts());
     sql_texts.extend(crate::monitoring::agents::info::sql_texts());
     sql_texts.extend(crate::db::agent_overrides::load_statements());
     sql_texts
-}
-
-fn max_ordinals_sql(head: &str) -> String {
-    let condition = "(id_agent_module=? AND utimestamp=?)";
-    format!("{head}{} GROUP BY 1, 2", vec![condition; SECONDS_PER_QUERY].join(" OR "))
 }
 
 impl Store {
@@ -120,34 +107,6 @@ impl Store {
             recorded.extend(rows.into_iter().filter_map(key));
         }
         Ok(recorded)
-    }
-
-    /// Returns the next free ordinal for each pair of module and Unix second. Pairs without a stored sample
-    /// are omitted.
-    #[boxed]
-    pub async fn next_ordinals(
-        &self,
-        seconds: &[(ModuleId, i64)],
-    ) -> Result<HashMap<(ModuleId, i64), u16>, StoreError> {
-        let mut next = HashMap::new();
-        if seconds.is_empty() {
-            return Ok(next);
-        }
-        let mut conn = self.acquire().await?;
-        for chunk in seconds.chunks(SECONDS_PER_QUERY) {
-            for head in MAX_ORDINALS {
-                let rows: Vec<(u32, i64, u16)> = run!(conn, "reading stored ordinals", |c| {
-                    let mut query = sqlx::query_as(AssertSqlSafe(max_ordinals_sql(head)));
-                    for (module, second) in pad_keys(chunk, SECONDS_PER_QUERY) {
-                        query = query.bind(module.0).bind(*second);
-                    }
-                    Ok(query.fetch_all(&mut *c).await?)
-                })?;
-                let following = rows.into_iter().map(|(id, at, n)| ((ModuleId(id), at), n.saturating_add(1)));
-                next.extend(following);
-            }
-        }
-        Ok(next)
     }
 }
 

@@ -94,8 +94,13 @@ async fn role_may_run_all_its_statements_and_has_no_unused_privileges() {
         }
         // Partition changes are not among the prepared statements. `purge_runs_under_the_worker_account`
         // covers these privileges.
-        let partitions = [("tagent_data", "ALTER"), ("tagent_data", "CREATE"), ("tagent_data", "DROP")];
-        unused.retain(|privilege| !partitions.contains(privilege));
+        let is_for_partitions = |(table, privilege): (&str, &str)| {
+            ["tsample_row", "tsample_block"].contains(&table)
+                && ["ALTER", "CREATE", "DROP"].contains(&privilege)
+                || (access_role, table, privilege) == (DbRole::Worker, "tsample_row", "INSERT")
+        };
+        // Only the row layout uses `tagent_data`.
+        unused.retain(|privilege| !is_for_partitions(*privilege) && privilege.0 != "tagent_data");
         assert_eq!(unused, [], "{access_role:?} has unused privileges");
     }
 }
@@ -115,7 +120,7 @@ async fn denies_statements_outside_a_role() {
         (DbRole::Network, "INSERT INTO tagent (name) VALUES ('x')"),
         (DbRole::Network, "DELETE FROM tagent_module"),
         (DbRole::Network, "DELETE FROM cluster_fence"),
-        (DbRole::Console, "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES (1,1,0,1)"),
+        (DbRole::Console, "INSERT INTO tsample_row (id_agent_module, utimestamp, n, data) VALUES (1,1,0,1)"),
         (DbRole::Console, "DELETE FROM taudit"),
         (DbRole::Console, "DELETE FROM tuser"),
         (DbRole::Console, "SELECT User FROM mysql.user"),
@@ -260,8 +265,18 @@ async fn each_role_can_do_its_work_under_its_account() {
 
 #[tokio::test]
 async fn purge_runs_under_the_worker_account() {
-    let (db, account) = setup_account(DbRole::Worker).await;
-    let store = store(&db, &account).await;
+    for db in [TestDb::fresh().await, TestDb::row_layout().await] {
+        purge_and_downsample(&db.unwrap()).await;
+    }
+}
+
+async fn purge_and_downsample(db: &TestDb) {
+    let account = account(db, DbRole::Worker);
+    provision_accounts(&db.endpoint(), std::slice::from_ref(&account), &[]).await.unwrap();
+    db.execute("REPLACE INTO tconfig (token, value) VALUES ('days_purge', '45'), ('days_compact', '30')")
+        .await
+        .unwrap();
+    let store = store(db, &account).await;
     let job = Writer::for_job("purge", 1);
     store.acquire_job(&job, "Deletes", "n1").await.unwrap();
     // One year later, the purge creates future partitions and drops all the current ones.
@@ -273,7 +288,7 @@ async fn purge_runs_under_the_worker_account() {
     db.execute("INSERT INTO tagent_module (id_agent_module, id_agent, position, name) VALUES (7, 1, 0, 'n')")
         .await
         .unwrap();
-    db.execute(&format!("INSERT INTO tagent_data SELECT 7, {NOW} - seq, 0, seq FROM seq_1_to_100"))
+    db.execute(&format!("INSERT INTO tsample_row SELECT 7, {NOW} - seq, 0, seq FROM seq_1_to_100"))
         .await
         .unwrap();
     let later = NOW + 40 * 86_400;
@@ -318,7 +333,7 @@ async fn account_from_an_older_version_gets_missing_privileges() {
     let (db, account) = setup_account(DbRole::Data).await;
     let (database, user) = (database_name(&db), account.user.clone());
     db.execute(&format!("REVOKE ALL ON `{database}`.tagent_info FROM '{user}'@'localhost'")).await.unwrap();
-    db.execute(&format!("REVOKE DELETE ON `{database}`.tagent_data FROM '{user}'@'localhost'"))
+    db.execute(&format!("REVOKE DELETE ON `{database}`.tagent_data_string FROM '{user}'@'localhost'"))
         .await
         .unwrap();
     let mut conn = connect(&db, &user, account.password.expose()).await.unwrap();
@@ -340,7 +355,7 @@ async fn account_from_an_older_version_gets_missing_privileges() {
     connect(&db, &user, account.password.expose()).await.unwrap();
     let mut worker_conn = connect(&db, &worker.user, worker.password.expose()).await.unwrap();
     worker_conn.execute("SELECT COUNT(*) FROM tjob").await.unwrap();
-    conn.execute("DELETE FROM tagent_data WHERE id_agent_module=1").await.unwrap();
+    conn.execute("DELETE FROM tagent_data_string WHERE id_agent_module=1").await.unwrap();
     // Repeating the upgrade changes nothing, because the database records that it has been done.
     db.execute(&format!("REVOKE ALL ON `{database}`.tagent_info FROM '{user}'@'localhost'")).await.unwrap();
     upgrade_accounts(&admin, &accounts).await.unwrap();

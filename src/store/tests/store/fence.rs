@@ -31,10 +31,12 @@ fn batch(writer: Writer, key: u8) -> Batch {
     }
 }
 
-/// Returns a database that contains the agent that the test batches refer to.
+/// Returns a database that contains the agent and the modules that the test batches refer to.
 async fn db_with_agent() -> TestDb {
     let db = TestDb::fresh().await.unwrap();
     db.execute("INSERT INTO tagent (id_agent, name, shard) VALUES (1, 'a', 0)").await.unwrap();
+    let modules = "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) SELECT seq, 1, seq, seq FROM seq_1_to_5";
+    db.execute(modules).await.unwrap();
     db
 }
 
@@ -81,6 +83,42 @@ async fn commit_requires_a_lease() {
 }
 
 #[tokio::test]
+async fn no_sample_key_is_stored_twice() {
+    let db = db_with_agent().await;
+    let store = db.store().await.unwrap();
+    store.register(&writer(1, 1)).await.unwrap();
+    let module = ModuleId(1);
+    let row = |(utimestamp, n, value)| Row { module, utimestamp, n, value: Value::Number(value) };
+    let first = Batch {
+        rows: [(1, 0, 1.0), (1, 0, 2.0), (2, 0, 1.0), (3, 0, 1.0), (4, u16::MAX, 1.0)].map(row).into(),
+        stored_keys: [([1; 32], [9; 32])].into(),
+        ..batch(writer(1, 1), 1)
+    };
+    let second = Batch {
+        rows: [(4, u16::MAX, 2.0), (5, 0, 1.0), (6, 0, 1.0)].map(row).into(),
+        late_rows: [(2, 0, 2.0), (5, 0, 2.0)].map(row).into(),
+        redundant_samples: vec![(module, 3, 0), (module, 6, 0)],
+        ..batch(writer(1, 1), 2)
+    };
+    let unkeyed = Batch { rows: vec![row((7, 0, 2.0))], ..Batch::new(writer(1, 1)) };
+    for batch in [&first, &second, &unkeyed, &unkeyed] {
+        assert_eq!(store.commit(batch).await.unwrap(), Committed::Done);
+    }
+    assert_eq!(store.commit(&first).await.unwrap(), Committed::AlreadyDone);
+    let stored = db.rows("SELECT utimestamp, data FROM tagent_data ORDER BY 1").await.unwrap();
+    assert_eq!(stored, ["1|2", "2|2", "4|2", "5|2", "7|2"]);
+
+    // There are too many rows for one read.
+    db.execute("INSERT INTO tsample_row SELECT 2, seq, seq % 3, 0 FROM seq_1_to_5100").await.unwrap();
+    let long = ModuleId(2);
+    let next = store.next_ordinals(&[(module, 2), (module, 3), (long, 1), (long, 5000)]).await.unwrap();
+    assert_eq!(next, [((module, 2), 1), ((long, 1), 2), ((long, 5000), 3)].into());
+    let series = store.stored_since(&[(module, 3), (long, 3)], false).await.unwrap();
+    let extent = |id: ModuleId| (series[&id].rows[0].0.0, series[&id].rows.len(), series[&id].truncated_at);
+    assert_eq!([module, long].map(extent), [(2, 4, None), (3, 5001, Some(5002))]);
+}
+
+#[tokio::test]
 async fn batches_are_deduplicated_by_report_key_and_flush_number() {
     let db = db_with_agent().await;
     let store = db.store().await.unwrap();
@@ -104,7 +142,10 @@ async fn batches_are_deduplicated_by_report_key_and_flush_number() {
     assert_eq!(store.commit(&flush).await.unwrap(), Committed::Done);
     assert_eq!(store.commit(&flush).await.unwrap(), Committed::AlreadyDone);
     assert_eq!(db.rows("SELECT normal_count, notinit_count FROM tagent_count").await.unwrap(), ["2|-2"]);
-    assert_eq!(db.rows("SELECT id_agent_module, data FROM tagent_data").await.unwrap(), ["1|1", "3|3"]);
+    assert_eq!(
+        db.rows("SELECT id_agent_module, data FROM tagent_data ORDER BY 1").await.unwrap(),
+        ["1|1", "3|3"]
+    );
     let unkeyed = Batch { reports: Vec::new(), ..batch(writer(1, 1), 5) };
     assert!(matches!(store.commit(&unkeyed).await, Err(CommitError::NotCommitted(StoreError::Invalid(_)))));
 }

@@ -88,3 +88,15 @@ fn only_states_from_the_future_are_rewound() {
     assert_eq!((state.utimestamp, state.timestamp, state.increment), (now, now - 300, None));
     assert!(!state.rewind(300, now));
 }
+
+#[test]
+fn times_of_a_corrected_jump_repeat_even_after_a_confirmation() {
+    let (right, wrong) = (1_000_000, 2_000_000);
+    let ahead = ClockHistory::default().observe(right).observe(wrong).observe(wrong + 60);
+    assert!(!ahead.may_repeat(wrong + 60));
+    let corrected = ahead.observe(right + 120).confirm();
+    assert_eq!(
+        [right + 120, wrong + 60, wrong + 3600].map(|time| corrected.may_repeat(time)),
+        [false, true, false]
+    );
+}

@@ -1,6 +1,6 @@
 //! Detects duplicate reports, among both committed reports and those in uncommitted batches. No I/O.
 
-use super::incoming::ReportKeys;
+use super::report_keys::ReportKeys;
 use std::collections::HashMap;
 
 /// The keys of processed reports, each with its receive time in Unix seconds.
@@ -14,6 +14,8 @@ pub(super) struct Deduplicator {
     committed: Vec<([u8; 32], Option<i64>)>,
     /// Pending keys that the lookup in progress covers.
     covered_by_lookup: Vec<([u8; 32], Option<i64>)>,
+    /// Whether new keys are stored in their ordered form, according to the last lookup.
+    pub(super) stores_ordered_keys: bool,
 }
 
 impl Deduplicator {
@@ -60,11 +62,11 @@ mod tests {
     #[test]
     fn detects_duplicates_before_and_after_commit() {
         let mut dedup = Deduplicator::default();
-        let key = ReportKeys { unique: [1; 32], content: Some([2; 32]) };
+        let key = ReportKeys { content: Some([2; 32]), ..ReportKeys::new([1; 32], None) };
         assert!(!dedup.is_duplicate(&key, 100, 30));
         dedup.add_pending(&key, 100);
         assert!(dedup.is_duplicate(&key, 100, 30));
-        let retry = ReportKeys { unique: [3; 32], content: Some([2; 32]) };
+        let retry = ReportKeys { content: Some([2; 32]), ..ReportKeys::new([3; 32], None) };
         assert!(dedup.is_duplicate(&retry, 130, 30) && !dedup.is_duplicate(&retry, 131, 30));
         // The lookup starts before the commit, so its result cannot include the report.
         dedup.begin_lookup();

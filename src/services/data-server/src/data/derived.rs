@@ -25,9 +25,6 @@ impl Lane {
                 continue;
             }
             let outcome = value.observation.apply(&value.note, (&agent.agent, &module, state), time, &ctx);
-            if let Some((second, _)) = outcome.row.as_ref().filter(|(second, _)| *second <= state.timestamp) {
-                batch.mark_maybe_occupied(module.id, *second);
-            }
             self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
         }
         batch.record_derived_samples(id);

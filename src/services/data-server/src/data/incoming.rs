@@ -2,7 +2,9 @@
 
 use super::admission::Sender;
 use super::built_in;
+use super::convert::report_interval;
 use super::deferred::Permit;
+use super::report_keys::{KeyForm, ReportKeys, written_time};
 use super::report_split::ReportParts;
 use super::sources::{Receipt, SourceReport};
 use aws_lc_rs::digest;
@@ -80,23 +82,6 @@ pub(super) fn read_file(file: &[u8]) -> (Sender, Result<PackedReport, Rejection>
     (sender, content)
 }
 
-/// The deduplication keys of a report.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ReportKeys {
-    /// The report's unique key, which makes its transaction idempotent.
-    pub(super) unique: [u8; 32],
-    /// A hash of only the name and content, for a report without a timestamp. A report with the same hash may
-    /// be a retry, or the next report of an agent whose values have not changed.
-    pub(super) content: Option<[u8; 32]>,
-}
-
-impl ReportKeys {
-    /// Returns the unique key and, if present, the content key.
-    pub(super) fn all(&self) -> impl Iterator<Item = [u8; 32]> + use<> {
-        [Some(self.unique), self.content].into_iter().flatten()
-    }
-}
-
 impl IncomingReport {
     pub(super) fn from_spool(
         entry: Entry,
@@ -112,13 +97,16 @@ impl IncomingReport {
         let is_signed = matches!(sender, Sender::Signed(_));
         let signed_key = (is_signed && content.as_ref().is_ok_and(PackedReport::has_timestamp))
             .then(|| sha256(&[b"\0signed", &file]));
-        let key = match &content {
-            Ok(report) if !report.has_timestamp() => {
-                ReportKeys { unique: sha256(&[&key, &header.receive_ms.to_be_bytes()]), content: Some(key) }
-            }
-            _ => ReportKeys { unique: key, content: None },
-        };
         let received = header.receive_ms.div_euclid(1000);
+        let key = match &content {
+            Ok(report) if !report.has_timestamp() => ReportKeys {
+                unique: sha256(&[&key, &header.receive_ms.to_be_bytes()]),
+                content: Some(key),
+                time: Some(received),
+                interval_s: report_interval(report),
+            },
+            _ => ReportKeys::new(key, content.as_ref().ok().and_then(written_time)),
+        };
         let parts = content.as_ref().ok().and_then(|report| ReportParts::split(report, key, received));
         IncomingReport {
             origin: Origin::Spool(entry, header.forwarded),
@@ -144,7 +132,8 @@ impl IncomingReport {
     pub(super) fn from_held(id: u64, held: HeldReport, releasing: Arc<()>) -> IncomingReport {
         let (sender, content) = read_file(&held.content);
         let content = content.map_err(|rejection| Rejection { agent: Some(held.agent.clone()), ..rejection });
-        let key = ReportKeys { unique: sha256(&[&held.key, b"released"]), content: None };
+        let key =
+            ReportKeys::new(sha256(&[&held.key, b"released"]), content.as_ref().ok().and_then(written_time));
         let received = held.received_ms.div_euclid(1000);
         let parts = content.as_ref().ok().and_then(|report| ReportParts::split(report, key, received));
         IncomingReport {
@@ -169,7 +158,7 @@ impl IncomingReport {
 
     /// Creates a rejected report for a spool entry that is corrupt.
     pub(super) fn damaged(entry: Entry, reason: String) -> IncomingReport {
-        let key = ReportKeys { unique: sha256(&[format!("damaged {}", entry.id).as_bytes()]), content: None };
+        let key = ReportKeys::new(sha256(&[format!("damaged {}", entry.id).as_bytes()]), None);
         IncomingReport {
             name: format!("{}.entry", entry.id),
             received_ms: entry.id.receive_ms,
@@ -209,7 +198,7 @@ impl IncomingReport {
                 let unique =
                     sha256(&[b"\0trap alert", &update.key.0.to_be_bytes(), &update.key.1.to_be_bytes()]);
                 IncomingReport {
-                    key: ReportKeys { unique, content: None },
+                    key: ReportKeys::new(unique, Some(update.key.1 / 1000)),
                     bytes: update.module.len() + update.text.len(),
                     trap_alert: Some(Box::new(update)),
                     ..IncomingReport::from_named_values(receipt, run, header, now_ms)
@@ -231,6 +220,7 @@ impl IncomingReport {
                     now_ms,
                 );
                 parsed.key.unique[..built_in::KEY_PREFIX.len()].copy_from_slice(built_in::KEY_PREFIX);
+                parsed.key.time = None;
                 IncomingReport {
                     content: Ok(built_in::build_report(time, &measurements)),
                     measurements: Some(measurements),
@@ -259,7 +249,7 @@ impl IncomingReport {
             name: format!("from {}", receipt.source()),
             received_ms: now_ms,
             origin: Origin::Source(receipt),
-            key: ReportKeys { unique, content: None },
+            key: ReportKeys::new(unique, Some(input.time)),
             content: Ok(PackedReport::from(&content)),
             bytes,
             file: Vec::new(),
@@ -281,9 +271,15 @@ impl IncomingReport {
     }
 
     /// Returns every key under which the report or its current part may already be committed.
-    pub(super) fn keys(&self) -> impl Iterator<Item = [u8; 32]> + use<> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = KeyForm> + use<> {
         let whole = self.report_key();
-        whole.all().chain(Some(self.key.unique).filter(|part| *part != whole.unique)).chain(self.signed_key)
+        let part = Some(self.key).filter(|part| part.unique != whole.unique);
+        [Some(whole), part, self.signed_keys()].into_iter().flatten().flat_map(ReportKeys::possible_forms)
+    }
+
+    /// Returns the keys that a signed report shares with its copies under other names.
+    pub(super) fn signed_keys(&self) -> Option<ReportKeys> {
+        Some(ReportKeys::new(self.signed_key?, self.key.time))
     }
 
     /// Advances to the next part. Returns `false` if there is none.

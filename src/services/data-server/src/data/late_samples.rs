@@ -121,9 +121,6 @@ fn store_unmerged(
     let value = value.ok_or("it is older than the latest reading, and the reading before it is not known")?;
     let sample = Some((reading.time, value));
     let row = sample.clone().filter(|_| module.history_data);
-    if row.is_some() {
-        batch.mark_maybe_occupied(module.id, reading.time);
-    }
     let is_last_row = row.is_some() && reading.time >= cached.state.last_try;
     let mut state = batch.add_outcome(
         agent,

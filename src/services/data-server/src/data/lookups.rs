@@ -6,6 +6,7 @@ use super::incoming::IncomingReport;
 use super::intake_sync::IntakeSync;
 use super::lane::Lane;
 use super::limits::admit_agents;
+use super::report_keys::KeyForm;
 use crate::context::ServerContext;
 use crate::session::run_in_session;
 use elpis_monitor::{Agent, AgentId, ModuleId, StoredSeries};
@@ -118,12 +119,20 @@ impl Lane {
         }));
     }
 
-    pub(super) fn look_up_committed_keys(&mut self, keys: Vec<[u8; 32]>) {
+    pub(super) fn look_up_committed_keys(&mut self, forms: Vec<KeyForm>) {
+        let keys: Vec<[u8; 32]> = forms.iter().map(|(_, stored)| *stored).collect();
         let server = self.server.clone();
         let (names, has_new) = self.begin_admission_lookup();
         self.start_exclusive_lookup(async move {
             let look_up = async || server.store.look_up_reports(&keys, &names, has_new).await;
-            let (committed, facts) = query_with_retry(&server, "reports", look_up).await;
+            let (found, facts) = query_with_retry(&server, "reports", look_up).await;
+            let mut committed = HashMap::new();
+            for (key, stored) in forms {
+                if let Some(&at) = found.get(&stored) {
+                    let latest = committed.entry(key).or_insert(at);
+                    *latest = at.max(*latest);
+                }
+            }
             LookupResult::CommittedKeys(committed, Box::new(facts))
         });
     }
@@ -170,9 +179,13 @@ async fn load_series(
                 server.health.succeeded("late samples");
                 return stored;
             }
-            // There is too much to read. Give up, so that the late samples are stored unmerged and other reports can
-            // proceed.
-            Err(StoreError::Timeout { .. }) if timeouts == 2 => {
+            // There is too much to read, or it is damaged. Give up, so that the late samples are stored unmerged and other
+            // reports can proceed.
+            Err(error)
+                if error.is_damaged_samples()
+                    || (timeouts == 2 && matches!(error, StoreError::Timeout { .. })) =>
+            {
+                tracing::warn!(%error, "late samples are stored without being merged");
                 server.health.succeeded("late samples");
                 return HashMap::new();
             }

@@ -2,7 +2,8 @@
 //! transaction nor an iteration of the lane's loop grows with the report. The split depends only on the
 //! report, so after a failover the next node skips the same parts.
 
-use super::incoming::{ReportKeys, sha256};
+use super::incoming::sha256;
+use super::report_keys::ReportKeys;
 use elpis_agentxml::{PackedReport, TimestampParser};
 use jiff::tz::TimeZone;
 
@@ -65,6 +66,7 @@ impl ReportParts {
             false => ReportKeys {
                 unique: sha256(&[&self.report_key.unique, b"part", &self.current.to_be_bytes()]),
                 content: None,
+                ..self.report_key
             },
         }
     }

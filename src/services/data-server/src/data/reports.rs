@@ -6,13 +6,14 @@ use super::built_in;
 use super::convert::{DEFAULT_INTERVAL_S, ReportHeader, parse_header, report_interval};
 use super::crashes::{MAX_CRASHES, Marker, QUARANTINE_REASON};
 use super::deferred::DeferredQueue;
-use super::incoming::{IncomingReport, Origin, Rejection, ReportKeys};
+use super::incoming::{IncomingReport, Origin, Rejection};
 use super::lane::{Lane, LaneError};
 use super::late_samples;
 use super::lookups::LookupResult;
 use super::open_batch::SpoolCompletion;
 use super::poison::PoisonState;
 use super::rejections::RejectionEvents;
+use super::report_keys::ReportKeys;
 use super::resolve::ResolvedReport;
 use elpis_monitor::alert::Cause;
 use elpis_monitor::self_monitoring::Measurement;
@@ -252,10 +253,8 @@ impl Lane {
             self.reports.deferred.push(parsed);
             return Ok(());
         }
-        let is_renamed_copy =
-            |unique| self.dedup.is_duplicate(&ReportKeys { unique, content: None }, received, 0);
         if self.dedup.is_duplicate(&parsed.report_key(), received, self.retry_window_s(&parsed))
-            || parsed.signed_key.is_some_and(is_renamed_copy)
+            || parsed.signed_keys().is_some_and(|key| self.dedup.is_duplicate(&key, received, 0))
         {
             // A duplicate: its samples are already committed, or will be before this copy is acknowledged.
             self.acknowledge(parsed.origin);
@@ -299,7 +298,7 @@ impl Lane {
 
     /// Adds a report's keys to the open batch, so that later copies are detected as duplicates.
     pub(super) fn mark_processed(&mut self, key: &ReportKeys, received: i64) {
-        self.dedup.add_pending(key, received);
+        self.add_pending_keys(key, received);
         self.open_batch.builder.add_report_key(key.unique);
         if let Some(content) = key.content {
             self.open_batch.builder.add_content_key(content, received);
@@ -308,10 +307,17 @@ impl Lane {
 
     /// Records that a signed report was accepted or held, so that copies under other names are duplicates.
     pub(super) fn mark_signed(&mut self, parsed: &IncomingReport) {
-        let Some(key) = parsed.signed_key else { return };
+        let Some(key) = parsed.signed_keys() else { return };
         let received = parsed.received_ms.div_euclid(1000);
-        self.dedup.add_pending(&ReportKeys { unique: key, content: None }, received);
-        self.open_batch.builder.add_content_key(key, received);
+        self.add_pending_keys(&key, received);
+        self.open_batch.builder.add_content_key(key.unique, received);
+    }
+
+    fn add_pending_keys(&mut self, key: &ReportKeys, received: i64) {
+        self.dedup.add_pending(key, received);
+        if self.dedup.stores_ordered_keys {
+            self.open_batch.builder.stored_keys.extend(key.ordered_forms());
+        }
     }
 
     /// Returns the number of seconds within which an identical report counts as a retry: half the agent's
@@ -530,6 +536,7 @@ impl Lane {
             LookupResult::Created(created) => self.handle_created(created)?,
             LookupResult::CommittedKeys(recorded, facts) => {
                 self.dedup.finish_lookup(recorded);
+                self.dedup.stores_ordered_keys = facts.allows_ordered_keys;
                 self.admission.finish_lookup(*facts);
             }
             LookupResult::Released(reports) => self.handle_released(reports),
@@ -694,12 +701,6 @@ impl Lane {
                     self.alerts.on_state_change(agent, index, Cause::Recheck, (&ctx, now_ms), batch);
                 }
                 continue;
-            }
-            // A sample that is newer than all earlier ones cannot share its second with a stored row. Any
-            // other sample might.
-            let newest = cached.state.timestamp.max(cached.state.last_try);
-            if let Some((second, _)) = outcome.row.as_ref().filter(|(second, _)| *second <= newest) {
-                batch.mark_maybe_occupied(module.id, *second);
             }
             if outcome.state.utimestamp == now {
                 cached.report_state.lag_s = crate::lag::clamp_lag(now - received);

@@ -151,7 +151,7 @@ async fn late_samples_that_wait_for_the_database_delay_only_their_agent() {
     fixture.send(&neighbour, &text("before"));
     let (server, stop) = fixture.start();
     fixture.wait_until_drained().await;
-    let numbers = fixture.db.lock_table("tagent_data").await.unwrap();
+    let numbers = fixture.db.lock_table("tsample_log").await.unwrap();
     fixture.send(AGENT, &timed_list(now - 1_500..now));
     fixture.send(AGENT, &timed_list(now + 1..=now + 1));
     let blocked = "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";

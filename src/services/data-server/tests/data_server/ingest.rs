@@ -3,6 +3,7 @@
 use crate::fake_node::{FakeNodeDaemon, ME, query_number, wait_until};
 use elpis_data_server::{ExitReason, data};
 use elpis_monitor::Shard;
+use elpis_store::Writer;
 use elpis_store::testdb::TestDb;
 use elpis_tentacle::spool::{Header, Intake, Limits, Spool};
 use tokio_util::sync::CancellationToken;
@@ -31,7 +32,10 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) async fn new() -> Fixture {
-        let db = TestDb::fresh().await.unwrap();
+        Fixture::with_database(TestDb::fresh().await.unwrap())
+    }
+
+    pub(crate) fn with_database(db: TestDb) -> Fixture {
         let node = FakeNodeDaemon::start(&db);
         let spool_dir = tempfile::tempdir().unwrap();
         let spool = Spool::open(spool_dir.path(), Limits::default()).unwrap();
@@ -67,13 +71,24 @@ impl Fixture {
         }
     }
 
+    /// Moves all samples into blocks.
+    pub(crate) async fn compact(&self) {
+        let (store, job) = (self.db.store().await.unwrap(), Writer::for_job("compaction", 1));
+        store.register(&job).await.unwrap();
+        let (now, limit) = (jiff::Timestamp::now().as_second(), std::time::Duration::from_secs(60));
+        store.compact_samples(&job, now, limit).await.unwrap();
+        let left = "SELECT (SELECT COUNT(*) FROM tsample_log) + (SELECT COUNT(*) FROM tsample_row)";
+        assert_eq!(query_number(&self.db, left).await, 0);
+    }
+
     async fn dump(&self) -> Vec<String> {
         let mut all = Vec::new();
         for table in TABLES {
-            for row in self.db.rows(&format!("SELECT * FROM {table} ORDER BY 1, 2")).await.unwrap() {
+            for row in self.db.rows(&format!("SELECT * FROM {table}")).await.unwrap() {
                 all.push(format!("{table}: {row}"));
             }
         }
+        all.sort();
         all
     }
 }
@@ -125,6 +140,7 @@ async fn stores_reports_once_and_in_order() {
     // middle.
     assert_eq!(query_number(db, "SELECT SUM(critical_count) FROM tagent_count").await, 3);
     assert_eq!(query_number(db, "SELECT COUNT(*) FROM tevent WHERE event_type='going_up_critical'").await, 6);
+    assert_eq!(query_number(db, "SELECT COUNT(*) FROM tsample_block").await, 0, "samples are only appended");
     let before = fixture.dump().await;
 
     // Redeliver the reports: first from the sender (new entry ids), then as replicated copies (another
@@ -167,6 +183,71 @@ async fn keeps_all_samples_of_one_second_across_restarts_and_late_arrival() {
         server.await.unwrap();
         assert_eq!(query_number(&fixture.db, loads).await, i64::try_from(round + 1).unwrap());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_count_once_across_the_switch_to_ordered_keys() {
+    let mut fixture = Fixture::with_database(TestDb::row_layout().await.unwrap());
+    let at = fixture.now_ms / 1000;
+    // Sends a report with a timestamp and one without, and returns their plain keys.
+    let send = async |fixture: &mut Fixture, k: i64| {
+        let timed = report_xml("timed", at + k, k);
+        let untimed = report_xml("untimed", 0, k).replace("timestamp='0'", "timestamp='AUTO'");
+        let keys = [("timed.1.data", timed), ("untimed.1.data", untimed)]
+            .map(|(name, report)| fixture.accept(name, report.as_bytes()).key);
+        fixture.wait_until_drained().await;
+        keys
+    };
+    let (server, stop) = fixture.start();
+    let plain = send(&mut fixture, 1).await;
+    fixture.db.switch_to_blocks().await.unwrap();
+    let [timed, untimed] = send(&mut fixture, 2).await;
+    let period = fixture.now_ms / 300_000 * 300;
+    let ordered = [(at + 2, timed), (period, untimed)].map(|(time, key)| format!("{time:08x}{}", &key[8..]));
+    let stored = fixture.db.rows("SELECT LOWER(HEX(report_key)) FROM treport_done").await.unwrap();
+    assert!(plain.iter().chain(&ordered).all(|key| stored.contains(key)), "{stored:?}");
+    let before = fixture.dump().await;
+    for k in [1, 2] {
+        send(&mut fixture, k).await;
+    }
+    assert_eq!(fixture.dump().await, before);
+    stop.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn samples_that_a_state_does_not_show_keep_their_ordinals() {
+    let mut fixture = Fixture::new().await;
+    let at = fixture.now_ms / 1000;
+    let send = async |fixture: &mut Fixture, reports: &[(i64, i64)]| {
+        let (server, stop) = fixture.start();
+        for (offset, k) in reports {
+            fixture.accept("a.1.data", report_xml("a", at + offset, *k).as_bytes());
+            fixture.wait_until_drained().await;
+        }
+        stop.cancel();
+        server.await.unwrap();
+    };
+    send(&mut fixture, &[(0, 1)]).await;
+    // A sample from when the clock was ahead.
+    let ahead = format!(
+        r#"INSERT INTO tsample_row SELECT id_agent_module, {0}, 0, 2 FROM tagent_module WHERE name='load';
+           UPDATE tclock SET history='{{"abandoned":[[{0},{0}]]}}'"#,
+        at + 10
+    );
+    fixture.db.execute(&ahead).await.unwrap();
+    fixture.compact().await;
+    send(&mut fixture, &[(10, 3)]).await;
+    // With this setting, older samples are stored without changing the state.
+    let lifo =
+        "UPDATE tclock SET history='{}'; REPLACE INTO tconfig (token, value) VALUES ('dataserver_lifo', '1')";
+    fixture.db.execute(lifo).await.unwrap();
+    send(&mut fixture, &[(20, 4), (20, 5)]).await;
+    let loads = format!(
+        "SELECT d.utimestamp-{at}, d.n, d.data FROM tagent_data d JOIN tagent_module m USING (id_agent_module) \
+         WHERE m.name='load' ORDER BY 1, 2"
+    );
+    assert_eq!(fixture.db.rows(&loads).await.unwrap(), ["0|0|1", "10|0|2", "10|1|3", "20|0|4", "20|1|5"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,13 +301,13 @@ async fn processes_every_example_report() {
         let shard = agent.map_or(7, |agent| Shard::of_agent(&agent).number());
         fixture.now_ms += 1;
         let accepted = fixture.intake.accept(name, &content, shard, fixture.now_ms).unwrap();
-        keys.push((accepted.header().key.to_uppercase(), name.to_owned()));
+        keys.push((accepted.header().key[8..].to_uppercase(), name.to_owned()));
     }
     assert!(names.len() > 40);
     let (server, stop) = fixture.start();
     fixture.wait_until_drained().await;
     assert!(query_number(&fixture.db, "SELECT COUNT(*) FROM tagent_module").await > 50);
-    let committed = fixture.db.rows("SELECT HEX(report_key) FROM treport_done").await.unwrap();
+    let committed = fixture.db.rows("SELECT HEX(SUBSTRING(report_key, 5)) FROM treport_done").await.unwrap();
     let missing: Vec<_> = keys.iter().filter(|(key, _)| !committed.contains(key)).collect();
     assert!(missing.is_empty(), "{missing:?}");
     stop.cancel();
@@ -267,7 +348,7 @@ async fn late_report_stays_spooled_when_its_shard_is_released() {
     let (server, stop) = fixture.start();
     fixture.wait_until_drained().await;
     // Block the query for the stored series that the late samples need.
-    let lock = fixture.db.lock_table("tagent_data").await.unwrap();
+    let lock = fixture.db.lock_table("tsample_log").await.unwrap();
     fixture.accept("zeta.2.data", report_xml("zeta", begin + 120, 2).as_bytes());
     let count_blocked =
         "SELECT COUNT(*) FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'";
@@ -402,7 +483,7 @@ async fn first_report_keeps_timestamp_when_another_server_created_its_agent() {
     let mut fixture = Fixture::new().await;
     let written = fixture.now_ms / 1000 - 3_600;
     let received = fixture.accept("late.1.data", report_xml("late", written, 1).as_bytes()).receive_ms / 1000;
-    let samples = fixture.db.lock_table("tagent_data").await.unwrap();
+    let samples = fixture.db.lock_table("tsample_log").await.unwrap();
     let (server, stop) = fixture.start();
     wait_until("the agent", async || query_number(&fixture.db, "SELECT COUNT(*) FROM tagent").await == 1)
         .await;

@@ -2,6 +2,7 @@
 
 use crate::ingest::Fixture;
 use elpis_monitor::Shard;
+use elpis_store::testdb::TestDb;
 
 const TYPES: [&str; 5] =
     ["generic_data", "generic_data_string", "async_data", "generic_data_inc", "generic_data_inc_abs"];
@@ -97,8 +98,41 @@ async fn history_is_independent_of_order_restarts_and_shard_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn late_samples_are_merged_into_unconverted_rows_and_compacted_days() {
+    let mut fixture = Fixture::with_database(TestDb::row_layout().await.unwrap());
+    // The reports span a past midnight.
+    let start = (fixture.now_ms / 86_400_000 - 2) * 86_400 - 12 * 60;
+    let (server, stop) = fixture.start();
+    send(&mut fixture, "punctual", start, &Vec::from_iter(0..REPORTS));
+    let agents = ["rows", "unconverted", "compacted"];
+    for agent in agents {
+        send(&mut fixture, agent, start, &Vec::from_iter((0..REPORTS).step_by(3)));
+    }
+    fixture.wait_until_drained().await;
+    let expected = history(&fixture, "punctual").await;
+    for agent in agents {
+        match agent {
+            "unconverted" => fixture.db.switch_to_blocks().await.unwrap(),
+            "compacted" => fixture.compact().await,
+            _ => {}
+        }
+        for first in [2, 1] {
+            send(&mut fixture, agent, start, &Vec::from_iter((first..REPORTS).step_by(3)));
+            fixture.wait_until_drained().await;
+        }
+        assert_eq!(history(&fixture, agent).await, expected, "{agent}");
+    }
+    fixture.compact().await;
+    for agent in agents {
+        assert_eq!(history(&fixture, agent).await, expected, "{agent}");
+    }
+    stop.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn last_gap_is_filled_before_the_database_is_migrated() {
-    let mut fixture = Fixture::new().await;
+    let mut fixture = Fixture::with_database(TestDb::row_layout().await.unwrap());
     fixture.db.undo_migration("DROP TABLE tsample_mark").await.unwrap();
     let start = fixture.now_ms / 1000 - 3600;
     send(&mut fixture, "punctual", start, &Vec::from_iter(0..REPORTS));

@@ -25,7 +25,7 @@ const MODULES: (&str, &str) = (
 const ROWS: (&str, &str) = (
     "module,value,t",
     "SELECT m.name, d.data, d.utimestamp FROM tagent_data d JOIN tagent_module m USING (id_agent_module) \
-     ORDER BY d.utimestamp, m.id_agent_module",
+     ORDER BY d.utimestamp, m.id_agent_module, d.n",
 );
 const EVENTS: (&str, &str) =
     ("type,severity,text", "SELECT event_type, severity, event FROM tevent ORDER BY id_event");

@@ -20,8 +20,9 @@ const MAX_RELEASED_BYTES: u64 = 8 << 20;
 /// Extends the duplicate lookup by a row without a key, which tells which of the other queries are needed. A cluster
 /// thus pays only for the features that it uses.
 const IN_USE: &str = "SELECT NULL, 0, EXISTS (SELECT 1 FROM tagent_identity), EXISTS (SELECT 1 FROM tagent_pending), \
-    EXISTS (SELECT 1 FROM tgroup_password_required) \
-    UNION ALL SELECT report_key, utimestamp, 0, 0, 0 FROM treport_done WHERE report_key IN (";
+    EXISTS (SELECT 1 FROM tgroup_password_required), \
+    EXISTS (SELECT 1 FROM tconfig WHERE token='sample_layout' AND value<>'rows') \
+    UNION ALL SELECT report_key, utimestamp, 0, 0, 0, 0 FROM treport_done WHERE report_key IN (";
 
 #[cfg(feature = "testdb")]
 pub(super) fn sql_texts() -> Vec<String> {
@@ -104,17 +105,20 @@ pub struct AdmissionFacts {
     pub pending_agents: u64,
     /// The held reports of all agents. Read only if a report may have to be held.
     pub held: HeldUsage,
+    /// Whether report keys may start with a time. Version 0.3.0 would not find them, so it must be unable to return.
+    pub allows_ordered_keys: bool,
 }
 
 /// The time at which each committed report was recorded, in Unix seconds, by its key.
 type RecordedTimes = HashMap<[u8; 32], i64>;
 
-/// Which admission tables have rows.
+/// Which admission tables have rows, and which keys may be stored.
 #[derive(Clone, Copy, Default)]
 struct FeaturesInUse {
     has_identities: bool,
     has_pending: bool,
     has_required: bool,
+    allows_ordered_keys: bool,
 }
 
 impl Store {
@@ -156,7 +160,7 @@ async fn read_recorded(
     c: &mut MySqlConnection,
     keys: &[[u8; 32]],
 ) -> Result<(RecordedTimes, Option<FeaturesInUse>), sqlx::Error> {
-    type Row = (Option<Vec<u8>>, i64, bool, bool, bool);
+    type Row = (Option<Vec<u8>>, i64, bool, bool, bool, bool);
     // Padding limits the number of distinct prepared statements.
     let padded = keys.len().next_power_of_two();
     let mut query = sqlx::query_as::<_, Row>(AssertSqlSafe(in_list_sql(IN_USE, "", padded)));
@@ -164,13 +168,18 @@ async fn read_recorded(
         query = query.bind(keys.get(index).or(keys.last()).map(<[u8; 32]>::as_slice));
     }
     let (mut recorded, mut in_use) = (RecordedTimes::new(), None);
-    for (key, time, has_identities, has_pending, has_required) in query.fetch_all(&mut *c).await? {
+    for (key, time, has_identities, has_pending, has_required, allows_ordered_keys) in
+        query.fetch_all(&mut *c).await?
+    {
         match key {
             Some(key) => {
                 let key = key.as_slice().try_into().map_err(|error| sqlx::Error::Decode(Box::new(error)))?;
                 recorded.insert(key, time);
             }
-            None => in_use = Some(FeaturesInUse { has_identities, has_pending, has_required }),
+            None => {
+                in_use =
+                    Some(FeaturesInUse { has_identities, has_pending, has_required, allows_ordered_keys });
+            }
         }
     }
     Ok((recorded, in_use))
@@ -183,9 +192,10 @@ async fn read_facts(
     names: &BTreeSet<String>,
     has_new: bool,
 ) -> Result<AdmissionFacts, sqlx::Error> {
-    let FeaturesInUse { has_identities, has_pending, has_required } = in_use.unwrap_or_default();
+    let FeaturesInUse { has_identities, has_pending, has_required, allows_ordered_keys } =
+        in_use.unwrap_or_default();
     let names = || serde_json::json!(names).to_string();
-    let mut facts = AdmissionFacts::default();
+    let mut facts = AdmissionFacts { allows_ordered_keys, ..AdmissionFacts::default() };
     if has_identities {
         let rows: Vec<(String, Vec<u8>, bool, u32)> =
             sqlx::query_as(IDENTITIES).bind(names()).fetch_all(&mut *c).await?;

@@ -13,8 +13,10 @@ use elpis_monitor::{AgentId, ModuleId, StatusCounts, Value};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, BTreeSet};
 
+mod numbers;
 pub(crate) mod tables;
-use tables::{BASES, CLEAR_FORCED, CONTACTS, NUMBERS, NUMBERS_WITHOUT_ORDINAL, REPORTS, TEXTS};
+use numbers::NumericWrites;
+use tables::{BASES, CLEAR_FORCED, CONTACTS, REPORTS, TEXTS};
 
 statements! {
     INSERT_RUNS = "INSERT INTO trun_ledger (writer, incarnation, number, session, utimestamp, executions, first_slot, \
@@ -54,8 +56,9 @@ statements! {
 pub(super) struct Prepared<'a> {
     b: &'a Batch,
     now: i64,
-    reports: Vec<&'a [u8; 32]>,
-    numbers: Vec<(&'a Row, f64)>,
+    reports: Vec<[u8; 32]>,
+    untimed_reports: Vec<([u8; 32], i64)>,
+    numbers: NumericWrites,
     texts: Vec<(&'a Row, &'a str)>,
     bases: Vec<(ModuleId, f64, i64)>,
     states: Vec<StateRow<'a>>,
@@ -78,19 +81,15 @@ impl<'a> Prepared<'a> {
         pack_values: bool,
         missed_infos: &'a crate::monitoring::agents::info::MissedInfos,
     ) -> Prepared<'a> {
-        let mut reports: Vec<_> = b.reports.iter().collect();
-        reports.sort();
-        let mut numbers = Vec::new();
+        let mut reports: Vec<_> = b.reports.iter().map(|key| b.stored_key(key)).collect();
+        reports.sort_unstable();
         let mut texts = Vec::new();
-        for row in &b.rows {
-            match &row.value {
-                Value::Number(number) => numbers.push((row, finite(*number))),
-                Value::Text(text) => texts.push((row, text.as_str())),
+        for row in b.rows.iter().chain(&b.late_rows) {
+            if let Value::Text(text) = &row.value {
+                texts.push((row, text.as_str()));
             }
         }
-        let key = |row: &Row| (row.module, row.utimestamp, row.n);
-        numbers.sort_by_key(|(row, _)| key(row));
-        texts.sort_by_key(|(row, _)| key(row));
+        texts.sort_by_key(|(row, _)| (row.module, row.utimestamp, row.n));
         let mut counts: BTreeMap<AgentId, StatusCounts> = BTreeMap::new();
         for (agent, change) in &b.counts {
             counts.entry(*agent).or_default().merge(*change);
@@ -103,7 +102,8 @@ impl<'a> Prepared<'a> {
             b,
             now: b.now(),
             reports,
-            numbers,
+            untimed_reports: b.untimed_reports.iter().map(|(key, at)| (b.stored_key(key), *at)).collect(),
+            numbers: NumericWrites::new(b),
             texts,
             bases: b.states.bases.iter().map(|(module, (raw, time))| (*module, *raw, *time)).collect(),
             states: b.states.rows(pack_values),
@@ -133,25 +133,9 @@ impl<'a> Prepared<'a> {
             )
             .await
             .map_err(map_duplicate_key)?;
-        crate::monitoring::agents::info::record_untimed_reports(c, &self.b.untimed_reports).await?;
+        crate::monitoring::agents::info::record_untimed_reports(c, &self.untimed_reports).await?;
         self.write_run_history(c).await?;
-        let has_ordinals = self.numbers.iter().any(|(row, _)| row.n > 0);
-        let numbers = if has_ordinals { NUMBERS } else { NUMBERS_WITHOUT_ORDINAL };
-        numbers
-            .run(
-                c,
-                &self.numbers,
-                |_| 32,
-                |q, (row, number)| {
-                    q.add(row.module.0);
-                    q.add(row.utimestamp);
-                    if has_ordinals {
-                        q.add(row.n);
-                    }
-                    q.add(*number);
-                },
-            )
-            .await?;
+        Box::pin(self.numbers.write(c)).await?;
         TEXTS
             .run(
                 c,
@@ -165,7 +149,7 @@ impl<'a> Prepared<'a> {
                 },
             )
             .await?;
-        crate::ingest::late_samples::delete_redundant(c, &self.b.redundant_samples).await?;
+        crate::ingest::late_samples::delete_redundant_texts(c, &self.b.redundant_samples).await?;
         Box::pin(crate::ingest::sample_marks::write(c, &self.b.sample_marks, now)).await?;
         BASES
             .run(c, &self.bases, fixed_size, |q, (module, value, time)| {

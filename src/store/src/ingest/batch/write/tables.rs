@@ -12,18 +12,6 @@ pub(super) const REPORTS: Bulk = Bulk {
     tail: "",
     idempotent: false,
 };
-pub(super) const NUMBERS: Bulk = Bulk {
-    head: "INSERT INTO tagent_data (id_agent_module, utimestamp, n, data) VALUES ",
-    row: "(?,?,?,?)",
-    tail: " ON DUPLICATE KEY UPDATE data=VALUES(data)",
-    idempotent: true,
-};
-/// For samples that all have ordinal 0. Omits that column, because each placeholder costs server time.
-pub(super) const NUMBERS_WITHOUT_ORDINAL: Bulk = Bulk {
-    head: "INSERT INTO tagent_data (id_agent_module, utimestamp, data) VALUES ",
-    row: "(?,?,?)",
-    ..NUMBERS
-};
 pub(super) const TEXTS: Bulk = Bulk {
     head: "INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) VALUES ",
     row: "(?,?,?,?)",
@@ -61,8 +49,5 @@ pub(crate) fn sql_texts() -> Vec<String> {
 /// Returns the bulk statements that write check results.
 #[cfg(feature = "testdb")]
 pub(crate) fn result_statements() -> Vec<String> {
-    [NUMBERS, NUMBERS_WITHOUT_ORDINAL, TEXTS, BASES, STATES, CONTACTS, COUNTS, CLEAR_FORCED, EVENTS]
-        .iter()
-        .map(|b| b.sql(2))
-        .collect()
+    [TEXTS, BASES, STATES, CONTACTS, COUNTS, CLEAR_FORCED, EVENTS].iter().map(|b| b.sql(2)).collect()
 }
