@@ -24,5 +24,6 @@ pub(crate) struct EntityState {
     pub(crate) history: admin::history::HistoryClient,
     pub(crate) missed_infos: monitoring::agents::info::MissedInfos,
     pub(crate) module_names: tokio::sync::Mutex<Option<monitoring::modules::names::NameCache>>,
+    pub(crate) problem_modules: tokio::sync::Mutex<monitoring::problems::modules::ModuleCache>,
     pub(crate) sample_counts: admin::storage::sample_counts::PendingCounts,
 }

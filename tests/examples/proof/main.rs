@@ -28,7 +28,7 @@ mod sync;
 #[path = "../../../src/console/server/tests/console/support/trust.rs"]
 mod trust;
 mod update;
-#[allow(clippy::unwrap_used, clippy::panic)] // shared with the system tests
+#[allow(dead_code, clippy::unwrap_used, clippy::panic)] // shared with the system tests
 #[path = "../../tests/system/support/web.rs"]
 mod web;
 

@@ -90,6 +90,7 @@ async fn measure(program: &Path, parent: &Path, modules: u32, report: &mut Repor
     agents.probe(&agents.servers).await?;
     let start = started.elapsed();
 
+    seed::wait_for_conversion(&dev).await?;
     let load = agents.start_load();
     pages::measure(&dev, modules, report).await?;
     let started = Instant::now();

@@ -7,17 +7,18 @@ pub(crate) mod collect;
 pub(crate) mod commands;
 pub(crate) mod deliveries;
 mod filter;
+pub(crate) mod modules;
 
 pub use deliveries::{Coverage, DeliveryStatus, ProblemDelivery};
 pub use filter::{PROBLEM_SEVERITIES, ProblemFilter};
 
 use crate::admin::groups::Group;
-use crate::db::columns::Reader;
 use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
+use crate::monitoring::agents::states::AgentState;
 use crate::monitoring::alerts::channel_access::limiting_group;
-use crate::monitoring::queries::rows::{self, ModuleRow};
+use crate::monitoring::queries::rows::{self, FiredCounts, ModuleRow, Overview};
 use crate::monitoring::queries::{FAILING_BEFORE_UNKNOWN, module_select};
 use crate::{NotificationFilter, NotificationRow, Scope, Store, StoreError, boxed};
 use collect::{Collector, collect};
@@ -292,15 +293,19 @@ impl Store {
         Ok(self.with_scope(Scope::All).alerting(None).await?.unwrap_or_default())
     }
 
-    async fn select_problems(&self, now: i64, filter: &ProblemFilter) -> Result<Selection, StoreError> {
+    async fn select_problems(
+        &self,
+        states: &[AgentState],
+        now: i64,
+        filter: &ProblemFilter,
+    ) -> Result<Selection, StoreError> {
         let settings = async {
             let cascade = self.cascade().await?;
             let alerting = self.complete_alerting().await?;
             Ok::<_, StoreError>((alerting, cascade, self.groups().await?, self.time_zone().await?))
         };
-        let collected = async { read!(self, "reading problems", |c| collect(c, self.scope(), now).await) };
         let ((alerting, cascade, groups, zone), Collector { mut problems, agents, .. }) =
-            tokio::try_join!(Box::pin(settings), Box::pin(collected))?;
+            tokio::try_join!(Box::pin(settings), Box::pin(collect(self, states, now)))?;
         let matcher = Matcher::new(filter, &groups)?;
         let mut downtimes: Vec<(&Downtime, i64)> =
             alerting.downtimes.iter().filter_map(|one| Some((one, one.active_until(now, &zone)?))).collect();
@@ -324,7 +329,8 @@ impl Store {
         now: i64,
         filter: &ProblemFilter,
     ) -> Result<Vec<Problem>, StoreError> {
-        Ok(self.select_problems(now, filter).await?.problems)
+        let states = self.enabled_agent_states(now).await?;
+        Ok(self.select_problems(&states, now, filter).await?.problems)
     }
 
     /// Returns one page of the current problems. `now` is cluster time.
@@ -341,8 +347,35 @@ impl Store {
         filter: &ProblemFilter,
         query: ProblemQuery,
     ) -> Result<ProblemPage, StoreError> {
+        let states = self.enabled_agent_states(now).await?;
+        self.problem_page(&states, now, filter, query).await
+    }
+
+    /// Like [`Store::matching_problems`], but also returns an [overview](Store::overview) that ignores fired alerts.
+    #[boxed]
+    pub async fn problems_with_overview(
+        &self,
+        now: i64,
+        filter: &ProblemFilter,
+        query: ProblemQuery,
+    ) -> Result<(ProblemPage, Overview), StoreError> {
+        let (states, fired) = (self.enabled_agent_states(now).await?, FiredCounts::new());
+        tokio::try_join!(
+            self.problem_page(&states, now, filter, query),
+            self.overview_of(&states, &fired, now)
+        )
+    }
+
+    #[boxed]
+    async fn problem_page(
+        &self,
+        states: &[AgentState],
+        now: i64,
+        filter: &ProblemFilter,
+        query: ProblemQuery,
+    ) -> Result<ProblemPage, StoreError> {
         let Selection { mut problems, unfiltered, agents, groups, alerting } =
-            self.select_problems(now, filter).await?;
+            self.select_problems(states, now, filter).await?;
         let mut counts = BTreeMap::new();
         for problem in &problems {
             *counts.entry(problem.attention()).or_default() += 1;

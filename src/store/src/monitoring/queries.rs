@@ -99,13 +99,6 @@ statements! {
     GROUPS = concat!("SELECT id_group, name, parent, password, disabled FROM tgroup WHERE ", in_scope!("id_group"),
         " ORDER BY name");
     OPERATING_SYSTEMS = "SELECT id_os, name FROM tconfig_os ORDER BY id_os";
-    /// The roll-up data of all enabled agents.
-    ROLL_UP = concat!("SELECT a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, COALESCE(n.normal_count, 0), \
-        COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), \
-        COALESCE(n.notinit_count, 0), a.last_contact+3*a.`interval`>=? OR EXISTS (SELECT 1 FROM tagent_module m \
-        WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
-        AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100)) \
-        FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent WHERE a.disabled=0 AND ", in_scope!("a.id_group"));
 }
 
 pub(crate) use module_select;
@@ -309,61 +302,5 @@ impl Store {
         read!(self, "reading operating systems", |c| Ok(sqlx::query_as(OPERATING_SYSTEMS)
             .fetch_all(&mut *c)
             .await?))
-    }
-
-    /// Returns the agent and module counts, in total and by group. `now` is the server time.
-    #[boxed]
-    pub async fn overview(&self, now: i64) -> Result<Overview, StoreError> {
-        self.read_overview(now, true).await
-    }
-
-    /// Like [`Store::overview`], but ignores fired alerts, which is faster if there are many.
-    #[boxed]
-    pub async fn status_overview(&self, now: i64) -> Result<Overview, StoreError> {
-        self.read_overview(now, false).await
-    }
-
-    async fn read_overview(&self, now: i64, with_fired: bool) -> Result<Overview, StoreError> {
-        let groups = self.groups().await?;
-        read!(self, "reading the overview", |c| {
-            let mut overview = Overview::default();
-            let mut by_group: BTreeMap<GroupId, GroupRow> = BTreeMap::new();
-            let fired = if with_fired { rows::fired(c, self.scope()).await? } else { HashMap::new() };
-            let by_id: HashMap<GroupId, &Group> = groups.iter().map(|group| (group.id, group)).collect();
-            let mut with_alerts = HashSet::new();
-            for row in sqlx::query(ROLL_UP).bind(now).bind_scope(self.scope()).fetch_all(&mut *c).await? {
-                let rows::AgentRollup { agent, counts, status, severity } = rows::roll_up(&row, now, &fired)?;
-                overview.modules.merge(counts);
-                *overview.agents.entry(status).or_default() += 1;
-                let parent =
-                    |id: &GroupId| by_id.get(id).map(|group| group.parent).filter(|parent| parent.0 > 0);
-                for id in std::iter::successors(Some(agent.group), parent).take(groups.len().max(1)) {
-                    let entry = by_group.entry(id).or_insert_with(|| GroupRow {
-                        id,
-                        name: by_id.get(&id).map_or_else(String::new, |group| group.name.clone()),
-                        agents: 0,
-                        counts: StatusCounts::default(),
-                        status: RollupStatus::default(),
-                    });
-                    entry.agents += 1;
-                    entry.status = entry.status.max(severity);
-                    if id == agent.group {
-                        entry.counts.merge(counts);
-                    }
-                    if counts.fired > 0 {
-                        with_alerts.insert(id);
-                    }
-                }
-            }
-            overview.groups = by_group.into_values().collect();
-            let rank = |group: &GroupRow| (group.status, with_alerts.contains(&group.id));
-            overview.groups.sort_by(|a, b| rank(b).cmp(&rank(a)).then_with(|| a.name.cmp(&b.name)));
-            for group in &mut overview.groups {
-                if group.status <= RollupStatus::Normal && with_alerts.contains(&group.id) {
-                    group.status = RollupStatus::AlertFired;
-                }
-            }
-            Ok(overview)
-        })
     }
 }

@@ -38,7 +38,7 @@ statements! {
 
 /// Finds a module of any agent other than the built-in one. Used by the console.
 pub(crate) const OTHER_MODULES: &str = concat!(
-    "SELECT 1 FROM tagent a JOIN tagent_module m ON m.id_agent=a.id_agent \
+    "SELECT 1 FROM tagent a STRAIGHT_JOIN tagent_module m ON m.id_agent=a.id_agent \
     WHERE a.name<>? AND m.delete_pending=0 AND ",
     in_scope!("a.id_group"),
     " LIMIT 1"

@@ -14,36 +14,55 @@ use tokio::net::TcpStream;
 
 const TARGET_MS: f64 = 300.0;
 const REQUESTS: u32 = 40;
-/// Each request has another `{agent}` and `{module}`. The modules have 8,640 samples in 30 days.
-const PAGES: [&str; 13] = [
+/// The pages that are also measured for a user who is limited to groups.
+const LISTS: &[&str] = &[
     "/",
+    "/?q=disk",
     "/agents",
     "/agents?q=web-7",
-    "/agents/id:{agent}",
-    "/agents/id:{agent}/graphs",
+    "/agents?sort=name",
     "/modules",
     "/modules?sort=name",
     "/modules?state=critical",
+    "/modules?name=disk",
+    "/modules?kind=checks",
+    "/search?q=web-2+disk",
+];
+/// Each request has another `{agent}` and `{module}`. The modules have 8,640 samples in 30 days.
+const OTHER_PAGES: &[&str] = &[
+    "/agents/id:{agent}",
+    "/agents/id:{agent}/graphs",
     "/events",
     "/events?severity=critical",
-    "/search?q=web-2+disk",
     "/modules/{module}",
     "/api/v1/modules/{module}/data?from={month_ago}",
 ];
 
 pub(super) async fn measure(dev: &DevCluster, modules: u32, report: &mut Report) -> Result<()> {
+    measure_as(dev, "admin", &[LISTS, OTHER_PAGES].concat(), modules, report).await?;
+    measure_as(dev, "limited", LISTS, modules, report).await
+}
+
+async fn measure_as(
+    dev: &DevCluster,
+    user: &str,
+    pages: &[&str],
+    modules: u32,
+    report: &mut Report,
+) -> Result<()> {
     let env = dev.env()?;
     let address = env.get("ELPIS_CONSOLE_1").context("`elpis dev env` reports no console")?;
     let certificate = dev.dir().join("n1/console.crt");
     let password = std::fs::read_to_string(dev.dir().join("admin.password"))?;
-    let cookie = format!("__Host-elpis={}", web::sign_in(address, &certificate, password.trim()).await);
+    let cookie =
+        format!("__Host-elpis={}", web::sign_in_as(address, &certificate, user, password.trim()).await);
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let stream = trust::connector(&certificate).connect("localhost".try_into()?, stream).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     let month_ago = UNIX_EPOCH.elapsed()?.as_secs() - 30 * 86_400;
-    for (page, first) in PAGES.into_iter().zip((0..).step_by(REQUESTS as usize)) {
+    for (page, first) in pages.iter().zip((0..).step_by(REQUESTS as usize)) {
         let mut times_ms = Vec::new();
         for number in first..first + REQUESTS {
             let index = number * 1_000 % modules;
@@ -61,7 +80,7 @@ pub(super) async fn measure(dev: &DevCluster, modules: u32, report: &mut Report)
         }
         let [p50, p95, max] = [50.0, 95.0, 100.0].map(|percent| percentile(&times_ms, percent));
         report.add_row(
-            format!("{modules} modules: {page}"),
+            format!("{modules} modules, {user}: {page}"),
             &format!("p95 {TARGET_MS} ms"),
             format!("p50 {p50:.0}, p95 {p95:.0}, max {max:.0} ms"),
             p95 <= TARGET_MS,

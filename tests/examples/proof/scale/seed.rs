@@ -14,6 +14,7 @@ pub(super) const FIRST_AGENT: u32 = 1_000;
 pub(super) const FIRST_MODULE: u32 = 10_000;
 const SAMPLES_PER_1000_MODULES: u32 = 50_598;
 const BUFFER_POOL_BYTES_PER_MODULE: u64 = 2_560;
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The seeded modules turn unknown after two days.
 const MAX_AGE: Duration = Duration::from_secs(36 * 3_600);
 
@@ -39,6 +40,20 @@ pub(super) fn ensure_seeded(program: &Path, dir: &Path, modules: u32) -> Result<
     execute(dir, &format!("SET GLOBAL innodb_log_file_size=1073741824; USE elpis;\n{script}"))?;
     println!("      {modules} modules seeded in {:.0} s", started.elapsed().as_secs_f64());
     Ok(std::fs::write(marker, "")?)
+}
+
+/// Waits until the running cluster has converted the seeded samples to blocks.
+pub(super) async fn wait_for_conversion(dev: &DevCluster) -> Result<()> {
+    let (database, started) = (dev.database().await?, Instant::now());
+    while sqlx::query("SELECT 1 FROM tsample_row LIMIT 1").fetch_optional(&database).await?.is_some() {
+        ensure!(
+            started.elapsed() < CONVERSION_TIMEOUT,
+            "the compaction job has not converted the seeded samples"
+        );
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+    println!("      samples converted after {:.0} s", started.elapsed().as_secs_f64());
+    Ok(())
 }
 
 /// Waits for the cluster's MariaDB, and sizes its buffer pool in proportion to the modules.

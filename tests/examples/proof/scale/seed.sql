@@ -17,6 +17,14 @@ FROM seq_0_to_{agents} WHERE seq<{agents};
 INSERT INTO tagent_contact (id_agent, server_type, utimestamp, running_by, seen)
 SELECT id_agent, 1, last_contact, 'n1', REPEAT(UNHEX(HEX(last_contact)), 40) FROM tagent WHERE id_agent>=1000;
 
+INSERT INTO tagent_info (id_agent, info)
+SELECT id_agent, CONCAT('{"addresses":[', IF(id_agent%4, '', '"172.17.0.1"'), '],"reported_address":"', address,
+    '","fields":[],"parents":[],"clock_behind_s":0,"remarks":[]}') FROM tagent WHERE id_agent>=1000;
+
+-- This user has the administrator's password, and sees half of the groups, including those of the silent agents.
+INSERT INTO tuser (id_user, password, disabled) SELECT 'limited', password, 2 FROM tuser WHERE id_user='admin';
+INSERT INTO tuser_profile (id_user, role, id_group) SELECT 'limited', 'operator', seq FROM seq_105_to_109;
+
 -- A fifth of the names are specific to their agent.
 INSERT INTO tagent_module (id_agent_module, id_agent, position, name, unit, min_warning, max_warning, min_critical)
 SELECT 10000+seq, 1000+seq DIV 20, seq%20, CASE WHEN seq%20<16
@@ -46,8 +54,9 @@ SELECT 1000+m DIV 20, 10000+m, 100+m DIV 20%200, seq%50>0, @now-5*@day+seq*5*@da
 FROM (SELECT seq, seq*7919%{modules} AS m FROM seq_0_to_{modules} WHERE seq<{modules}) e;
 
 -- Of every 1,000 modules, the first has a sample every 5 minutes for 30 days, and the others have 42 samples: 50,598 in all.
-INSERT INTO tagent_data (id_agent_module, utimestamp, n, data)
+INSERT INTO tsample_row (id_agent_module, utimestamp, n, data)
 SELECT 10000+block*1000+IF(i<8640, 0, 1+(i-8640) DIV 42), @now-IF(i<8640, (8640-i)*300, (42-(i-8640)%42)*3600), 0, 20+i*7%50
 FROM (SELECT seq DIV 50598 AS block, seq%50598 AS i FROM seq_0_to_{samples} WHERE seq<{samples}) s;
+UPDATE tjob SET asked=@now WHERE name='compaction';
 
-ANALYZE TABLE tgroup, tagent, tagent_contact, tagent_module, tmodule_state, tagent_count, tstatus_change, tevent, tagent_data;
+ANALYZE TABLE tgroup, tagent, tagent_contact, tagent_module, tmodule_state, tagent_count, tstatus_change, tevent, tsample_row;

@@ -7,10 +7,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Signs in as `admin` and returns the value of the session cookie.
 pub(crate) async fn sign_in(address: &str, certificate: &Path, password: &str) -> String {
+    sign_in_as(address, certificate, "admin", password).await
+}
+
+/// Signs in as a user and returns the value of the session cookie.
+pub(crate) async fn sign_in_as(address: &str, certificate: &Path, user: &str, password: &str) -> String {
     let stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let name = ServerName::try_from("localhost").unwrap();
     let mut stream = trust::connector(certificate).connect(name, stream).await.unwrap();
-    let form = format!("name=admin&password={password}&next=%2F");
+    let form = format!("name={user}&password={password}&next=%2F");
     let request = format!(
         "POST /sign-in HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {}\r\n\
          content-type: application/x-www-form-urlencoded\r\n\r\n{form}",

@@ -24,10 +24,8 @@ pub(crate) async fn show(
     let filter = table::filter(&query);
     let range =
         ProblemQuery { offset: query.offset(), limit: query.limit(), by_attention: true, skip_log: true };
-    let problems =
-        Box::pin(async { Ok::<_, ErrorPage>(store.matching_problems(view.now, &filter, range).await?) });
     if query.wants_csv() {
-        let found = problems.await?;
+        let found = store.matching_problems(view.now, &filter, range).await?;
         if found.total() == 0 {
             app.health.confirm_no_problems()?;
         }
@@ -52,9 +50,10 @@ pub(crate) async fn show(
         let (groups, monitors_anything) = (store.groups().await?, store.monitors_anything().await?);
         Ok((notices, checklist, groups, monitors_anything))
     });
-    let overview = Box::pin(async { Ok::<_, ErrorPage>(store.status_overview(view.now).await?) });
-    let (found, (notices, checklist, groups, monitors_anything), overview) =
-        tokio::try_join!(problems, surroundings, overview)?;
+    let problems =
+        Box::pin(async { Ok::<_, ErrorPage>(store.problems_with_overview(view.now, &filter, range).await?) });
+    let ((found, overview), (notices, checklist, groups, monitors_anything)) =
+        tokio::try_join!(problems, surroundings)?;
     let total = found.total() as u64;
     let ProblemPage { problems: rows, counts, unfiltered, invalid_rules } = found;
     let agents = rows.iter().map(|one| (one.agent, one.group_id)).collect();

@@ -1,41 +1,41 @@
 //! Reads for the agent list. All agents are read with few columns, so that they can be sorted naturally and counted
 //! exactly by group.
 
-use crate::db::columns::Reader;
+use super::states::{AgentState, ModuleCounts, agent_state_columns};
 use crate::db::like::contains_pattern;
+use crate::db::packed::{Packed, packed, unpack};
 use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
-use crate::monitoring::queries::rows::{self};
+use crate::monitoring::queries::{FIRED_BY_AGENT_IDS, rows};
 use crate::{Store, StoreError, boxed};
-use elpis_monitor::{Agent, AgentId, GroupId, RollupStatus, StatusCounts};
-use sqlx::mysql::MySqlRow;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use elpis_monitor::{Agent, AgentId, RollupStatus, StatusCounts};
+use std::collections::{BTreeMap, HashSet};
 
 /// Maximum number of words in a search.
 pub const MAX_SEARCH_WORDS: usize = 8;
 
-macro_rules! summary_select {
+macro_rules! summary_columns {
     () => {
-        "SELECT a.id_agent, a.name, a.alias, a.address, a.id_group, a.id_parent, a.`interval`, a.last_contact, a.disabled, \
-         COALESCE(n.normal_count, 0), COALESCE(n.critical_count, 0), COALESCE(n.warning_count, 0), \
-         COALESCE(n.unknown_count, 0), COALESCE(n.notinit_count, 0), a.last_contact+2*a.`interval`>=? OR EXISTS \
-         (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
-         AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100)) FROM tagent a LEFT JOIN tagent_count n ON n.id_agent=a.id_agent "
+        packed!(
+            agent_state_columns!(),
+            ", a.id_parent, LENGTH(a.name), a.name, LENGTH(a.alias), a.alias, LENGTH(a.address), a.address"
+        )
     };
 }
 
-/// Selects each agent with the position of every pattern that `$text` matches. `$tables` include `tagent a`.
+/// Selects each agent and its group with the position of every pattern that `$text` matches. `$tables` include `tagent a`.
 macro_rules! matching_words {
     ($tables:literal, $text:literal) => {
         concat!(
-            "SELECT a.id_agent, CAST(w.n AS SIGNED) FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, \
+            "SELECT ",
+            packed!("a.id_agent, a.id_group, w.n"),
+            " FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, \
              pattern VARCHAR(500) CHARACTER SET utf8mb4 PATH '$')) w STRAIGHT_JOIN ",
             $tables,
             " WHERE ",
             $text,
-            " LIKE w.pattern COLLATE utf8mb4_general_ci AND ",
-            in_scope!("a.id_group")
+            " LIKE w.pattern COLLATE utf8mb4_general_ci"
         )
     };
 }
@@ -43,9 +43,9 @@ macro_rules! matching_words {
 const SEARCHED_TABLES: usize = 4;
 
 statements! {
-    SUMMARIES = concat!(summary_select!(), "WHERE ", in_scope!("a.id_group"));
-    SUMMARIES_BY_ID = concat!(summary_select!(),
-        "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=a.id_agent WHERE ", in_scope!("a.id_group"));
+    SUMMARIES = concat!("SELECT ", summary_columns!(), " FROM tagent a");
+    SUMMARIES_BY_ID = concat!("SELECT ", summary_columns!(),
+        " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id");
     FAMILY_PARENTS = concat!("WITH RECURSIVE up (id, depth) AS (SELECT id_agent, 0 FROM tagent WHERE id_agent=? \
         UNION ALL SELECT a.id_parent, up.depth+1 FROM up JOIN tagent a ON a.id_agent=up.id WHERE a.id_parent>0 AND up.depth<?) \
         SELECT c.id_agent, c.id_parent FROM tagent c WHERE c.id_parent>0 \
@@ -56,19 +56,21 @@ statements! {
         OR (c.server_type=1 AND FIND_IN_SET(c.running_by, ?)>0 AND c.utimestamp+2*a.`interval`<?)) AND ", in_scope!("a.id_group"));
     COUNT_AGENTS = concat!("SELECT COUNT(*) FROM tagent WHERE ", in_scope!("id_group"));
     /// Scans each table separately, which is faster than joining them for every agent. The system "Other" has ID 10.
+    /// `NOT LIKE` saves parsing the JSON of an agent without further addresses.
     MATCHING_WORDS = concat!(
         matching_words!("tagent a",
             "CONCAT_WS(' ', a.name COLLATE utf8mb4_general_ci, a.alias, a.address, a.comments, a.custom_id, a.os_version, \
              a.agent_version)"),
         " UNION ALL ", matching_words!("tconfig_os s STRAIGHT_JOIN tagent a ON a.id_os=s.id_os", "s.id_os<>10 AND s.name"),
-        " UNION ALL ", matching_words!("tagent_info i STRAIGHT_JOIN tagent a ON a.id_agent=i.id_agent", "JSON_EXTRACT(i.info, '$.addresses')"),
+        " UNION ALL ", matching_words!("tagent_info i STRAIGHT_JOIN tagent a ON a.id_agent=i.id_agent",
+            "i.info NOT LIKE '{\"addresses\":[]%' COLLATE utf8mb4_bin AND JSON_EXTRACT(i.info, '$.addresses')"),
         " UNION ALL ", matching_words!("tagent_own o STRAIGHT_JOIN tagent a ON a.id_agent=o.id_agent", "JSON_EXTRACT(o.own, '$.addresses')"));
 }
 
 /// An agent in a list.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgentSummary {
-    /// The agent. Only its ID, names, address, group, parent, interval, last contact and `disabled` are set.
+    /// The agent. Only its ID, names, address, group, parent, interval, last contact, `disabled` and `quiet` are set.
     pub agent: Agent,
     /// The number of enabled modules in each status.
     pub counts: StatusCounts,
@@ -79,26 +81,7 @@ pub struct AgentSummary {
 }
 
 /// For each agent that contains any word of a search, a bit for each word that it contains, starting with the lowest.
-pub type WordMatches = HashMap<AgentId, u32>;
-
-fn summary(row: &MySqlRow, now: i64, fired: &rows::FiredCounts) -> Result<AgentSummary, sqlx::Error> {
-    let mut r = Reader::new(row);
-    let agent = Agent {
-        id: AgentId(r.take()?),
-        name: r.take()?,
-        alias: r.take()?,
-        address: r.take()?,
-        group: GroupId(r.take()?),
-        parent: AgentId(r.take()?),
-        interval_s: r.take()?,
-        last_contact: r.take()?,
-        disabled: r.flag()?,
-        ..Agent::default()
-    };
-    let counts = rows::counts(&mut r, agent.id, fired)?;
-    let severity = rows::severity(&counts, &agent, r.take::<i64>()? != 0, now);
-    Ok(AgentSummary { agent, counts, severity, downtime_until: None })
-}
+pub type WordMatches = foldhash::HashMap<AgentId, u32>;
 
 impl Store {
     /// Returns all agents, or those in `only`, in no particular order. `now` is cluster time.
@@ -115,20 +98,48 @@ impl Store {
             .filter_map(|one| Some((&one.scope, one.active_until(now, &zone)?)))
             .collect();
         let ids = only.map(|ids| serde_json::Value::from_iter(ids.iter().map(|id| id.0)).to_string());
-        let mut agents: Vec<AgentSummary> = read!(self, "reading agents", |c| {
-            let fired = rows::fired(c, self.scope()).await?;
-            let query = match &ids {
-                Some(ids) => sqlx::query(SUMMARIES_BY_ID).bind(now).bind(ids),
-                None => sqlx::query(SUMMARIES).bind(now),
-            };
-            let rows = query.bind_scope(self.scope()).fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(|row| summary(row, now, &fired)).collect::<Result<Vec<_>, _>>()?)
+        let agents = async {
+            read!(self, "reading agents", |c| {
+                let query = match &ids {
+                    Some(ids) => sqlx::query_as::<_, Packed>(SUMMARIES_BY_ID).bind(now).bind(ids),
+                    None => sqlx::query_as(SUMMARIES).bind(now),
+                };
+                Ok(query.fetch_one(&mut *c).await?)
+            })
+        };
+        let counts = async {
+            read!(self, "counting modules", |c| {
+                let fired = match &ids {
+                    Some(ids) => {
+                        rows::by_agent(sqlx::query_as(FIRED_BY_AGENT_IDS).bind(ids).fetch_all(&mut *c).await)?
+                    }
+                    None => rows::fired(c, self.scope()).await?,
+                };
+                Ok((ModuleCounts::read(c, ids.as_deref()).await?, fired))
+            })
+        };
+        let (found, (stored, fired)) = tokio::try_join!(Box::pin(agents), Box::pin(counts))?;
+        let mut agents = Vec::with_capacity(if self.scope().is_all() { found.0 as usize } else { 0 });
+        unpack(&found, |row| {
+            let (state, parent) = (AgentState::read(row)?, AgentId(row.number()?));
+            let (name, alias, address) = (row.text()?, row.text()?, row.text()?);
+            if self.scope().contains(state.group.0) {
+                let agent = Agent {
+                    name: name.into(),
+                    alias: alias.into(),
+                    address: address.into(),
+                    parent,
+                    ..state.to_agent()
+                };
+                let counts = stored.of(agent.id, fired.get(&agent.id).copied().unwrap_or(0));
+                let severity = rows::severity(&counts, &agent, state.is_awaited, now);
+                // Only a scope that includes every module matches the empty name.
+                let covering = active.iter().filter(|(scope, _)| scope.covers(&agent, ""));
+                let downtime_until = covering.map(|(_, until)| *until).max();
+                agents.push(AgentSummary { agent, counts, severity, downtime_until });
+            }
+            Some(())
         })?;
-        for row in &mut agents {
-            // Only a scope that includes every module matches the empty name.
-            let covering = active.iter().filter(|(scope, _)| scope.covers(&row.agent, ""));
-            row.downtime_until = covering.map(|(_, until)| *until).max();
-        }
         Ok(agents)
     }
 
@@ -191,21 +202,27 @@ impl Store {
                 words.len()
             )));
         }
-        let mut matches = WordMatches::new();
+        let mut matches = WordMatches::default();
         if words.is_empty() {
             return Ok(matches);
         }
         let patterns =
             serde_json::Value::from_iter(words.iter().map(|word| contains_pattern(word))).to_string();
-        let rows: Vec<(u32, i64)> = read!(self, "searching for agents", |c| {
-            let mut query = sqlx::query_as::<_, (u32, i64)>(MATCHING_WORDS);
+        let tables: Vec<Packed> = read!(self, "searching for agents", |c| {
+            let mut query = sqlx::query_as::<_, Packed>(MATCHING_WORDS);
             for _ in 0..SEARCHED_TABLES {
-                query = query.bind(&patterns).bind_scope(self.scope());
+                query = query.bind(&patterns);
             }
             Ok(query.fetch_all(&mut *c).await?)
         })?;
-        for (agent, position) in rows {
-            *matches.entry(AgentId(agent)).or_default() |= 1 << (position - 1);
+        for table in &tables {
+            unpack(table, |row| {
+                let (agent, group, position) = (AgentId(row.number()?), row.number()?, row.signed()?);
+                if self.scope().contains(group) {
+                    *matches.entry(agent).or_default() |= 1 << (position - 1);
+                }
+                Some(())
+            })?;
         }
         Ok(matches)
     }

@@ -11,7 +11,7 @@ use crate::monitoring::agents::list::WordMatches;
 use crate::monitoring::queries::rows::{self, ModuleFilter, ModulePattern, ModuleRow};
 use crate::monitoring::queries::{MAX_ROWS, module_select};
 use crate::{Scope, ServerKind, Store, StoreError, boxed};
-use elpis_monitor::alert::matches_wildcard;
+use elpis_monitor::alert::name_list::matches_parts;
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{AgentId, ModuleId, Status};
 use sqlx::mysql::MySqlConnection;
@@ -115,9 +115,9 @@ struct Catalog {
     names: ModuleNames,
     /// The statuses other than normal.
     statuses: foldhash::HashMap<u32, Status>,
-    deleted: HashSet<u32>,
+    deleted: foldhash::HashSet<u32>,
     /// The modules of the requested kind, if there is one.
-    of_kind: Option<HashSet<u32>>,
+    of_kind: Option<foldhash::HashSet<u32>>,
 }
 
 /// Unpacks the IDs and names of modules from the format of `PACKED_NAMES`.
@@ -147,6 +147,17 @@ pub(super) fn unpack_ids(packed: &str) -> impl Iterator<Item = u32> {
     packed.split(',').filter_map(|id| id.parse().ok())
 }
 
+/// Returns a test of lowercase names against a pattern. An empty pattern matches all.
+fn pattern_test(pattern: &str) -> impl Fn(&str) -> bool {
+    let parts: Vec<String> = pattern.to_lowercase().split('*').map(str::to_owned).collect();
+    // `contains` rules out most names, and is several times faster.
+    move |name| {
+        pattern.is_empty()
+            || (parts.iter().all(|part| name.contains(part.as_str()))
+                && matches_parts(parts.iter().map(String::as_str), name))
+    }
+}
+
 impl Catalog {
     /// Returns the agents that contain every word.
     fn agents_with_words(&self, search: &ModuleSearch) -> Vec<(AgentId, String, String)> {
@@ -156,39 +167,37 @@ impl Catalog {
     }
 
     fn for_each_match<'a>(&'a self, search: &ModuleSearch, mut visit: impl FnMut(Entry<'a>)) {
-        let matches = |pattern: &str, name: &str| pattern.is_empty() || matches_wildcard(pattern, name);
-        let pattern = &search.pattern;
-        let agents = self
-            .agents
-            .iter()
-            .filter(|(_, name, alias)| matches(&pattern.agent, name) || matches(&pattern.agent, alias));
-        let mut lowercase = String::new();
+        let (pattern, names) = (&search.pattern, self.names.distinct());
+        let (matches_agent, matches_name) = (pattern_test(&pattern.agent), pattern_test(&pattern.name));
+        let agents = self.agents.iter().filter(|(_, name, alias)| {
+            pattern.agent.is_empty() || [name, alias].iter().any(|text| matches_agent(&text.to_lowercase()))
+        });
+        // Each word has a bit, as in `WordMatches`. The next bit is the pattern's.
+        let pattern_bit = 1_u32 << search.words.len();
+        let all_bits = (pattern_bit - 1) | if pattern.name.is_empty() { 0 } else { pattern_bit };
+        let test = |name: &str| {
+            let name = name.to_lowercase();
+            let found = search.words.iter().enumerate().filter(|(_, word)| name.contains(word.as_str()));
+            found.fold(if matches_name(&name) { pattern_bit } else { 0 }, |bits, (index, _)| {
+                bits | (1 << index)
+            })
+        };
+        let mut tested: Vec<Option<u32>> = vec![None; if all_bits == 0 { 0 } else { names.len() }];
+        let needs_status = search.status.is_some() || search.order == ModuleOrder::Severity;
         for (agent_rank, (agent, ..)) in agents.enumerate() {
-            let in_agent = self.agent_words.get(agent).copied().unwrap_or(0);
-            let words = search.words.iter().enumerate().filter(|(index, _)| in_agent & (1 << index) == 0);
-            let words: Vec<&str> = words.map(|(_, word)| word.as_str()).collect();
-            let mut has_words = |name: &str| {
-                if name.is_ascii() {
-                    name.clone_into(&mut lowercase);
-                    lowercase.make_ascii_lowercase();
-                } else {
-                    lowercase = name.to_lowercase();
-                }
-                words.iter().all(|word| lowercase.contains(word))
-            };
-            // One search through all its names rules out most agents.
-            if !words.is_empty() && !has_words(self.names.packed(*agent)) {
-                continue;
-            }
-            for (ModuleId(id), name) in self.names.of_agent(*agent) {
-                if !words.is_empty() && !has_words(name) {
+            let needed = all_bits & !self.agent_words.get(agent).copied().unwrap_or(0);
+            for &(id, number) in self.names.numbered(*agent) {
+                let name = &*names[number as usize];
+                if needed != 0
+                    && *tested[number as usize].get_or_insert_with(|| test(name)) & needed != needed
+                {
                     continue;
                 }
-                let status = self.statuses.get(&id).copied().unwrap_or(Status::Normal);
+                let status = if needs_status { self.statuses.get(&id).copied() } else { None };
+                let status = status.unwrap_or(Status::Normal);
                 if search.status.is_none_or(|wanted| wanted == status)
                     && !self.deleted.contains(&id)
                     && self.of_kind.as_ref().is_none_or(|ids| ids.contains(&id))
-                    && matches(&pattern.name, name)
                 {
                     visit(Entry { id, name, agent_rank, severity_rank: severity_rank(status) });
                 }
@@ -238,7 +247,7 @@ impl Catalog {
 
 /// Reads the parts of the catalog that concern modules, except for their names.
 async fn read_attributes(c: &mut MySqlConnection, kind: Option<ServerKind>) -> Result<Catalog, StoreError> {
-    let mut catalog = Catalog { deleted: deleted_ids(c).await?, ..Catalog::default() };
+    let mut catalog = Catalog { deleted: deleted_ids(c).await?.into_iter().collect(), ..Catalog::default() };
     for (number, ids) in sqlx::query_as::<_, (u8, String)>(PACKED_STATUSES).fetch_all(&mut *c).await? {
         let status = Status::from_number(number).unwrap_or_default();
         catalog.statuses.extend(unpack_ids(&ids).map(|id| (id, status)));
@@ -251,7 +260,7 @@ async fn read_attributes(c: &mut MySqlConnection, kind: Option<ServerKind>) -> R
 async fn ids_of_kind(
     c: &mut MySqlConnection,
     kind: Option<ServerKind>,
-) -> Result<Option<HashSet<u32>>, sqlx::Error> {
+) -> Result<Option<foldhash::HashSet<u32>>, sqlx::Error> {
     let Some(kind) = kind else { return Ok(None) };
     let ids: String = sqlx::query_scalar(PACKED_BY_KIND).bind(kind.number()).fetch_one(c).await?;
     Ok(Some(unpack_ids(&ids).collect()))
@@ -360,7 +369,7 @@ mod tests {
                 (2, "3 5 eth104 4 eth25 4 gone".into()),
             ]),
             statuses: [(1, Status::Critical)].into_iter().collect(),
-            deleted: [5].into(),
+            deleted: [5].into_iter().collect(),
             agents: SortedAgents::from_rows(vec![
                 (1, "a".into(), "web-10".into()),
                 (2, "b".into(), "web-2".into()),

@@ -4,32 +4,24 @@
 //! and each read first applies the change feed, so that the result is still current.
 
 use super::list::{PACKED_NAMES, PACKED_NAMES_IN_SCOPE, unpack_ids, unpack_names};
-use crate::db::changes::MAX_CHANGES_PER_READ;
 use crate::db::pool::read;
-use crate::db::schema_state::or_default_before_migration;
-use crate::db::scoped::{BindScope, in_scope};
+use crate::db::scoped::BindScope;
 use crate::db::statements::statements;
 use crate::monitoring::alerts::scope_coverage::MODULE_NAMES as NAMES_BY_AGENT_IDS;
+use crate::monitoring::cache::FeedPosition;
 use crate::monitoring::queries::AGENT_NAMES;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{AgentId, ModuleId};
 use sqlx::mysql::MySqlConnection;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-/// The names are cached once module IDs have reached this number.
-const MIN_CACHED_MODULE_ID: u64 = 50_000;
-/// Age at which the cache is read again in full, to pick up changes that bypassed the change feed.
-const MAX_CACHE_AGE: Duration = Duration::from_secs(3_600);
 
 statements! {
-    NEWEST_IDS = "SELECT (SELECT CAST(COALESCE(MAX(id_agent_module), 0) AS UNSIGNED) FROM tagent_module), \
-        (SELECT CAST(COALESCE(MAX(seq), 0) AS UNSIGNED) FROM tchange)";
     AGENT_NAMES_BY_IDS = "SELECT a.id_agent, a.name, a.alias \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
-    PACKED_AGENT_IDS = concat!("SELECT COALESCE(GROUP_CONCAT(id_agent), '') FROM tagent WHERE ", in_scope!("id_group"));
+    AGENT_IDS_IN_GROUPS = "SELECT COALESCE(GROUP_CONCAT(a.id_agent), '') \
+        FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_group=v.id";
 }
 
 /// The ID, name and alias of agents, in the natural order of their aliases.
@@ -59,7 +51,7 @@ impl SortedAgents {
 
     /// Returns the agents whose IDs are in a comma-separated list.
     fn only(&self, packed_ids: &str) -> SortedAgents {
-        let ids: HashSet<u32> = unpack_ids(packed_ids).collect();
+        let ids: foldhash::HashSet<u32> = unpack_ids(packed_ids).collect();
         SortedAgents(Arc::new(self.iter().filter(|(id, ..)| ids.contains(&id.0)).cloned().collect()))
     }
 
@@ -68,9 +60,35 @@ impl SortedAgents {
     }
 }
 
+/// The distinct names of modules. Most occur on many agents, and a search tests each only once.
+#[derive(Clone, Debug, Default)]
+struct Dictionary {
+    names: Vec<Arc<str>>,
+    numbers: foldhash::HashMap<Arc<str>, u32>,
+}
+
+impl Dictionary {
+    /// Returns the position of a name, which is added if it is new.
+    fn add(&mut self, name: &str) -> u32 {
+        if let Some(number) = self.numbers.get(name) {
+            return *number;
+        }
+        let (number, name) = (self.names.len() as u32, Arc::<str>::from(name));
+        self.names.push(name.clone());
+        self.numbers.insert(name, number);
+        number
+    }
+}
+
+/// The ID of a module, and the position of its name in the dictionary.
+type NumberedName = (u32, u32);
+
 /// The IDs and names of modules, by agent. They may include modules that are being deleted.
 #[derive(Clone, Debug, Default)]
-pub struct ModuleNames(Arc<HashMap<u32, Arc<str>>>);
+pub struct ModuleNames {
+    dictionary: Arc<Dictionary>,
+    by_agent: Arc<foldhash::HashMap<u32, Arc<[NumberedName]>>>,
+}
 
 impl ModuleNames {
     /// Builds the names from rows in the format of `PACKED_NAMES`.
@@ -82,12 +100,16 @@ impl ModuleNames {
 
     /// Replaces the names of the given agents.
     fn update(&mut self, rows: Vec<(u32, String)>) {
-        let by_agent = Arc::make_mut(&mut self.0);
+        // The purge removes deleted modules without an entry in the change feed, so they must not be cached.
+        let is_deleted =
+            |id: u32, name: &str| name.strip_prefix("deleted ").is_some_and(|rest| rest.parse() == Ok(id));
+        let (dictionary, by_agent) = (Arc::make_mut(&mut self.dictionary), Arc::make_mut(&mut self.by_agent));
         for (agent, packed) in rows {
             if packed.is_empty() {
                 by_agent.remove(&agent);
             } else {
-                by_agent.insert(agent, packed.into());
+                let modules = unpack_names(&packed).filter(|(id, name)| !is_deleted(*id, name));
+                by_agent.insert(agent, modules.map(|(id, name)| (id, dictionary.add(name))).collect());
             }
         }
     }
@@ -101,39 +123,27 @@ impl ModuleNames {
         Ok(ModuleNames::from_rows(query.fetch_all(c).await?))
     }
 
-    /// Returns the modules of an agent in the format of `PACKED_NAMES`.
-    pub(super) fn packed(&self, agent: AgentId) -> &str {
-        self.0.get(&agent.0).map_or("", |packed| packed)
+    /// Returns the distinct names. Some may be outside the scope, or no longer in use.
+    pub(super) fn distinct(&self) -> &[Arc<str>] {
+        &self.dictionary.names
+    }
+
+    /// Returns the modules of an agent, with the positions of their names in [`Self::distinct`].
+    pub(super) fn numbered(&self, agent: AgentId) -> &[NumberedName] {
+        self.by_agent.get(&agent.0).map_or(&[][..], |modules| modules)
     }
 
     /// Returns the modules of an agent.
     pub fn of_agent(&self, agent: AgentId) -> impl Iterator<Item = (ModuleId, &str)> {
-        // The purge removes deleted modules without an entry in the change feed, so they may still be cached.
-        let is_deleted =
-            |id: u32, name: &str| name.strip_prefix("deleted ").is_some_and(|rest| rest.parse() == Ok(id));
-        unpack_names(self.packed(agent))
-            .filter(move |(id, name)| !is_deleted(*id, name))
-            .map(|(id, name)| (ModuleId(id), name))
+        self.numbered(agent).iter().map(|(id, number)| (ModuleId(*id), &*self.distinct()[*number as usize]))
     }
 }
 
-/// The names of all modules and agents as of a position in the change feed.
+/// The names of all modules and agents.
 pub(crate) struct NameCache {
     names: ModuleNames,
     agents: SortedAgents,
-    last_seq: u64,
-    /// The epoch of the database endpoint from which the names were read.
-    epoch: u64,
-    read_at: Instant,
-}
-
-impl NameCache {
-    /// Returns whether one read of the change feed brings the cache up to date. A restore moves the feed backwards.
-    fn can_catch_up(&self, epoch: u64, newest_seq: u64) -> bool {
-        self.epoch == epoch
-            && self.read_at.elapsed() < MAX_CACHE_AGE
-            && newest_seq.checked_sub(self.last_seq).is_some_and(|behind| behind <= MAX_CHANGES_PER_READ)
-    }
+    position: FeedPosition,
 }
 
 /// Reads the names of the modules and agents in a scope, without the cache.
@@ -154,8 +164,8 @@ impl Store {
             return Ok(names);
         }
         let agents = self.agent_names().await?;
-        let in_scope = agents.iter().filter_map(|(id, ..)| Some((id.0, names.0.get(&id.0)?.clone())));
-        Ok(ModuleNames(Arc::new(in_scope.collect())))
+        let in_scope = agents.iter().filter_map(|(id, ..)| Some((id.0, names.by_agent.get(&id.0)?.clone())));
+        Ok(ModuleNames { by_agent: Arc::new(in_scope.collect()), dictionary: names.dictionary.clone() })
     }
 
     /// Like [`Store::module_names`], but the result may include agents outside the scope.
@@ -171,12 +181,11 @@ impl Store {
         let Some((names, agents)) = Box::pin(self.cached_names()).await? else {
             return read!(self, "reading module names", |c| Ok(read_names(c, self.scope()).await?));
         };
-        if self.scope().is_all() {
-            return Ok((names, agents));
-        }
+        let Scope::Groups(groups) = self.scope() else { return Ok((names, agents)) };
+        let groups = serde_json::Value::from_iter(groups.iter().copied()).to_string();
         // Permissions never depend on the cache.
         let ids: String = read!(self, "reading the agents in scope", |c| {
-            Ok(sqlx::query_scalar(PACKED_AGENT_IDS).bind_scope(self.scope()).fetch_one(&mut *c).await?)
+            Ok(sqlx::query_scalar(AGENT_IDS_IN_GROUPS).bind(groups).fetch_one(&mut *c).await?)
         })?;
         Ok((names, agents.only(&ids)))
     }
@@ -185,28 +194,21 @@ impl Store {
     async fn cached_names(&self) -> Result<Option<(ModuleNames, SortedAgents)>, StoreError> {
         // Concurrent requests wait for one read instead of each making their own.
         let mut slot = self.0.entities.module_names.lock().await;
-        // During a rolling update, the console may not be allowed to read the change feed yet.
-        let (newest_module, newest_seq): (u64, u64) = read!(self, "reading the newest change", |c| {
-            Ok(or_default_before_migration(sqlx::query_as(NEWEST_IDS).fetch_one(&mut *c).await)?)
-        })?;
-        if newest_module < MIN_CACHED_MODULE_ID {
+        let position = slot.as_ref().map(|cache| cache.position);
+        let Some(update) = self.cache_update(position).await? else {
             *slot = None;
             return Ok(None);
-        }
-        let epoch = self.epoch() + self.primary_changes();
+        };
         let cache = match &mut *slot {
-            Some(cache) if cache.can_catch_up(epoch, newest_seq) => cache,
+            Some(cache) if update.agents.is_some() => cache,
             outdated => {
                 *outdated = None;
-                let last_seq = self.last_change().await?;
                 let (names, agents) =
                     read!(self, "reading module names", |c| Ok(read_names(c, &Scope::All).await?))?;
-                outdated.insert(NameCache { names, agents, last_seq, epoch, read_at: Instant::now() })
+                outdated.insert(NameCache { names, agents, position: update.position })
             }
         };
-        let changes = self.changes_since(cache.last_seq).await?;
-        if !changes.agents.is_empty() {
-            let changed: HashSet<u32> = changes.agents.iter().map(|(_, id)| id.0).collect();
+        if let Some(changed) = update.agents.filter(|changed| !changed.is_empty()) {
             let ids = serde_json::Value::from_iter(changed.iter().copied()).to_string();
             let (modules, agents) = read!(self, "reading changed names", |c| {
                 let modules: Vec<(u32, String)> =
@@ -218,7 +220,7 @@ impl Store {
             cache.names.update(modules);
             cache.agents.update(&changed, agents);
         }
-        cache.last_seq = changes.last_seq;
+        cache.position = update.position;
         Ok(Some((cache.names.clone(), cache.agents.clone())))
     }
 }

@@ -1,35 +1,30 @@
 //! Reads all current problems with as few columns and joins as possible.
 
+use super::modules::ModuleOutline;
 use super::*;
+use crate::db::packed::{Packed, packed, unpack};
 use crate::db::schema_state::or_default_before_migration;
 use elpis_monitor::alert::PRIORITIES;
 use elpis_monitor::check::device_outage::{MAX_RECOVERY_S, Relation, Sibling, is_effect};
 use elpis_monitor::check::http::outage::{find_outage, is_availability, is_dependent};
-use elpis_monitor::{ModuleType, safe_mode};
-use sqlx::mysql::MySqlRow;
-
-macro_rules! problem_columns {
-    () => {
-        "m.id_agent_module, m.name, m.quiet, CAST(COALESCE(s.status, 4) AS SIGNED), COALESCE(s.last_status_change, 0), \
-         COALESCE(s.last_error, ''), a.id_agent, a.name, a.alias, a.id_group, a.`interval`, a.last_contact, a.quiet, \
-         CAST(m.id_type_module AS SIGNED)"
-    };
-}
+use elpis_monitor::safe_mode;
 
 statements! {
-    NOT_NORMAL = concat!("SELECT ", problem_columns!(), " FROM tmodule_state s STRAIGHT_JOIN tagent a ON a.id_agent=s.id_agent AND a.disabled=0 \
-        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=s.id_agent_module AND m.disabled=0 AND m.delete_pending=0 WHERE s.status IN (1, 2, 3) \
-        AND ", in_scope!("a.id_group"));
+    /// Uses the index `problems`. Without `GROUP BY`, MariaDB may scan the table when it executes the statement again.
+    NOT_NORMAL = concat!("SELECT ", packed!("id_agent_module, id_agent, status, last_status_change"),
+        " FROM tmodule_state WHERE status IN (1, 2, 3) GROUP BY status");
     /// Alerts that have fired, or that will fire when their downtime ends.
     FIRED_ALERTS = concat!("SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, w.standby, w.firings>0 \
         FROM talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
         WHERE w.internal_counter>0 AND (w.firings>0 OR w.internal_counter>t.min_alerts) AND w.disabled=0 AND ",
         agent_in_scope!("w.id_agent"));
     /// Modules that are a problem only because of an alert.
-    UNMUTED_MODULES = concat!("SELECT ", problem_columns!(), " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
-        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id AND m.disabled=0 AND m.quiet=0 AND m.delete_pending=0 \
-        JOIN tagent a ON a.id_agent=m.id_agent AND a.disabled=0 AND a.quiet=0 \
-        LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module WHERE ", in_scope!("a.id_group"));
+    STATES_BY_ID = concat!("SELECT ",
+        packed!("m.id_agent_module, m.id_agent, COALESCE(s.status, 4), COALESCE(s.last_status_change, 0)"),
+        " FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
+        LEFT JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module");
+    REMARKS = "SELECT s.id_agent_module, s.last_error FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=v.id WHERE s.last_error<>''";
     /// The availability checks of agents, and their response-time and certificate checks that are critical or unknown.
     URL_CHECKS = concat!(module_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j ON j.id=m.id_agent \
         WHERE m.delete_pending=0 AND (m.id_type_module=31 OR (m.id_type_module IN (30, 60) AND s.status IN (1, 3)))");
@@ -42,6 +37,22 @@ statements! {
 /// The columns of `FIRED_ALERTS`.
 type AlertRow = (u32, String, u8, String, i64, u8, bool);
 
+/// A module that is not normal or has a fired alert. It may be disabled.
+struct Candidate {
+    id: ModuleId,
+    agent: AgentState,
+    status: Status,
+    since: i64,
+}
+
+impl Candidate {
+    /// Returns whether the module's last error can make it paused, or the effect of an outage.
+    fn needs_remark(&self, module: &ModuleOutline) -> bool {
+        self.status == Status::Unknown
+            || module.module_type.is_some_and(|module_type| is_effect(module_type, self.status, ""))
+    }
+}
+
 /// Collects modules into problems.
 #[derive(Default)]
 pub(super) struct Collector {
@@ -49,9 +60,9 @@ pub(super) struct Collector {
     pub(super) problems: Vec<Problem>,
     pub(super) agents: HashMap<AgentId, Agent>,
     /// The index of each module's problem; `None` if the module is muted, so that its alerts do not count.
-    by_module: HashMap<ModuleId, Option<usize>>,
+    by_module: foldhash::HashMap<ModuleId, Option<usize>>,
     /// The index of the problem of each agent that stopped reporting.
-    by_agent: HashMap<AgentId, usize>,
+    by_agent: foldhash::HashMap<AgentId, usize>,
     /// The agents with a problem that may be caused by the outage of a URL.
     with_url_problems: BTreeSet<u32>,
     /// The agents with a problem that may be caused by the outage of a device.
@@ -61,37 +72,31 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    /// Adds a row of `problem_columns!` to the problem that its module belongs to.
-    fn add_module(&mut self, row: &MySqlRow) -> Result<(), sqlx::Error> {
-        let mut r = Reader::new(row);
-        let (id, name, is_muted): (ModuleId, String, bool) = (ModuleId(r.take()?), r.take()?, r.flag()?);
-        let status = u8::try_from(r.take::<i64>()?).ok().and_then(Status::from_number).unwrap_or_default();
-        let (since, remark): (i64, String) = (r.take()?, r.take()?);
-        let agent = Agent {
-            id: AgentId(r.take()?),
-            name: r.take()?,
-            alias: r.take()?,
-            group: GroupId(r.take()?),
-            interval_s: r.take()?,
-            last_contact: r.take()?,
-            quiet: r.flag()?,
-            ..Agent::default()
-        };
-        let module_type = u16::try_from(r.take::<i64>()?).ok().and_then(ModuleType::from_id);
-        if module_type.is_some_and(|module_type| is_effect(module_type, status, &remark)) {
+    /// Adds a module to the problem that it belongs to.
+    fn add_module(&mut self, candidate: &Candidate, module: &ModuleOutline, remark: &str) {
+        let Candidate { id, agent, status, since } = *candidate;
+        let (module_type, is_muted) = (module.module_type, module.is_muted || agent.is_muted);
+        if is_muted && matches!(status, Status::Normal | Status::NotInit) {
+            return;
+        }
+        if module_type.is_some_and(|module_type| is_effect(module_type, status, remark)) {
             self.with_device_problems.insert(agent.id.0);
         }
         if module_type.is_some_and(is_dependent) {
             self.with_url_problems.insert(agent.id.0);
         }
-        let agent = self.agents.entry(agent.id).or_insert(agent);
-        let is_paused = safe_mode::is_paused(status, &remark);
+        let agent = self.agents.entry(agent.id).or_insert_with(|| Agent {
+            name: module.agent_name.clone(),
+            alias: module.agent_alias.clone(),
+            ..agent.to_agent()
+        });
+        let is_paused = safe_mode::is_paused(status, remark);
         let is_late =
             agent.last_contact > 0 && agent.last_contact + 2 * i64::from(agent.interval_s) < self.now;
         let has_no_data = is_late && status == Status::Unknown && !is_paused;
         let next = self.problems.len();
         let index = if has_no_data { *self.by_agent.entry(agent.id).or_insert(next) } else { next };
-        self.by_module.insert(id, (!is_muted && !agent.quiet).then_some(index));
+        self.by_module.insert(id, (!is_muted).then_some(index));
         match self.problems.get_mut(index) {
             Some(problem) => {
                 problem.modules.insert(problem.modules.partition_point(|other| *other < id), id);
@@ -101,7 +106,7 @@ impl Collector {
                 modules: vec![id],
                 agent: agent.id,
                 group_id: agent.group,
-                module: if has_no_data { String::new() } else { name },
+                module: if has_no_data { String::new() } else { module.name.clone() },
                 status,
                 since: if has_no_data { agent.last_contact } else { since },
                 changed_at: since,
@@ -109,7 +114,6 @@ impl Collector {
                 ..Problem::default()
             }),
         }
-        Ok(())
     }
 
     /// Removes the problems of single modules that another problem explains.
@@ -187,25 +191,70 @@ async fn remove_device_dependents(
     Ok(())
 }
 
-/// Reads all problems in a scope with their alerts, acknowledgements and agents.
-pub(super) async fn collect(
+/// Reads the candidates among the modules of `agents`, and the fired alerts in a scope.
+async fn read_candidates(
     c: &mut MySqlConnection,
     scope: &Scope,
-    now: i64,
-) -> Result<Collector, StoreError> {
-    let mut collector = Collector { now, ..Collector::default() };
-    for row in sqlx::query(NOT_NORMAL).bind_scope(scope).fetch_all(&mut *c).await? {
-        collector.add_module(&row)?;
-    }
+    agents: &[AgentState],
+) -> Result<(Vec<Candidate>, Vec<AlertRow>), StoreError> {
+    let agents: foldhash::HashMap<u32, &AgentState> = agents.iter().map(|one| (one.id.0, one)).collect();
+    let not_normal: Vec<Packed> = sqlx::query_as(NOT_NORMAL).fetch_all(&mut *c).await?;
     let fired: Vec<AlertRow> =
         or_default_before_migration(sqlx::query_as(FIRED_ALERTS).bind_scope(scope).fetch_all(&mut *c).await)?;
-    let modules = fired.iter().map(|alert| ModuleId(alert.0));
-    let alert_only: BTreeSet<ModuleId> = modules.filter(|id| !collector.by_module.contains_key(id)).collect();
+    let add = |rows: &Packed, candidates: &mut Vec<Candidate>| {
+        unpack(rows, |row| {
+            let (id, agent) = (ModuleId(row.number()?), row.number::<u32>()?);
+            let (status, since) = (Status::from_number(row.number()?).unwrap_or_default(), row.signed()?);
+            candidates.extend(agents.get(&agent).map(|agent| Candidate {
+                id,
+                agent: **agent,
+                status,
+                since,
+            }));
+            Some(())
+        })
+    };
+    let mut candidates = Vec::new();
+    for rows in &not_normal {
+        add(rows, &mut candidates)?;
+    }
+    let mut alert_only: BTreeSet<ModuleId> = fired.iter().map(|alert| ModuleId(alert.0)).collect();
+    for candidate in &candidates {
+        alert_only.remove(&candidate.id);
+    }
     if !alert_only.is_empty() {
         let ids = json_ids(alert_only.into_iter());
-        for row in sqlx::query(UNMUTED_MODULES).bind(ids).bind_scope(scope).fetch_all(&mut *c).await? {
-            collector.add_module(&row)?;
-        }
+        let rows: Packed = sqlx::query_as(STATES_BY_ID).bind(ids).fetch_one(c).await?;
+        add(&rows, &mut candidates)?;
+    }
+    Ok((candidates, fired))
+}
+
+/// Reads all problems of `agents` with their alerts and acknowledgements.
+pub(super) async fn collect(store: &Store, agents: &[AgentState], now: i64) -> Result<Collector, StoreError> {
+    let (candidates, fired) =
+        read!(store, "reading problems", |c| read_candidates(c, store.scope(), agents).await)?;
+    let ids: Vec<ModuleId> = candidates.iter().map(|one| one.id).collect();
+    let modules = store.module_outlines(&ids).await?;
+    let enabled: Vec<_> = candidates.iter().filter_map(|one| Some((one, modules.get(&one.id)?))).collect();
+    read!(store, "reading problems", |c| assemble(c, &enabled, fired, now).await)
+}
+
+/// Combines modules and alerts into problems.
+async fn assemble(
+    c: &mut MySqlConnection,
+    modules: &[(&Candidate, &ModuleOutline)],
+    fired: Vec<AlertRow>,
+    now: i64,
+) -> Result<Collector, StoreError> {
+    let ids =
+        json_ids(modules.iter().filter(|(one, module)| one.needs_remark(module)).map(|(one, _)| one.id));
+    let remarks: Vec<(u32, String)> = sqlx::query_as(REMARKS).bind(ids).fetch_all(&mut *c).await?;
+    let remarks: foldhash::HashMap<u32, String> = remarks.into_iter().collect();
+    let mut collector = Collector { now, ..Collector::default() };
+    collector.by_module.reserve(modules.len());
+    for (candidate, module) in modules {
+        collector.add_module(candidate, module, remarks.get(&candidate.id.0).map_or("", String::as_str));
     }
     for alert in fired {
         collector.add_alert(alert);

@@ -118,11 +118,7 @@ pub struct Overview {
     pub groups: Vec<GroupRow>,
 }
 
-pub(crate) fn counts(
-    r: &mut Reader<'_>,
-    agent: AgentId,
-    fired: &FiredCounts,
-) -> Result<StatusCounts, sqlx::Error> {
+fn counts(r: &mut Reader<'_>, agent: AgentId, fired: &FiredCounts) -> Result<StatusCounts, sqlx::Error> {
     let mut next = || r.take::<i64>();
     Ok(StatusCounts {
         normal: next()?,
@@ -144,14 +140,6 @@ fn rollup_with_grace(counts: &StatusCounts, agent: &Agent, synchronous: bool, no
 /// Returns an agent's roll-up status, disregarding fired alerts.
 pub(crate) fn severity(counts: &StatusCounts, agent: &Agent, synchronous: bool, now: i64) -> RollupStatus {
     rollup_with_grace(&StatusCounts { fired: 0, ..*counts }, agent, synchronous, now)
-}
-
-/// An agent's roll-up data for the overview.
-pub(super) struct AgentRollup {
-    pub(super) agent: Agent,
-    pub(super) counts: StatusCounts,
-    pub(super) status: RollupStatus,
-    pub(super) severity: RollupStatus,
 }
 
 /// For each agent, the number of modules with fired, unacknowledged alerts.
@@ -191,20 +179,6 @@ pub(crate) fn agent(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<Age
     let status = rollup_with_grace(&counts, &agent, synchronous, now);
     let severity = severity(&counts, &agent, synchronous, now);
     Ok(AgentRow { agent, group, counts, status, severity })
-}
-
-pub(super) fn roll_up(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<AgentRollup, StoreError> {
-    let mut r = Reader::new(row);
-    let mut agent = Agent { id: AgentId(r.take()?), ..Agent::default() };
-    agent.group = GroupId(r.take()?);
-    agent.interval_s = r.take()?;
-    agent.last_contact = r.take()?;
-    agent.disabled = r.flag()?;
-    let counts = counts(&mut r, agent.id, fired)?;
-    let synchronous: bool = r.take::<i64>()? != 0;
-    let status = rollup_with_grace(&counts, &agent, synchronous, now);
-    let severity = severity(&counts, &agent, synchronous, now);
-    Ok(AgentRollup { agent, counts, status, severity })
 }
 
 /// Converts query rows to modules.
