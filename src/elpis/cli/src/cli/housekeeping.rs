@@ -15,7 +15,7 @@ pub(crate) struct HousekeepingOptions {
     /// If housekeeping is already running, run it again afterwards
     #[arg(long, short)]
     pub(crate) force: bool,
-    /// Skip downsampling
+    /// Skip compaction and downsampling
     #[arg(long, short = 'p')]
     pub(crate) no_compaction: bool,
 }

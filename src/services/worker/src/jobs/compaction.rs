@@ -34,9 +34,9 @@ impl Job for Compaction {
 
     fn run(&self, run: RunContext) -> BoxFuture<'_, JobResult> {
         Box::pin(async move {
-            let compacted = run.store.compact_samples(&run.writer, run.now, COMPACTION_BUDGET).await?;
+            let compacted = run.store.compact_samples(&run.writer, run.now, COMPACTION_BUDGET).await;
             let downsampled = run.store.compact(&run.writer, run.now, DOWNSAMPLING_BUDGET).await?;
-            Ok(summarize(&downsampled) + &describe(compacted))
+            Ok(summarize(&downsampled) + &describe(compacted?))
         })
     }
 }

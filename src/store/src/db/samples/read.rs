@@ -224,7 +224,7 @@ pub(crate) async fn count(
 ) -> Result<u64, sqlx::Error> {
     let layout = layout(c).await?;
     let (table, mut total) = (row_table::in_use(c, layout).await?, 0);
-    for modules in modules.chunks(SUBQUERIES) {
+    for modules in modules.chunks(MODULES_PER_QUERY) {
         if let Some(table) = table {
             let condition = row_table::within(modules, &range);
             total += sql::count(
