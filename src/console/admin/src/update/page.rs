@@ -226,7 +226,7 @@ fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Markup {
             form.pad method="post" action="/cluster/update/finish" {
                 (view.csrf())
                 p { (window.summary) }
-                (FormState::default().field("confirm", "Type finish to convert them now").hint("This cannot be undone.").required().text())
+                (FormState::default().field("confirm", "Type \"finish\" to convert them now").hint("This cannot be undone. Take a backup first.").required().text())
                 button.button.danger disabled[!view.writable] { "Finish update" }
             }
         } @else {

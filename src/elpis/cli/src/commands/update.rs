@@ -113,7 +113,7 @@ fn format_progress(cluster_status: &Value) -> String {
     }
     let update = &cluster_status["update"];
     if update.is_null() {
-        return text + "no update has been run yet\n";
+        return text + "no rolling update has been run yet\n";
     }
     text.push_str(&format!("update to {}: {}\n", as_string(&update["version"]), as_string(&update["state"])));
     if let Some(why) = update["why"].as_str() {
@@ -223,7 +223,7 @@ mod tests {
         ] {
             assert!(formatted.contains(part), "{formatted}");
         }
-        assert!(format_progress(&json!({})).contains("no update has been run yet"));
+        assert!(format_progress(&json!({})).contains("no rolling update has been run yet"));
         let plan =
             json!({ "version": "2", "nodes": ["n2", "n1"], "seconds": 360, "against": ["n2 is down"] });
         assert_eq!(format_plan(&plan), "version 2: n2, n1, about 6 minutes\ncannot start: n2 is down");
