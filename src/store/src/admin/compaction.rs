@@ -181,5 +181,5 @@ impl Run<'_> {
     }
 }
 
-#[cfg(all(test, feature = "testdb"))]
+#[cfg(test)]
 mod tests;

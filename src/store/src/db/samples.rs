@@ -19,7 +19,7 @@ mod sql;
 #[cfg(feature = "testdb")]
 pub(crate) mod statements;
 pub(crate) mod switch;
-#[cfg(all(test, feature = "testdb"))]
+#[cfg(test)]
 mod tests;
 
 pub(crate) use change::Edit;

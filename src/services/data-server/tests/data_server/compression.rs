@@ -41,6 +41,11 @@ fn report(n: i64) -> Vec<(&'static str, String)> {
 async fn a_week_of_a_typical_server_saves_at_least_40_percent() {
     let db = TestDb::fresh().await.unwrap();
     db.execute("INSERT INTO tagent (id_agent, name, alias, shard) VALUES (1, 'a', 'a', 0)").await.unwrap();
+    db.execute(
+        "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) SELECT seq, 1, seq, seq FROM seq_1_to_16",
+    )
+    .await
+    .unwrap();
     let store = db.store().await.unwrap();
     let writer = Writer { name: "n1/data-server".into(), session: 1, incarnation: 1 };
     store.register(&writer).await.unwrap();

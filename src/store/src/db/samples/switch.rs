@@ -102,7 +102,7 @@ async fn execute_ddl(c: &mut MySqlConnection, sql: &str) -> Result<(), StoreErro
         attempts -= 1;
         match alter(c, sql.to_owned()).await {
             Err(error) if attempts > 0 && number(&error) == Some(LOCK_WAIT) => {
-                tokio::time::sleep(RETRY_DELAY).await
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             result => return Ok(result?),
         }
