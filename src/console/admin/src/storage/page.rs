@@ -44,7 +44,7 @@ pub(crate) async fn show(
                 div.scroll tabindex="0" role="region" aria-label="Disks" { table {
                     thead { tr { th { "Node" } th.num { "Free space" } th { "Time until full" } } }
                     tbody { @for disk in &storage.disks { tr {
-                        td.name { strong { (disk.node) } } td.num { (format_size(disk.free_bytes as f64)) } td { (time_until_full(disk, &storage, view.now)) }
+                        td.name { strong { (disk.node) } } td.num { (format_size(disk.free_bytes as f64)) } td.wraps { (time_until_full(disk, &storage, view.now)) }
                     } } }
                 } }
             } }
