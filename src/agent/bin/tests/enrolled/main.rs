@@ -50,7 +50,9 @@ impl Site {
     }
 
     fn agent(&self, arguments: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_elpis-agent"));
+        // A compiled-in path may belong to another checkout.
+        let binaries = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
+        let mut command = Command::new(binaries.join("elpis-agent"));
         command
             .args(arguments.split(' '))
             .args(["--config", "agent.conf", "--state-dir", "state"])
