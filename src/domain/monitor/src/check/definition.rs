@@ -38,6 +38,13 @@ impl Definition<'_> {
         Module { check: Some(check), ..Module::with_defaults(AgentId(0), name, self.module_type) }
     }
 
+    /// Splits the arguments, pair by pair, into those that start with one of `keywords` and the other settings.
+    pub(super) fn split_arguments(&self, keywords: &[&str]) -> (Vec<&str>, Vec<&str>) {
+        let is_listed = |pair: &&[&str]| keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(pair[0]));
+        let (listed, settings): (Vec<_>, Vec<_>) = self.arguments.chunks(2).partition(is_listed);
+        (listed.concat(), settings.concat())
+    }
+
     /// Parses `HOST[:PORT]`, followed by pairs of a setting's name and its value.
     pub(super) fn parse_settings(&self) -> Result<Module, String> {
         let plain = plain_target(self.keyword, self.target)?;
@@ -348,7 +355,7 @@ mod tests {
             ("", "unknown check type"),
             ("pong a", "unknown check type"),
             ("ping", "needs a target"),
-            ("ping a b", "takes only a host"),
+            ("ping a b", "unknown keyword"),
             ("ping a;b", "not a valid host name"),
             ("tcp mail", "needs a port"),
             ("tcp https://example.org/health", "write tcp example.org:443"),
@@ -366,10 +373,25 @@ mod tests {
             ("snmp sw 1.3.6 public v3", "version 3"),
             ("ping a packets 0", "from 1 to 20"),
             ("tcp a:1 retries many", "from 0 to 10"),
-            ("ping a\nping b", "takes only a host"),
+            ("ping a\nping b", "unknown keyword"),
         ] {
             let actual = describe(text);
             assert!(actual.starts_with("error: ") && actual.contains(part), "{text:?}: {actual}");
+        }
+    }
+
+    #[test]
+    fn ping_tcp_and_udp_accept_settings_that_stay_out_of_the_name() {
+        for (text, name, attempts) in [
+            ("ping a confirm off timeout 7", "ping a", 0),
+            ("latency a timeout 7 packets 3 confirm off", "latency a packets 3", 3),
+            ("tcp a:1 Confirm off expect confirm retries 1 timeout 7", "tcp a:1 expect confirm retries 1", 2),
+            ("udp a:1 send x timeout 7 confirm off", "udp a:1 send x", 0),
+        ] {
+            let module = parse(text, None, 0).unwrap();
+            let check = module.check.unwrap();
+            assert_eq!(module.name, parse(name, None, 0).unwrap().name);
+            assert_eq!((check.parameter("confirm"), check.timeout_s, check.retries), ("off", 7, attempts));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::common::{TARGET, TIMEOUT, get_check, has_setting, set_check};
 use super::confirmation::CONFIRM;
-use super::definition::{Definition, invalid, parse_attempts, parse_host, plain_target};
+use super::definition::{Definition, apply_arguments, invalid, parse_attempts, parse_host, plain_target};
 use super::{CheckType, Variant};
 use crate::setting::{FieldType, Setting, parse_u32};
 use crate::{Check, Module, ValueKind};
@@ -37,17 +37,19 @@ static PACKETS: Setting<Module> = Setting {
 };
 
 fn parse(definition: &Definition<'_>) -> Result<Module, String> {
-    let (keyword, mut arguments) = (definition.keyword, definition.arguments.to_vec());
+    let (named, settings) = definition.split_arguments(&["packets"]);
+    let (keyword, mut arguments) = (definition.keyword, named.clone());
     let host = plain_target(keyword, definition.target)?;
     let retries = parse_attempts(&mut arguments, true)?;
-    if let Some(extra) = arguments.first() {
-        return invalid(format!("unexpected argument {extra:?}; {keyword} takes only a host"));
+    if !arguments.is_empty() {
+        return invalid("write packets once, followed by a number");
     }
     let target = parse_host(host.trim_start_matches('[').trim_end_matches(']'))?;
-    let name = [&[keyword, host.as_str()], definition.arguments].concat().join(" ");
+    let name = [vec![keyword, host.as_str()], named].concat().join(" ");
     let mut module = definition.module(&name, Check { target, retries, ..Check::default() });
     if definition.module_type.kind() == ValueKind::Numeric {
         module.unit = "ms".to_owned();
     }
+    apply_arguments(&mut module, &settings)?;
     Ok(module)
 }

@@ -3,7 +3,9 @@
 
 use super::common::{EXPECT, PORT, TARGET, TIMEOUT, TRIES, get_check, has_setting, set_check};
 use super::confirmation::CONFIRM;
-use super::definition::{Definition, OMITTED_TEXT, invalid, parse_attempts, parse_host_port, plain_target};
+use super::definition::{
+    Definition, OMITTED_TEXT, apply_arguments, invalid, parse_attempts, parse_host_port, plain_target,
+};
 use super::{CheckType, Variant};
 use crate::setting::{FieldType, Setting, may_contain_secret, parse_line};
 use crate::{Check, Module};
@@ -48,12 +50,15 @@ pub(super) static SEND: Setting<Module> = Setting {
 };
 
 pub(super) fn parse(definition: &Definition<'_>) -> Result<Module, String> {
-    let (keyword, mut arguments) = (definition.keyword, definition.arguments.to_vec());
+    let (named, settings) = definition.split_arguments(&["send", "expect", "retries"]);
+    let (keyword, mut arguments) = (definition.keyword, named.clone());
     let target = plain_target(keyword, definition.target)?;
     let retries = parse_attempts(&mut arguments, false)?;
     let check = Check { retries, ..parse_exchange(keyword, &target, &arguments)? };
-    let name = [vec![keyword, target.as_str()], without_send_text(definition.arguments)].concat().join(" ");
-    Ok(definition.module(&name, check))
+    let name = [vec![keyword, target.as_str()], without_send_text(&named)].concat().join(" ");
+    let mut module = definition.module(&name, check);
+    apply_arguments(&mut module, &settings)?;
+    Ok(module)
 }
 
 fn parse_exchange(kind: &str, target: &str, rest: &[&str]) -> Result<Check, String> {
@@ -65,7 +70,7 @@ fn parse_exchange(kind: &str, target: &str, rest: &[&str]) -> Result<Check, Stri
         let field = match word.to_lowercase().as_str() {
             "send" => &mut check.send,
             "expect" => &mut check.expect,
-            other => return invalid(format!("unknown keyword {other:?}; write send TEXT or expect REGEX")),
+            _ => return invalid("write retries N once, after send and expect"),
         };
         let Some(text) = rest.next() else {
             return invalid(format!("{word} needs a value; write {word} \"TEXT\""));
