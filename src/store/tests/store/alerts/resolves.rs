@@ -52,6 +52,18 @@ async fn deleting_a_module_or_an_agent_resolves_its_alerts_and_cancels_their_esc
 }
 
 #[tokio::test]
+async fn an_escalation_is_cancelled_even_before_the_deleted_modules_alert_is_resolved() {
+    let mut world = World::new().await;
+    let module = world.add_critical_module("ping").await;
+    world.add_rule().await;
+    world.fire_alert(&module, 1, 0, 900).await;
+    let due = || world.store.due_notifications(&world.worker, NOW_MS + 900_000, &[]);
+    assert_eq!(due().await.unwrap().len(), 1);
+    world.store.run_command(&world.operator, &DeleteModule(module.id), NOW).await.unwrap();
+    assert_eq!(due().await.unwrap().len(), 0);
+}
+
+#[tokio::test]
 async fn deleting_a_rule_resolves_its_alerts_unless_it_has_no_recovery() {
     for (recovery, resolves) in [("yes", &["1|queued|the rule was deleted"][..]), ("no", &[])] {
         let mut world = World::new().await;
