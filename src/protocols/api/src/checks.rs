@@ -141,6 +141,9 @@ pub struct AddedChecks {
     pub created_agents: Vec<String>,
 }
 
+/// Runs scheduled within this many seconds may not have reached the run history yet.
+pub const RUN_HISTORY_LAG_S: i64 = 30;
+
 /// The check runs that were due in a time range.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RunHistoryReport {

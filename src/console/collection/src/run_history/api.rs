@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use elpis_api::checks::{MissedRuns, RunHistoryReport};
+use elpis_api::checks::{MissedRuns, RUN_HISTORY_LAG_S, RunHistoryReport};
 use elpis_api::time::TimeRangeQuery;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -13,8 +13,6 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::http::time_input::ClusterClock;
 use std::sync::Arc;
 
-/// Runs scheduled within this many seconds may not have reached the run history yet.
-const RUN_HISTORY_LAG_S: i64 = 30;
 /// Retention of the run history, in seconds. Older runs have been deleted and would count as missed.
 const RUN_HISTORY_RETENTION_S: i64 = 7 * 86_400;
 

@@ -6,7 +6,7 @@ use crate::cli::{GlobalOptions, RunHistory};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
-use elpis_api::checks::{MissedRuns, RunHistoryReport};
+use elpis_api::checks::{MissedRuns, RUN_HISTORY_LAG_S, RunHistoryReport};
 use elpis_api::time::TimeRangeQuery;
 use elpis_node_api::Method;
 use serde_json::Value;
@@ -22,21 +22,21 @@ pub(super) async fn run_history(
     let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
     let response = fetch_run_history(cluster, from, to).await?;
     let note = if to.is_none() {
-        "\nThe last 30 seconds are not counted; add --to now to include them.\n"
+        format!("\nThe last {RUN_HISTORY_LAG_S} seconds are not counted; add --to now to include them.\n")
     } else {
-        ""
+        String::new()
     };
     let report: RunHistoryReport = parse(&response)?;
     if scope.json {
         output::print_json(&response);
     } else {
-        output::print(&(format_run_history(&report) + note));
+        output::print(&(format_run_history(&report) + &note));
     }
     Ok(if report.recorded_twice == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Fetches the run history report for a range in Unix seconds. The default range is from the start of the
-/// cluster until 30 s ago.
+/// cluster until [`RUN_HISTORY_LAG_S`] ago.
 pub(crate) async fn fetch_run_history(
     cluster: &ClusterClient,
     from: Option<i64>,
