@@ -55,6 +55,7 @@ struct NodeRecord {
     capabilities: Capabilities,
     unhealthy_since: Option<i64>,
     cannot_probe_since: Option<i64>,
+    is_data_server_connecting: bool,
     /// Whether the node's version supports [`Command::Roles`].
     supports_roles: bool,
     /// When the node last reported that it can hold virtual IPs.
@@ -270,6 +271,7 @@ impl Leader {
         record.no_worker_since =
             if renewal.lacks_worker { record.no_worker_since.or(Some(now.boot_ms)) } else { None };
         record.capabilities = capabilities;
+        record.is_data_server_connecting = renewal.is_data_server_connecting;
         if renewal.can_hold_vips {
             if record.last_vip_capable.is_none() {
                 self.last_idle_plan = None;
@@ -386,7 +388,7 @@ impl Leader {
                 Some(ms) if ms < self.timings.lease_ms && self.granter.is_ending(id, node.session) => {
                     format!("it did not release its shards: {unhealthy_reason}")
                 }
-                Some(_) if self.is_stopping(id) => "it was shut down".to_owned(),
+                Some(_) if self.is_stopping(id) => Failover::SHUT_DOWN.to_owned(),
                 Some(ms) => format!("no renewal for {ms} ms"),
                 None => "no renewal since this leader was elected".to_owned(),
             };

@@ -127,6 +127,9 @@ pub struct Renewal {
     /// data server runs the jobs.
     #[serde(default)]
     pub lacks_worker: bool,
+    /// Whether the data server has no database session yet. The node keeps its shards, but rebalancing adds none.
+    #[serde(default)]
+    pub is_data_server_connecting: bool,
     /// The services that have not recovered from a crash, by role name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub crashes: BTreeMap<String, Crash>,

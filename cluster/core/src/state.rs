@@ -242,6 +242,11 @@ impl ClusterState {
         database
     }
 
+    fn is_shut_down(&self, node: NodeId) -> bool {
+        let latest = self.failovers.iter().rfind(|failover| failover.node == node);
+        !self.is_live(node) && latest.is_some_and(Failover::is_planned)
+    }
+
     /// Returns the map that the services see. It contains the database's administration account with an
     /// encrypted password, which each node daemon replaces with the account for its node and the service's
     /// role.
@@ -263,6 +268,7 @@ impl ClusterState {
                     (id, entry)
                 })
                 .collect(),
+            shut_down: self.members().map(|(id, _)| id).filter(|id| self.is_shut_down(*id)).collect(),
             shards: self.shards.iter().map(|shard| Owner { node: shard.owner, epoch: shard.epoch }).collect(),
             moves: self.moves().collect(),
             probers: self.roles.probers.clone(),

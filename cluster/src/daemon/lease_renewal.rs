@@ -136,6 +136,7 @@ fn build_request(daemon: &Daemon, member: &Member, view: &RaftView) -> RenewRequ
             stored_revision,
             can_hold_vips: registry.is_healthy(Role::VipManager, now),
             lacks_worker: !registry.is_healthy(Role::Worker, now),
+            is_data_server_connecting: registry.is_data_server_connecting(),
             crashes: registry.crashes(now),
             reported_profile: Some(member.profile_report()),
             capabilities: Some(capabilities),

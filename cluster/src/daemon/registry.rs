@@ -75,6 +75,7 @@ struct Registration {
     since: i64,
     last_heartbeat_ms: i64,
     has_heartbeat: bool,
+    accepts_shards: bool,
     phase: Phase,
     is_killed: bool,
     health_error: String,
@@ -231,6 +232,7 @@ impl Registry {
             since: now,
             last_heartbeat_ms: now,
             has_heartbeat: false,
+            accepts_shards: false,
             phase: Phase::Startup { punctual_ms: 0 },
             is_killed: false,
             health_error: String::new(),
@@ -290,6 +292,7 @@ impl Registry {
         }
         current.last_heartbeat_ms = now;
         current.has_heartbeat = true;
+        current.accepts_shards = heartbeat.accepts_shards;
         current.health_error = heartbeat.health_error.chars().take(MAX_ERROR_CHARS).collect();
         (current.stored_ms, current.stored_revision) = (heartbeat.stored_ms, heartbeat.stored_revision);
         current.refused = heartbeat.refused;
@@ -457,6 +460,13 @@ impl Registry {
         let Some(role_state) = self.roles.get(&role) else { return false };
         let no_error = role_state.current.as_ref().is_some_and(|current| current.health_error.is_empty());
         no_error && self.state_of(role_state, now) == ServiceState::Up
+    }
+
+    /// Returns whether the data server runs, but has no database session yet.
+    #[must_use]
+    pub fn is_data_server_connecting(&self) -> bool {
+        let process = self.roles.get(&Role::DataServer).and_then(|role_state| role_state.current.as_ref());
+        process.is_some_and(|process| !process.accepts_shards)
     }
 
     /// Returns this node's current capabilities. The master acts on a change only if it persists.

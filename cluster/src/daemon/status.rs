@@ -184,6 +184,9 @@ pub struct FailoverStatus {
     pub missed: Option<u64>,
     pub recorded_twice: Option<u64>,
     pub reason: String,
+    /// Whether the node was shut down, rather than lost.
+    #[serde(default)]
+    pub planned: bool,
 }
 
 /// An event on the responding node.
@@ -370,6 +373,7 @@ fn build_status(state: &ClusterState, view: &RaftView, info: Option<&MasterInfo>
                 missed: reported.missed,
                 recorded_twice: reported.recorded_twice,
                 reason: reported.reason.clone(),
+                planned: reported.is_planned(),
             })
             .collect(),
         nodes,

@@ -170,7 +170,7 @@ impl Group {
         self.members.get(&self.primary).is_some_and(|member| member.verified)
     }
 
-    /// Returns the replicas that could spare the only member of the ack set, but are not in it yet. Until one is, writes
+    /// Returns the replicas that have yet to join an ack set with only one member. Until one has joined, writes
     /// stop for several seconds if that member or the primary goes away.
     pub fn awaited_replicas(&self) -> impl Iterator<Item = NodeId> {
         let is_awaited =

@@ -35,7 +35,9 @@ impl Leader {
     pub(super) fn unproven_nodes(&self, now: &LeaderContext<'_>) -> BTreeSet<NodeId> {
         let has_database = now.state.database.as_ref().is_some_and(|database| database.ready);
         let is_proven = |record: &NodeRecord| {
-            record.unhealthy_since.is_none() && !is_recent(record.cannot_probe_since, now)
+            record.unhealthy_since.is_none()
+                && !record.is_data_server_connecting
+                && !is_recent(record.cannot_probe_since, now)
         };
         let members = now.state.members().map(|(id, _)| id);
         members.filter(|id| has_database && !self.nodes.get(id).is_some_and(is_proven)).collect()

@@ -75,6 +75,21 @@ impl TestCluster {
 }
 
 #[test]
+fn the_map_distinguishes_a_shutdown_from_a_failure() {
+    let mut cluster = TestCluster::new(3);
+    for stopping in [true, false] {
+        cluster.capabilities.insert(4, Capabilities::default());
+        cluster.run(3_000, &[2, 3, 4]);
+        assert!(cluster.state.map().shut_down.is_empty());
+        cluster.capabilities.insert(4, Capabilities { stopping, ..Capabilities::default() });
+        cluster.run(500, &[2, 3, 4]);
+        cluster.run(3_000, &[2, 3]);
+        assert!(!cluster.state.is_live(4));
+        assert_eq!(cluster.state.map().shut_down.contains(&4), stopping);
+    }
+}
+
+#[test]
 fn nodes_come_up_and_share_shards() {
     let mut cluster = TestCluster::new(3);
     cluster.run(300, &[2]);

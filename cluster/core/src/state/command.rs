@@ -199,6 +199,17 @@ pub struct Failover {
     pub reason: String,
 }
 
+impl Failover {
+    /// The stored reason for a node that announced its stop.
+    pub(crate) const SHUT_DOWN: &str = "it was shut down";
+
+    /// Returns whether the node was shut down, rather than lost.
+    #[must_use]
+    pub fn is_planned(&self) -> bool {
+        self.reason == Failover::SHUT_DOWN
+    }
+}
+
 /// The effect of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ApplyOutcome {

@@ -361,3 +361,16 @@ fn a_restart_is_unplanned_unless_it_was_announced_or_ends_a_slow_startup() {
     drop(start(&mut table, 71_000, true));
     assert!(table.recent_starts(1_000_000).is_empty());
 }
+
+#[test]
+fn a_data_server_is_connecting_until_it_accepts_shards() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut table = registry(&folder, &[DATA]);
+    let sleeper = Sleeper::new();
+    table.register(&hello(DATA, None), sleeper.process(), 0).unwrap();
+    for accepts_shards in [false, true, false] {
+        table.record_heartbeat(DATA, &Heartbeat { accepts_shards, ..beat(1, "") }, 1).unwrap();
+        assert_eq!(table.is_data_server_connecting(), !accepts_shards);
+        assert_eq!(table.capabilities(1).cannot_evaluate, "", "its own shards stay");
+    }
+}

@@ -141,7 +141,9 @@ pub(super) fn replica_status(state: &ClusterState, info: &MasterInfo, id: NodeId
         None => "none",
     };
     let is_open = report.is_some_and(|report| report.memory.leading == Some(group.epoch));
-    let acknowledges = local.up && local.connected && local.sql && local.acks && !local.broken;
+    // A failover cannot rely on a restarted replica until it has fetched again what it acknowledged before.
+    let is_complete = report.is_some_and(|report| report.memory.complete);
+    let acknowledges = local.up && local.connected && local.sql && local.acks && !local.broken && is_complete;
     Some(ReplicaStatus {
         role: role.to_owned(),
         lag_ms: if primary { Some(0) } else { info.and_then(|info| info.lag_ms).filter(|_| role != "none") },

@@ -167,6 +167,20 @@ fn no_failure_is_tolerated_until_a_returned_replica_acknowledges_commits() {
 }
 
 #[test]
+fn a_restarted_replica_works_only_once_it_has_caught_up() {
+    use crate::database::Group;
+    let (mut state, _, mut info) = cluster();
+    state.group = Some(Group { ack_set: [3].into(), ..Group::new(2) });
+    for is_complete in [false, true] {
+        let report = &mut info.database.entry(3).or_default().report;
+        (report.local.up, report.local.connected, report.local.sql, report.local.acks) =
+            (true, true, true, true);
+        report.memory.complete = is_complete;
+        assert_eq!(super::database::replica_status(&state, &info, 3).unwrap().works, is_complete);
+    }
+}
+
+#[test]
 fn two_nodes_and_a_witness_tolerate_one_failure_or_one_update() {
     use crate::update::{Image, NodeUpdate, RolloutEntry, UpdateStep};
     let (_, mut view, mut info) = cluster();

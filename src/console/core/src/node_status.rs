@@ -337,6 +337,8 @@ pub struct Failover {
     pub recorded_twice: Option<u64>,
     #[serde(deserialize_with = "or_default")]
     pub reason: String,
+    /// Whether the node was shut down, rather than lost.
+    pub planned: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

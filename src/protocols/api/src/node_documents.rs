@@ -135,6 +135,7 @@ fn failover() -> Value {
         ("missed", nullable(integer()), "Number of missed check runs"),
         ("recorded_twice", nullable(integer()), "Number of duplicated check runs"),
         ("reason", text(), "Cause of the failover"),
+        ("planned", boolean(), "Whether the node was shut down, rather than lost"),
     ])
 }
 

@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::types::{Heartbeat, ShardLoad, VERSION};
@@ -31,6 +31,7 @@ struct Inner {
     stored: Mutex<(i64, u64)>,
     health_error: Mutex<String>,
     task_error: Mutex<String>,
+    accepts_shards: AtomicBool,
     load: Mutex<BTreeMap<u16, ShardLoad>>,
     idle_jobs: Mutex<BTreeSet<String>>,
     metrics: Mutex<ServiceMetrics>,
@@ -62,6 +63,11 @@ impl Progress {
     /// work.
     pub fn set_task_error(&self, why: String) {
         *self.inner.task_error.lock() = truncate_error(why);
+    }
+
+    /// Sets [`Heartbeat::accepts_shards`].
+    pub fn set_accepts_shards(&self, accepts: bool) {
+        self.inner.accepts_shards.store(accepts, Ordering::Relaxed);
     }
 
     /// Counts values, files or settings that were rejected.
@@ -114,6 +120,7 @@ impl Progress {
             progress: self.inner.count.load(Ordering::Relaxed),
             health_error: self.inner.health_error.lock().clone(),
             task_error: self.inner.task_error.lock().clone(),
+            accepts_shards: self.inner.accepts_shards.load(Ordering::Relaxed),
             stored_ms,
             stored_revision,
             shard_loads: self.next_loads(),

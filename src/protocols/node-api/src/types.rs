@@ -129,6 +129,9 @@ pub struct ClusterMap {
     /// The Raft index that the map was built from, which increases with every change.
     pub revision: u64,
     pub nodes: BTreeMap<NodeId, Node>,
+    /// The nodes that are not live because they were shut down.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shut_down: BTreeSet<NodeId>,
     /// Owner and epoch of each of the [`SHARDS`]; node 0 means unowned.
     pub shards: Vec<Owner>,
     /// Planned moves in progress.
@@ -331,6 +334,9 @@ pub struct Heartbeat {
     /// The errors of the failing background tasks; empty if there are none. No work is moved because of them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub task_error: String,
+    /// Whether the data server has a database session, so that it would load a new shard at once.
+    #[serde(default)]
+    pub accepts_shards: bool,
     /// Cluster time, in Unix milliseconds, of the last transaction that stored results; 0 if there was none.
     /// `stored_revision` is the map revision under which it ran. Both are used for the failover timeline.
     pub stored_ms: i64,

@@ -154,6 +154,7 @@ async fn serve(
         let session_end = server.run_session(writer, &session, &stop).await;
         session.cancel();
         server.context.health.clear();
+        server.context.link.progress().set_accepts_shards(false);
         match session_end {
             SessionEnd::Restart => tracing::info!("the session has ended; registering again"),
             SessionEnd::Exit(ended) => return Ok(ended),
@@ -237,6 +238,7 @@ impl Server {
         tokio::task::spawn_local(run_in_session(session.clone(), source_server));
         let progress = context.link.progress();
         progress.set_stall_timeout(STALL_TIMEOUT);
+        progress.set_accepts_shards(true);
         let mut ticks = interval(SUPERVISION_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut shutdown_deadline = None;

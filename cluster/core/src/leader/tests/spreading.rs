@@ -201,3 +201,17 @@ fn an_older_node_does_not_erase_the_values_of_its_shards() {
         assert!(cluster.leader.loads[usize::from(shard)].values_per_s > 4.0);
     }
 }
+
+#[test]
+fn a_returning_node_gets_shards_only_once_its_data_server_is_connected() {
+    let mut cluster = working_cluster();
+    cluster.run(3_000, &[2, 3]);
+    for _ in 0..400 {
+        cluster.renew(4, Renewal { is_data_server_connecting: true, ..Renewal::default() });
+        cluster.run(100, &[2, 3]);
+    }
+    assert!(cluster.state.is_live(4));
+    assert_eq!(cluster.state.owned_count(4), 0);
+    cluster.run(10_000, &ALL);
+    assert!(cluster.state.owned_count(4) > 1_000);
+}

@@ -7,8 +7,6 @@ use maud::{Markup, html};
 
 /// The shortest time that the full width of the timeline represents, in milliseconds.
 const MIN_SCALE_MS: i64 = 3_000;
-/// The reason that the master stores for a node that announced its stop.
-const SHUT_DOWN: &str = "it was shut down";
 
 /// The end of one stage of a failover.
 struct Stage {
@@ -31,7 +29,7 @@ struct Entry<'a> {
 }
 
 fn node_failure(failover: &Failover) -> Entry<'_> {
-    let is_planned = failover.reason == SHUT_DOWN;
+    let is_planned = failover.planned;
     let stages = [
         ("detected", Some(failover.detected_ms), if is_planned { "not_init" } else { "critical" }),
         ("reassigned", failover.reassigned_ms, "warning"),
@@ -42,7 +40,7 @@ fn node_failure(failover: &Failover) -> Entry<'_> {
         lost_node: Some(&failover.node),
         title: format!("{} {}", failover.node, if is_planned { "was shut down" } else { "failed" }),
         outcome: html! {
-            @if failover.moved == 0 { span { @if is_planned { "it had handed over its work" } @else { "it had no work" } } }
+            @if failover.moved == 0 { span { @if is_planned { "it had handed over its agents and checks" } @else { "it had no work" } } }
             @if let Some(missed) = failover.missed { span { (count_of(missed, "scheduled run")) " missed" } }
             @match failover.recorded_twice {
                 Some(0) => span { "0 recorded twice" },
@@ -125,8 +123,8 @@ mod tests {
 
     #[test]
     fn a_shutdown_is_not_shown_as_a_failure() {
-        for (reason, title) in [(SHUT_DOWN, "n3 was shut down"), ("its lease expired", "n3 failed")] {
-            let failover = Failover { node: "n3".into(), reason: reason.into(), ..Failover::default() };
+        for (planned, title) in [(true, "n3 was shut down"), (false, "n3 failed")] {
+            let failover = Failover { node: "n3".into(), planned, ..Failover::default() };
             assert_eq!(node_failure(&failover).title, title);
         }
     }

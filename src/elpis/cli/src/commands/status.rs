@@ -480,6 +480,7 @@ fn format_failovers(status: &Value) -> String {
         "moved",
         "missed",
         "recorded twice",
+        "cause",
     ];
     format!("\n{}", output::table(&columns, &rows, ""))
 }
@@ -501,6 +502,7 @@ fn failover_row(failover: &Value) -> Vec<String> {
         number("moved"),
         number("missed"),
         number("recorded_twice"),
+        if failover["planned"] == true { "shutdown" } else { "failure" }.to_owned(),
     ]
 }
 

@@ -20,6 +20,7 @@ pub(super) struct ClusterSnapshot {
 struct Node {
     name: String,
     live: bool,
+    shut_down: bool,
     /// The node's session number, which changes with every restart.
     session: u64,
 }
@@ -36,7 +37,8 @@ impl ClusterSnapshot {
             node.live || previous.is_none_or(|previous| previous.nodes.contains_key(*id))
         };
         let node = |(id, node): (&NodeId, &elpis_node_api::Node)| {
-            (*id, Node { name: node.name.clone(), live: node.live, session: node.session })
+            let shut_down = map.shut_down.contains(id);
+            (*id, Node { name: node.name.clone(), live: node.live, shut_down, session: node.session })
         };
         ClusterSnapshot {
             nodes: map.nodes.iter().filter(is_member).map(node).collect(),
@@ -57,6 +59,9 @@ impl ClusterSnapshot {
             let old = previous.nodes.get(id);
             match old.map(|old| old.live) {
                 None => events.push((Severity::Informational, format!("{name} joined the cluster"))),
+                Some(true) if node.shut_down => {
+                    events.push((Severity::Warning, format!("{name} was shut down")))
+                }
                 Some(true) if !node.live => {
                     events.push((
                         Severity::Critical,
@@ -98,8 +103,9 @@ mod tests {
     use super::*;
 
     fn snapshot(nodes: &[(NodeId, bool)], master: NodeId, primary: NodeId) -> ClusterSnapshot {
-        let node =
-            |(id, live): &(NodeId, bool)| (*id, Node { name: format!("n{id}"), live: *live, session: 1 });
+        let node = |(id, live): &(NodeId, bool)| {
+            (*id, Node { name: format!("n{id}"), live: *live, shut_down: false, session: 1 })
+        };
         ClusterSnapshot { nodes: nodes.iter().map(node).collect(), master, primary }
     }
 
@@ -126,6 +132,14 @@ mod tests {
         assert_eq!(texts(restarted.changes_since(&recovered)), ["n2 was briefly unreachable"]);
         let other = snapshot(&[(2, true), (3, true), (4, true)], 2, 3);
         assert_eq!(texts(other.changes_since(&recovered)), ["n4 joined the cluster", "n1 left the cluster"]);
+    }
+
+    #[test]
+    fn a_shutdown_is_not_a_failure() {
+        let (running, mut stopped) = (snapshot(&[(1, true)], 2, 2), snapshot(&[(1, false)], 2, 2));
+        stopped.nodes.get_mut(&1).unwrap().shut_down = true;
+        assert_eq!(stopped.changes_since(&running), [(Severity::Warning, "n1 was shut down".to_owned())]);
+        assert_eq!(stopped.changes_since(&stopped), []);
     }
 
     #[test]

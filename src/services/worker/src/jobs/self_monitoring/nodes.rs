@@ -55,7 +55,8 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus, errors: &
     for node in &status.nodes {
         let in_maintenance = node.drained || status.is_updating(node);
         let overloaded = overloads.add_node(report, node);
-        let mut modules = NodeModules { report, node, in_maintenance, overloaded };
+        let was_shut_down = status.was_shut_down(node);
+        let mut modules = NodeModules { report, node, in_maintenance, was_shut_down, overloaded };
         if modules.measure(errors) {
             failed.push(node.name.as_str());
         }
@@ -106,6 +107,7 @@ struct NodeModules<'a, 'r> {
     node: &'a Node,
     /// Whether the node is drained or being updated, so that failures on it are expected.
     in_maintenance: bool,
+    was_shut_down: bool,
     overloaded: OverloadedQueues,
 }
 
@@ -145,14 +147,15 @@ impl NodeModules<'_, '_> {
 
     fn availability(&mut self) -> bool {
         let name = &self.node.name;
+        let condition = if self.was_shut_down { "was shut down" } else { "is down or unreachable" };
         let (error, grace_s) = match self.node.state.as_str() {
             _ if self.node.is_online() => (None, 0),
             "joining" => (Some(format!("{name} has not finished joining the cluster")), JOIN_GRACE_S),
             _ if self.node.witness => {
                 let effect = "monitoring continues, but the next node failure may stop it";
-                (Some(format!("The witness {name} is down or unreachable; {effect}")), NODE_GRACE_S)
+                (Some(format!("The witness {name} {condition}; {effect}")), NODE_GRACE_S)
             }
-            _ => (Some(format!("{name} is down or unreachable")), NODE_GRACE_S),
+            _ => (Some(format!("{name} {condition}")), NODE_GRACE_S),
         };
         let definition = boolean(node_module(name), "Whether the node is online");
         self.report.add_check(definition, error, grace_s, self.in_maintenance)

@@ -138,6 +138,9 @@ pub(super) struct Failover {
     /// Unix milliseconds.
     pub(super) at: i64,
     pub(super) reason: String,
+    /// For a node: its name, and whether it was shut down.
+    pub(super) node: String,
+    pub(super) planned: bool,
     /// For the database: the former primary's node, and whether the primary has failed.
     pub(super) from: String,
     pub(super) unplanned: bool,
@@ -166,6 +169,11 @@ impl ClusterStatus {
         self.update
             .as_ref()
             .is_some_and(|update| update.state == "going" && update.nodes.iter().any(is_current))
+    }
+
+    /// Returns whether the node's latest stop was a shutdown.
+    pub(super) fn was_shut_down(&self, node: &Node) -> bool {
+        self.failovers.iter().find(|failover| failover.node == node.name).is_some_and(|latest| latest.planned)
     }
 
     /// Returns whether a node failed or the database changed its primary between these times, in Unix
