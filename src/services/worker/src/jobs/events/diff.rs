@@ -60,7 +60,7 @@ impl ClusterSnapshot {
             match old.map(|old| old.live) {
                 None => events.push((Severity::Informational, format!("{name} joined the cluster"))),
                 Some(true) if node.shut_down => {
-                    events.push((Severity::Warning, format!("{name} was shut down")))
+                    events.push((Severity::Warning, format!("{name} was shut down")));
                 }
                 Some(true) if !node.live => {
                     events.push((
