@@ -4,7 +4,7 @@ use crate::support::command::run;
 use crate::support::container::Container;
 use crate::support::lan::Lan;
 use crate::support::machine::{BOOT_TIMEOUT, Machine, Observe, RUNNING_ALONE};
-use crate::support::paths::{base_archive, repository};
+use crate::support::paths::{base_archive, repository, saved_journal};
 use crate::support::root::build_root;
 use crate::support::sandbox::in_sandbox;
 use crate::support::ssh::SshKey;
@@ -33,7 +33,9 @@ fn the_manual_explains_every_finding_of_lynis() {
         let report = node.run("cat /var/log/lynis-report.dat");
         let entries = || report.lines().filter_map(|line| line.split_once('='));
         let index: u8 = entries().find(|(key, _)| *key == "hardening_index").unwrap().1.parse().unwrap();
-        println!("hardening index: {index}");
+        let log = saved_journal("lynis.log");
+        std::fs::write(&log, node.run("cat /var/log/lynis.log")).unwrap();
+        println!("hardening index: {index}; {} has the points of each test", log.display());
         let manual = std::fs::read_to_string(repository("docs/reference/security.md")).unwrap();
         let unexplained: BTreeSet<&str> = entries()
             .filter(|(key, _)| ["warning[]", "suggestion[]"].contains(key))
