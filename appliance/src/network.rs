@@ -325,13 +325,15 @@ impl Network {
         self.interface_in_network_of(router).or(automatic.map(|(index, _)| index))
     }
 
-    /// Returns the interface through which a host is reached.
-    fn interface_to_host(&self, host: IpAddr) -> usize {
+    /// Returns whether a host may be behind this interface. The networks of one with DHCP are not known in advance.
+    fn may_reach(&self, index: usize, host: IpAddr) -> bool {
         let routes = self.routes.iter().filter(|route| route.network.contains(host));
         let router = routes.max_by_key(|route| route.network.prefix).map(|route| route.router);
         let gateway = self.gateways.iter().copied().find(|gateway| gateway.is_ipv4() == host.is_ipv4());
-        self.interface_in_network_of(host)
-            .or_else(|| self.interface_to_router(router.or(gateway)?))
-            .unwrap_or(0)
+        let default = gateway.and_then(|gateway| self.interface_to_router(gateway)).unwrap_or(0);
+        match self.interface_in_network_of(host).or_else(|| self.interface_to_router(router?)) {
+            Some(known) => index == known,
+            None => index == default || self.interfaces[index].uses_dhcp(),
+        }
     }
 }

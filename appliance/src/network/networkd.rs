@@ -104,19 +104,24 @@ impl Network {
         lines.extend(interface.uses_dhcp().then(|| "DHCP=yes".to_owned()));
         lines.extend(interface.static_addresses().map(|address| format!("Address={address}")));
         // systemd-resolved sends a query through the interface that lists the server.
-        let servers = self.dns.iter().filter(|server| self.interface_to_host(**server) == index);
+        let servers = self.dns.iter().filter(|server| self.may_reach(index, **server));
         lines.extend(servers.map(|server| format!("DNS={server}")));
         // It sends .local names only to servers that claim them, and those must then claim all other names too.
         lines.extend(self.search.iter().map(|domain| format!("Domains={domain}")));
         lines.push("Domains=~local ~.".to_owned());
         // A reply may leave through another interface than the one that received the request.
-        lines.extend(self.further_interfaces().next().map(|_| "IPv4ReversePathFilter=loose".to_owned()));
+        lines.push("IPv4ReversePathFilter=loose".to_owned());
         let names = format!("UseDomains=yes\nUseDNS={}", self.dns.is_empty());
         let metric = if index == 0 { MAIN_METRIC } else { FURTHER_METRIC };
         lines
             .push(format!("\n[DHCPv4]\nClientIdentifier=mac\nUseHostname=no\n{names}\nRouteMetric={metric}"));
+        // The kernel may prefer an automatic address as the source, which the devices' access lists would reject.
+        let is_static =
+            !interface.uses_dhcp() && interface.static_addresses().any(|address| address.ip.is_ipv6());
         lines.push(format!("\n[DHCPv6]\nDUIDType=link-layer\nUseHostname=no\n{names}"));
+        lines.extend(is_static.then(|| "UseAddress=no".to_owned()));
         lines.push(format!("\n[IPv6AcceptRA]\n{names}\nRouteMetric={metric}"));
+        lines.extend(is_static.then(|| "UseAutonomousPrefix=no".to_owned()));
         let gateways = self.gateways.iter().map(|gateway| (None, *gateway));
         for (network, router) in
             gateways.chain(self.routes.iter().map(|route| (Some(route.network), route.router)))

@@ -11,6 +11,8 @@ const LINK_TIMEOUT: Duration = Duration::from_secs(10);
 const PREVIOUS_LINK_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time that a driver has to find its port.
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time that the previous port has to get a DHCP lease. Spanning tree can block it for 30 s.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time to wait for an address of the preferred IP version.
 const IP_VERSION_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -30,9 +32,8 @@ impl Selection {
     /// after a delay, and never while the port that had the address exists.
     #[must_use]
     pub fn usable_ports(&self, network: &Network, ports: &[Port], since_start: Duration) -> Vec<Port> {
-        // Without `first_port`, the port is only a guess at what version 0.3.0 used.
-        let has_proven_port = self.first_port.is_some()
-            && ports.iter().any(|port| !port.is_usb && self.port.as_ref() == Some(&port.name));
+        let has_proven_port =
+            ports.iter().any(|port| !port.is_usb && self.proven_port() == Some(port.name.as_str()));
         let accepts_any = !has_proven_port && since_start >= DRIVER_TIMEOUT;
         ports.iter().filter(|port| accepts_any || !network.is_last_resort(port)).cloned().collect()
     }
@@ -56,6 +57,17 @@ impl Selection {
         };
         let is_given_up = !preferred.has_link && waited >= timeout;
         Some(&free.into_iter().find(|port| is_given_up && port.has_link).unwrap_or(preferred).name)
+    }
+
+    /// Returns whether the node may take its address from this port, if all ports use DHCP.
+    #[must_use]
+    pub fn accepts_lease(&self, port: &str, waited: Duration) -> bool {
+        waited >= LEASE_TIMEOUT || self.proven_port().is_none_or(|previous| previous == port)
+    }
+
+    /// Returns the port that had the address. Without `first_port`, that is only a guess at what version 0.3.0 used.
+    fn proven_port(&self) -> Option<&str> {
+        self.port.as_deref().filter(|_| self.first_port.is_some())
     }
 
     /// Returns the node's address among those of the main interface, or `None` to wait for it.

@@ -37,7 +37,9 @@ fn routes_and_dns_servers_go_to_the_interface_that_reaches_them() {
         ("Address=fd00::1/64", "vlan20.network"),
         ("Gateway=fe80::1", "vlan20.network"),
         ("Gateway=10.0.0.254", "vlan20.network"),
-        ("DNS=192.0.2.53\nDomains=corp.local", "vlan20.network"),
+        ("/64\nDNS=192.0.2.53\nDomains=corp.local", "vlan20.network"),
+        ("DHCP=yes\nDNS=192.0.2.53", "eno3.network"),
+        ("UseAutonomousPrefix=no", "vlan20.network"),
         ("DNS=10.2.0.53", "vlan30.network"),
         ("Destination=10.2.0.0/16", "vlan30.network"),
         ("DHCP=yes", "eno3.network"),
@@ -78,6 +80,16 @@ fn the_default_port_has_a_link_and_is_stable() {
         let port = selection.default_port(&network(settings), &ports, Duration::from_secs(seconds));
         assert_eq!(port, Some(expected), "{previous:?} {links:?} {seconds}");
     }
+}
+
+#[test]
+fn another_ports_earlier_lease_does_not_move_the_node() {
+    let selection =
+        Selection { port: Some("eno2".into()), first_port: Some("eno1".into()), automatic_address: None };
+    for (port, seconds, expected) in [("eno2", 0, true), ("eno1", 59, false), ("eno1", 60, true)] {
+        assert_eq!(selection.accepts_lease(port, Duration::from_secs(seconds)), expected, "{port} {seconds}");
+    }
+    assert!(Selection::default().accepts_lease("eno1", Duration::ZERO));
 }
 
 #[test]

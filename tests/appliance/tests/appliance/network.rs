@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 use std::process::Command;
 
 const SAVED: &str = "cat /var/lib/elpis/answers";
+const REVERSE_PATH_FILTER: &str = "cat /proc/sys/net/ipv4/conf/eth0/rp_filter";
+const LOOSE: &str = "2";
 const TIME_SOURCES: &str = "cat /run/elpis-setup/time/elpis.sources";
 
 #[test]
@@ -26,11 +28,13 @@ fn changes_are_kept_only_if_they_work() {
         let first = Container::appliance(&root, lan.port(1), "elpis.address=dhcp");
         first.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
         assert_resolves(&first, &["dc1.corp.local", "dc1", "nas", "switch-3.example.org"]);
+        wait_for_output(&first, REVERSE_PATH_FILTER, LOOSE);
         change_servers(&first);
         change_network_of_lone_node(&first);
 
         let second = Container::appliance(&root, lan.port(2), &join_settings(&first.request_join_code("")));
         wait_for_node(&first, lan.port(2), "up replica");
+        wait_for_output(&second, REVERSE_PATH_FILTER, LOOSE);
         assert!(second.try_run("elpis appliance set address=10.9.0.1/24").1.contains("belongs to node-1"));
         assert!(second.run("elpis appliance set address=10.9.0.22/24").contains("reaches its peers"));
         wait_for_output(&second, SAVED, "10.9.0.22/24");
@@ -43,6 +47,7 @@ fn changes_are_kept_only_if_they_work() {
         second.wait_for_text("the network change was reverted", TIMEOUT * 4);
         wait_for_output(&second, "elpis appliance health", "Running");
         wait_for_node(&first, lan.port(22), "up replica");
+        assert!(second.run("elpis appliance set gateway=10.9.0.245").contains("unless you confirm it"));
     });
 }
 

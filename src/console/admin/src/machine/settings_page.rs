@@ -82,7 +82,7 @@ async fn render(
                     (view.csrf())
                     @if is_network { p {
                         "A change restarts the node's services. It is reverted after three minutes, unless the node reaches the other nodes again. "
-                        "If this is the only node, open this page again, at its new address, and confirm the change."
+                        "If this is the only node, or you change the gateway or routes, open this page again, at its new address if necessary, and confirm the change."
                     } } @else { p { "Changing anything other than the time servers or the log server restarts the node's services." } }
                     (form.with_summary(&fields(form, &settings)))
                     @if view.may(&super::SET) { div.tools { button.button.main { "Apply settings" } } }

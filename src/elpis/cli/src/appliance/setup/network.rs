@@ -55,9 +55,11 @@ pub(super) async fn connect(previous: Option<IpAddr>) -> Result<(Network, IpAddr
         let mut assigned = interfaces::all().unwrap_or_default();
         assigned.retain(|(device, ip)| {
             let is_usable = ports.iter().all(|port| port.name != *device || usable.contains(port));
-            is_usable
-                && config.main_device.as_ref().is_none_or(|main| main == device)
-                && Some(*ip) != lingering
+            let is_main = match &config.main_device {
+                Some(main) => main == device,
+                None => selection.accepts_lease(device, linked.elapsed()),
+            };
+            is_usable && is_main && Some(*ip) != lingering
         });
         let addresses: Vec<IpAddr> = assigned.iter().map(|(_, ip)| *ip).collect();
         if let Some(address) = selection.address(&network, &addresses, linked.elapsed()) {
