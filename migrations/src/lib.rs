@@ -79,6 +79,7 @@ mod tests {
         (55, "035e4b19ccc9db885cbeb2c2"),
         (56, "5ca5653996d40553b0badc15"),
         (57, "5259ce7a02cadf31c53436e6"),
+        (58, "70eb4aec080bceb6f121bcd9"),
     ];
 
     /// Like `RELEASED`, for the history database.

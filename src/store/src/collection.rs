@@ -10,6 +10,7 @@ pub mod enrollment;
 pub mod export;
 pub mod mibs;
 pub mod policies;
+pub mod push_urls;
 pub(crate) mod run_history;
 mod scoped;
 pub(crate) mod sync;
@@ -28,6 +29,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     export::ENTITY,
     mibs::ENTITY,
     policies::ENTITY,
+    push_urls::ENTITY,
     CORE,
 ];
 

@@ -78,6 +78,7 @@ pub use admin::{
 };
 pub use collection::checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use collection::export::commands::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget};
+pub use collection::push_urls;
 pub use collection::run_history::{MissedRuns, RunHistoryReport, unpack_runs};
 pub use collection::sync::commands::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote};
 pub use collection::sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};

@@ -46,7 +46,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
 const CORE: Entity = Entity {
     statements: by_role! {
         Data: agents::create::STATEMENTS, queries::GROUPS, agents::create::sql_texts();
-        Worker: on_call::overrides::STATEMENTS, self_monitoring::STATEMENTS, expiring::STATEMENTS;
+        Worker: modules::retired_series::RETIRED_BEFORE, on_call::overrides::STATEMENTS, self_monitoring::STATEMENTS, expiring::STATEMENTS;
         Console: agents::commands::STATEMENTS, downtimes::STATEMENTS, downtimes::edit::STATEMENTS,
             on_call::commands::STATEMENTS, events::commands::STATEMENTS, problems::ack_link::STATEMENTS,
             notifications::commands::STATEMENTS, module_alerts::commands::STATEMENTS,

@@ -46,6 +46,39 @@ impl Daemon {
         Daemon::start("pebble", &format!("-strict -config config -dnsserver 127.0.0.1:{dns_port}"), &config)
     }
 
+    /// Starts Debian's Prometheus exporter for `service`. PostgreSQL's and MySQL's take their server from `data_source`.
+    pub fn exporter(service: &str, arguments: &str, data_source: &str) -> Daemon {
+        let arguments = format!("--web.listen-address=127.0.0.1:PORT {arguments}");
+        Daemon::start_with(
+            &format!("prometheus-{service}-exporter"),
+            arguments.trim_end(),
+            "",
+            |command, _| {
+                command.env("DATA_SOURCE_NAME", data_source);
+            },
+        )
+    }
+
+    /// Starts a Redis that saves nothing.
+    pub fn redis() -> Daemon {
+        Daemon::start("redis-server", "./config", "bind 127.0.0.1\nport PORT\nsave \"\"\nmaxmemory 100mb\n")
+    }
+
+    /// Starts a PostgreSQL whose user `postgres` needs no password.
+    pub fn postgresql() -> Daemon {
+        Daemon::start_with("postgresql", "", "", |command, port| {
+            let script = format!(
+                "cd \"$0\"/usr/lib/postgresql/*/bin && ./initdb --no-sync -A trust -U postgres -D \"$OLDPWD/data\" && \
+                 exec ./postgres -D \"$OLDPWD/data\" -h 127.0.0.1 -p {port} -k ''"
+            );
+            // The server refuses to run as root.
+            *command = Command::new("unshare");
+            command
+                .args(["--map-user=1", "--map-group=1", "sh", "-c", &script])
+                .arg(unpacked_tool("postgresql"));
+        })
+    }
+
     /// Starts an nginx with one web server. `options` are those of its `listen` directive.
     pub fn web_server(options: &str, directives: &str) -> Daemon {
         let paths =
@@ -67,8 +100,17 @@ impl Daemon {
         Daemon::start("nginx", "-e stderr -p . -c config", &config)
     }
 
-    /// Starts a tool, and waits until it accepts TCP connections. `PORT` in its configuration stands for a free port.
+    /// Starts a tool, and waits until it accepts TCP connections. `PORT` in its arguments and configuration stands for a free port.
     fn start(tool: &str, arguments: &str, config: &str) -> Daemon {
+        Daemon::start_with(tool, arguments, config, |_, _| {})
+    }
+
+    fn start_with(
+        tool: &str,
+        arguments: &str,
+        config: &str,
+        adjust: impl FnOnce(&mut Command, u16),
+    ) -> Daemon {
         let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
         let path = |name: &str| directory.path().join(name);
         let key = rcgen::KeyPair::generate().unwrap();
@@ -79,9 +121,11 @@ impl Daemon {
         std::fs::write(path("config"), config.replace("PORT", &port.to_string())).unwrap();
         let (root, libraries) = (unpacked_tool(tool), format!("lib/{}-linux-gnu", std::env::consts::ARCH));
         let programs = root.join(if root.join("usr/sbin").exists() { "usr/sbin" } else { "usr/bin" });
+        let mut command = Command::new(programs.join(tool));
+        command.args(arguments.replace("PORT", &port.to_string()).split(' '));
+        adjust(&mut command, port);
         let mut process = Process::spawn(
-            Command::new(programs.join(tool))
-                .args(arguments.split(' '))
+            command
                 .env("LD_LIBRARY_PATH", format!("{0}/usr/{libraries}:{0}/{libraries}", root.display()))
                 .env("SNMP_PERSISTENT_DIR", path("state"))
                 .env("MIBS", "")

@@ -48,7 +48,8 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
 const LIMITED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-agent-protocol", &[]),
     ("elpis-cluster-core", &["elpis-node-api"]),
-    ("elpis-monitor", &["elpis-regex", "elpis-text"]),
+    ("elpis-metrics", &["elpis-regex"]),
+    ("elpis-monitor", &["elpis-metrics", "elpis-regex", "elpis-text"]),
     ("elpis-panics", &[]),
     ("elpis-reports", &["elpis-api", "elpis-availability", "elpis-monitor", "elpis-store"]),
     ("elpis-text", &[]),

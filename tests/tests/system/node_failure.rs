@@ -2,12 +2,12 @@
 
 use crate::plugin_failover::PluginCheck;
 use crate::support::dev::DevCluster;
-use crate::{traps, web_checks};
+use crate::{push, traps, web_checks};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
-fn web_checks_plugins_and_traps_fail_over_and_record_nothing_twice() {
+fn web_checks_plugins_traps_and_push_calls_fail_over_and_record_nothing_twice() {
     let dev = DevCluster::up(&[]);
     // The trap rules are evaluated on this node, so they fail over too.
     let victim = dev.json(&["cluster", "status"])["jobs"]["events"].as_str().unwrap().to_owned();
@@ -16,8 +16,9 @@ fn web_checks_plugins_and_traps_fail_over_and_record_nothing_twice() {
     let device = traps::Device::raise_problem(&dev, &victim);
     web_checks::add_checks(&dev, &dev.address("CONSOLE", survivors[1]));
     web_checks::wait_for_runners(&dev, &NODES);
+    let jobs = push::Jobs::add(&dev, &dev.address("CONSOLE", survivors[0]));
 
-    dev.run(&["dev", "kill", &victim]);
+    jobs.assert_stored_once_despite(&dev, || drop(dev.run(&["dev", "kill", &victim])));
     device.assert_continues_on([survivors[0], survivors[1]]);
     web_checks::wait_for_runners(&dev, &survivors);
     plugin.assert_fails_over_from(&victim);

@@ -4,6 +4,7 @@ mod agent;
 pub(crate) mod api;
 pub mod default_names;
 pub(crate) mod page;
+mod series_picker;
 pub mod service;
 pub(crate) mod test_run;
 

@@ -11,7 +11,7 @@ mod service;
 mod token_pages;
 
 pub use identity_pages::identity_line;
-pub(crate) use service::is_overdue;
+pub(crate) use service::{default_server, is_overdue};
 
 use elpis_access::Permission::{EnrollAgents, ManageSecurity, View, ViewSystem};
 use elpis_api::common::{Changes, Deleted, PageQuery};

@@ -12,6 +12,7 @@ pub mod enrollment;
 mod export;
 pub mod mibs;
 pub mod policies;
+pub mod push;
 mod run_history;
 mod snmp;
 mod sync;
@@ -32,6 +33,7 @@ pub static FEATURES: &[&Feature] = &[
     &export::FEATURE,
     &mibs::FEATURE,
     &policies::FEATURE,
+    &push::FEATURE,
     &run_history::FEATURE,
     &snmp::FEATURE,
     &sync::FEATURE,

@@ -11,6 +11,7 @@ mod guard;
 pub mod menu_links;
 pub mod password;
 pub mod providers;
+pub mod push_urls;
 pub(crate) mod rate_limit;
 pub(crate) mod read_only;
 pub mod remote_sessions;

@@ -70,10 +70,11 @@ impl Access {
         self.scopes.get(&permission).cloned().unwrap_or_else(|| Scope::of([]))
     }
 
-    /// Returns whether every permission of the administrator preset is held in all groups. Those for remote access are
+    /// Returns whether every permission of the administrator preset is held in all groups. The later additions are
     /// optional, because stored roles and tokens that list all the others must remain administrators.
     pub fn is_administrator(&self) -> bool {
-        let optional = [Permission::OpenRemoteSessions, Permission::ManageRemoteAccess];
+        let optional =
+            [Permission::OpenRemoteSessions, Permission::ManageRemoteAccess, Permission::SendSamples];
         Preset::Administrator
             .permissions()
             .iter()

@@ -39,15 +39,18 @@ pub enum Permission {
     ManageCluster,
     /// Upload, change, approve and download plugins and alert commands. No preset has it.
     UploadPlugins,
+    /// Send values for the modules of agents.
+    SendSamples,
 }
 
 impl Permission {
     /// The permissions that a role can contain, in display order. The last one is not part of any preset.
-    pub const GRANTABLE: [Permission; 16] = [
+    pub const GRANTABLE: [Permission; 17] = [
         Permission::View,
         Permission::Acknowledge,
         Permission::ScheduleDowntimes,
         Permission::EditChecks,
+        Permission::SendSamples,
         Permission::EditAlerts,
         Permission::EnrollAgents,
         Permission::UploadExecutables,
@@ -71,6 +74,7 @@ impl Permission {
             Permission::Acknowledge => "acknowledge",
             Permission::ScheduleDowntimes => "schedule-downtimes",
             Permission::EditChecks => "edit-checks",
+            Permission::SendSamples => "send-samples",
             Permission::EditAlerts => "edit-alerts",
             Permission::EnrollAgents => "enroll-agents",
             Permission::UploadExecutables => "upload-executables",
@@ -95,6 +99,7 @@ impl Permission {
             Permission::Acknowledge => "Acknowledge problems, process events and run checks now",
             Permission::ScheduleDowntimes => "Schedule, change and end downtimes",
             Permission::EditChecks => "Add, change and delete agents, modules, checks and groups",
+            Permission::SendSamples => "Send values for existing agents through the API",
             Permission::EditAlerts => "Change alert rules, notification channels and on-call schedules",
             Permission::EnrollAgents => "Create enrollment tokens, and approve or revoke agents",
             Permission::UploadExecutables => {

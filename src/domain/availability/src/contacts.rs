@@ -79,7 +79,7 @@ impl ContactHistory<'_> {
         let expects_reports =
             regular().any(|module| !module.is_check() && !is_performance_data(&module.name));
         // Checks count only if no reports are expected, because they would conceal missing reports.
-        let counts_checks = !expects_reports && !check_names.is_empty();
+        let counts_checks = !expects_reports && self.modules.iter().any(|module| module.is_polled());
         let interval_s = if counts_checks {
             let checks = regular().filter(|module| module.is_check() && module.cron.is_empty());
             checks.map(|module| effective_interval(self.agent, module)).min()

@@ -1,5 +1,5 @@
 //! Check types. Each has one file here, with its module types, syntax and settings, and one entry in [`CHECK_TYPES`].
-//! Its probe is in `elpis-probe`.
+//! Its probe is in `elpis-probe`, except for [`push`], which has none.
 
 pub mod certificate;
 mod common;
@@ -10,7 +10,9 @@ pub mod device_outage;
 pub mod dns;
 pub mod http;
 mod icmp;
+pub mod metrics;
 pub mod plugin;
+pub mod push;
 pub mod snmp;
 mod tcp;
 mod udp;
@@ -32,6 +34,8 @@ pub static CHECK_TYPES: &[&CheckType] = &[
     &snmp::TYPE,
     &plugin::TYPE,
     &wmi::TYPE,
+    &metrics::TYPE,
+    &push::TYPE,
 ];
 
 /// Maximum total size of a check's parameters, in bytes. Their JSON must fit the column that stores it.
@@ -74,6 +78,11 @@ impl CheckType {
     /// Returns whether the plugin server runs the checks of this type.
     pub fn uses_plugin_server(&self) -> bool {
         self.name == plugin::TYPE.name || self.name == wmi::TYPE.name
+    }
+
+    /// Returns whether the checks of this type feed further modules, which are named `CHECK: LABEL`.
+    pub fn feeds_modules(&self) -> bool {
+        [plugin::TYPE.name, metrics::TYPE.name, push::TYPE.name].contains(&self.name)
     }
 
     /// Returns whether the type has the setting with this name.

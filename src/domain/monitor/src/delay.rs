@@ -24,7 +24,11 @@ pub fn is_delayed(
     backlogs: Backlogs,
     now: i64,
 ) -> bool {
-    if module.disabled || module.is_derived || matches!(state.status, Status::Unknown | Status::NotInit) {
+    if module.disabled
+        || module.is_derived
+        || module.is_push()
+        || matches!(state.status, Status::Unknown | Status::NotInit)
+    {
         return false;
     }
     let overdue_s = |time: i64| now - time - 2 * i64::from(interval_s.max(state.current_interval));

@@ -95,6 +95,9 @@ fn agent_event(
 /// first 200 characters of a text.
 pub fn format_with_precision(data: &str, precision: usize) -> String {
     let Ok(number) = data.parse::<f64>() else { return data.chars().take(200).collect() };
+    if let Some(text) = crate::normalize::format_tiny(number) {
+        return text;
+    }
     let text = format!("{number:.precision$}");
     if !text.contains('.') {
         return text;

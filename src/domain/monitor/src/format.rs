@@ -94,7 +94,9 @@ impl Module {
             Ok(number) if self.module_type.kind() == ValueKind::Boolean && self.unit.is_empty() => {
                 return if number == 0.0 { "down" } else { "up" }.to_owned();
             }
-            Ok(value) if !self.is_text() => format_number(value),
+            Ok(value) if !self.is_text() => {
+                crate::normalize::format_tiny(value).unwrap_or_else(|| format_number(value))
+            }
             _ => ellipsize(data.lines().next().unwrap_or(""), MAX_VALUE_CHARS),
         };
         if self.unit.is_empty() { text } else { format!("{text}\u{a0}{}", ellipsize(&self.unit, 20)) }

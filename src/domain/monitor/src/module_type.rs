@@ -50,6 +50,7 @@ const OTHER_TYPES: &[(u16, &str, &str)] = &[
     (35, "remote_cmd_proc", "Remote command, boolean"),
     (36, "remote_cmd_string", "Remote command, text"),
     (37, "remote_cmd_inc", "Remote command, rate"),
+    (82, "exporter_data", "Series of a Prometheus exporter"),
     (100, "keep_alive", "Keep-alive"),
 ];
 
@@ -60,6 +61,12 @@ impl ModuleType {
     pub const ASYNC_STRING: ModuleType = ModuleType(23);
     /// `generic_proc`: 0 is critical.
     pub const GENERIC_PROC: ModuleType = ModuleType(2);
+    /// `async_data`: a number that arrives at any time.
+    pub const ASYNC_DATA: ModuleType = ModuleType(22);
+    /// `async_push_proc`: a [push check](crate::check::push).
+    pub const PUSH: ModuleType = ModuleType(80);
+    /// `exporter_data`: a series that a [metrics check](crate::check::metrics) feeds. Its values are not rounded.
+    pub const SERIES: ModuleType = ModuleType(82);
     /// `keep_alive`, whose values the server generates.
     pub const KEEP_ALIVE: ModuleType = ModuleType(100);
 

@@ -5,6 +5,9 @@ use crate::{Module, ModuleState, Reading, ValueKind};
 pub use elpis_text::number::parse as parse_number;
 use elpis_text::{number::with_unit, unit};
 
+/// The smallest positive number with five decimals.
+const SMALLEST_ROUNDED: f64 = 1e-5;
+
 /// A value that is ready for evaluation, or the reason why there is none.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Normalized {
@@ -55,6 +58,11 @@ fn round_fast(number: f64) -> Option<(String, f64)> {
     text.reverse();
     // Both operands are exact, so the quotient is rounded exactly as parsing the text would round it.
     Some((String::from_utf8(text).ok()?, whole as f64 / 1e5))
+}
+
+/// Formats a number that would otherwise be displayed as zero, with an exponent.
+pub(crate) fn format_tiny(number: f64) -> Option<String> {
+    (number != 0.0 && number.abs() < SMALLEST_ROUNDED).then(|| format!("{number:.2e}"))
 }
 
 fn log_severity(word: &str) -> f64 {
@@ -166,7 +174,7 @@ fn normalize_number(module: &Module, value: f64, base: Option<(f64, i64)>) -> No
 }
 
 /// Applies the multiplier and checks the valid range. Returns the value to evaluate and store, as text and as
-/// a number, both with five decimals.
+/// a number, both with five decimals unless an exporter's value has more.
 fn post_process(module: &Module, value: f64) -> Result<(String, f64), String> {
     let value = value * multiplier(module);
     if !value.is_finite() || is_outside_valid_range(module, value) {
@@ -175,7 +183,12 @@ fn post_process(module: &Module, value: f64) -> Result<(String, f64), String> {
             module.min, module.max
         ));
     }
-    Ok(round_to_five_decimals(value))
+    let rounded = round_to_five_decimals(value);
+    Ok(match module.module_type == crate::ModuleType::SERIES && rounded.1.total_cmp(&(value + 0.0)).is_ne() {
+        true if value.abs() < SMALLEST_ROUNDED => (format!("{value:e}"), value),
+        true => (value.to_string(), value),
+        false => rounded,
+    })
 }
 
 /// Returns a counter's value at the second of two readings, each given as (reading, time). Returns `None` if

@@ -60,8 +60,10 @@ const BUILTIN_NAMES: &[&str] = &[
 
 /// The description with which the modules for a check's performance data are created.
 pub const METRIC_DESCRIPTION: &str = "Performance data of a plugin";
+/// The same for the duration and the output of a push check's job.
+pub const PUSH_DESCRIPTION: &str = "Sent by the job of a push check";
 
-/// Returns the name of the module for a label in a check's performance data.
+/// Returns the name of the module for a label in a check's performance data, or for another of its further values.
 pub fn metric_module_name(check: &str, label: &str) -> String {
     const MAX_PREFIX_CHARS: usize = 400;
     format!("{}: {label}", crate::format::ellipsize(check, MAX_PREFIX_CHARS))

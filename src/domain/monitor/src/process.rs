@@ -45,7 +45,7 @@ pub struct Outcome {
 impl ModuleState {
     /// Returns the state of a newly created module.
     pub fn new(module: &Module) -> ModuleState {
-        let status = if module.module_type.is_async() { Status::Normal } else { Status::NotInit };
+        let status = if module.expects_no_value() { Status::Normal } else { Status::NotInit };
         ModuleState {
             status,
             known_status: status,
@@ -200,7 +200,7 @@ fn out_of_order(
     time: i64,
     ctx: &Context<'_>,
 ) -> Option<Outcome> {
-    if module.is_check() && reading.time <= state.last_slot {
+    if module.is_polled() && reading.time <= state.last_slot {
         return Some(Outcome { state: state.clone(), duplicate: true, ..Outcome::default() });
     }
     let newest = state.increment.map_or(state.timestamp, |(_, at)| at.max(state.timestamp));
@@ -520,9 +520,24 @@ impl Module {
         !self.is_check() && !self.is_derived
     }
 
-    /// Returns whether the network server runs this module, whatever its type.
+    /// Returns whether this module is a check, whatever its type.
     pub fn is_check(&self) -> bool {
         self.check.is_some()
+    }
+
+    /// Returns whether this is a check that waits for a job's calls.
+    pub fn is_push(&self) -> bool {
+        self.module_type == crate::ModuleType::PUSH && self.is_check()
+    }
+
+    /// Returns whether this is a check that a network server runs.
+    pub fn is_polled(&self) -> bool {
+        self.is_check() && !self.is_push()
+    }
+
+    /// Returns whether the module is normal while it gets no values.
+    pub fn expects_no_value(&self) -> bool {
+        self.module_type.is_async() && !self.is_push()
     }
 
     /// Returns whether this module's values are stored in `tagent_data_string`.

@@ -19,10 +19,12 @@ mod timing;
 
 use crate::credentials::{self, Secrets};
 use crate::{Failure, ProbeFuture, ProbeJob};
+use body::Body;
 use elpis_monitor::check::defaults::RETRY_DELAY;
 use elpis_monitor::{ModuleType, check::http::Transaction};
-use error::Error;
+pub(crate) use error::Error;
 use session::Session;
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// What a module records about the transaction.
@@ -53,12 +55,7 @@ impl Measurement {
 pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
     Box::pin(async move {
         let measurement = Measurement::of(job.kind)?;
-        let mut secrets = Secrets::of(job.check);
-        let transaction = Transaction::from_check(&credentials::decode_parameters(job.check))
-            .map_err(|why| Failure::Failed(secrets.redact_text(why)))?;
-        secrets.extend(request::authentication_secrets(&transaction));
-        let result = run_attempts(job, &Arc::new(transaction), measurement, &secrets).await;
-        match result.map_err(|error| error.map_text(|reason| secrets.redact_text(reason))) {
+        match run_attempts(job, measurement, |session| Box::pin(session.run())).await {
             Ok(value) => Ok(value.into()),
             Err(Error::Target(failure)) if measurement == Measurement::Availability => {
                 Ok(failure.into_down())
@@ -68,25 +65,37 @@ pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
     })
 }
 
+/// Requests the check's URL from a Prometheus exporter.
+pub(crate) async fn fetch_metrics(job: &ProbeJob<'_>) -> Result<Body, Error> {
+    run_attempts(job, Measurement::Availability, |session| Box::pin(session.fetch_metrics())).await
+}
+
+type Attempt<T> =
+    for<'s> fn(&'s mut Session<'_>) -> Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 's>>;
+
 /// Runs the transaction until it succeeds, no attempt is left, or repeating it could change data on the server.
-async fn run_attempts(
+async fn run_attempts<T>(
     job: &ProbeJob<'_>,
-    transaction: &Arc<Transaction>,
     measurement: Measurement,
-    secrets: &Secrets,
-) -> Result<String, Error> {
+    attempt: Attempt<T>,
+) -> Result<T, Error> {
+    let mut secrets = Secrets::of(job.check);
+    let transaction = Transaction::from_check(&credentials::decode_parameters(job.check))
+        .map_err(|why| Error::local(secrets.redact_text(why)))?;
+    secrets.extend(request::authentication_secrets(&transaction));
     let mut attempts_left = match transaction.attempts {
         0 => job.attempts(job.prober.limits.tcp_checks),
         attempts => attempts,
     };
-    let mut has_sent = false;
+    let (transaction, mut has_sent) = (Arc::new(transaction), false);
     loop {
-        let mut session = Session::new(job, transaction, measurement, secrets);
-        let result = session.run().await;
+        let mut session = Session::new(job, &transaction, measurement, &secrets);
+        let result = attempt(&mut session).await;
         has_sent |= session.has_sent();
         match result {
             Err(Error::Target(_)) if attempts_left > 1 && session.is_repeatable() => attempts_left -= 1,
-            result => return result.map_err(|error| error.after_sending(has_sent)),
+            Err(error) => return Err(error.after_sending(has_sent).map_text(|why| secrets.redact_text(why))),
+            Ok(value) => return Ok(value),
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }

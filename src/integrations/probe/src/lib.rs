@@ -17,6 +17,7 @@ mod credentials;
 mod dns;
 mod http;
 mod icmp;
+mod metrics;
 mod pattern;
 mod plugin;
 mod resolve;
@@ -53,6 +54,7 @@ const PROBES: &[(&str, Probe)] = &[
     ("dns", dns::run),
     ("plugin", plugin::run),
     ("wmi", plugin::run_wmi),
+    ("metrics", metrics::run),
 ];
 
 /// Returns the names of the check types that a [`Prober`] can run.
@@ -183,7 +185,7 @@ pub struct ProbeResult {
     pub outcome: Outcome,
     /// The reason why a boolean check is 0, or a plugin's message about a problem. Empty in all other cases.
     pub note: String,
-    /// A Nagios plugin's status and performance data.
+    /// A Nagios plugin's status and performance data, or an exporter's series.
     pub details: Option<Box<CheckDetails>>,
     /// Set if the error, or the value that means "down", may be due to this node or its path to the target.
     pub network_failure: Option<NetworkFailure>,
@@ -289,6 +291,7 @@ pub struct Prober {
     icmp: icmp::Pinger,
     snmp: snmp::SnmpClient,
     plugins: plugin::PluginClient,
+    scrapes: metrics::Scrapes,
 }
 
 impl fmt::Debug for Prober {
@@ -307,6 +310,7 @@ impl Prober {
             icmp: icmp::Pinger::default(),
             snmp: snmp::SnmpClient::default(),
             plugins: plugin::PluginClient::default(),
+            scrapes: metrics::Scrapes::default(),
             guard: LeaseGuard(lease_check),
             limits,
         }
@@ -413,8 +417,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_check_type_has_a_probe() {
+    fn every_check_type_but_push_has_a_probe() {
         let defined: BTreeSet<&str> = elpis_monitor::check::CHECK_TYPES.iter().map(|one| one.name).collect();
-        assert_eq!(super::check_types().collect::<BTreeSet<_>>(), defined);
+        assert_eq!(super::check_types().chain(["push"]).collect::<BTreeSet<_>>(), defined);
     }
 }

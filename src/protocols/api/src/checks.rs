@@ -96,6 +96,36 @@ pub struct CheckTest {
     pub notice: String,
     /// If the agent is pinned to nodes other than the one that ran the test, a warning about that; otherwise empty.
     pub pin_warning: String,
+    /// The series that a metrics check would store.
+    pub series: Vec<TestedSeries>,
+    /// The template that a metrics check has applied; empty if there is none.
+    pub exporter: String,
+    /// The metrics that the exporter offers; at most 2,000.
+    pub metrics: Vec<OfferedMetric>,
+}
+
+/// One of an exporter's metrics.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct OfferedMetric {
+    /// The value of the setting select that stores it.
+    pub select: String,
+    /// The exporter's description; may be empty.
+    pub description: String,
+    /// Number of modules that it yields.
+    pub modules: usize,
+}
+
+/// A series that a metrics check would store.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct TestedSeries {
+    /// The name of its module, after the check's name.
+    pub name: String,
+    /// Its value; null if it is undefined, or is a rate, which needs two runs.
+    pub value: Option<f64>,
+    /// The value with its unit, or why there is none.
+    pub summary: String,
 }
 
 /// A check that was added or already existed.
@@ -116,6 +146,8 @@ pub struct AddedCheck {
     pub agent_created: bool,
     /// If the agent was created, a notice that says so; otherwise empty.
     pub notice: String,
+    /// The secret URL of a push check; empty for other checks.
+    pub url: String,
 }
 
 /// A request to add several checks.

@@ -57,6 +57,7 @@ pub mod pinning;
 pub mod plugins;
 pub mod policies;
 pub mod problems;
+pub mod push;
 pub mod remote_access;
 pub mod remote_sessions;
 pub mod report_schedules;

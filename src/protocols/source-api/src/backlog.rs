@@ -17,6 +17,8 @@ pub struct Backlog {
     queued: VecDeque<(u64, Reading)>,
     in_flight: BTreeMap<u64, Delivery>,
     in_flight_readings: usize,
+    /// The total [weight](Reading::weight) of all readings.
+    weight: usize,
     last_sequence: u64,
     last_delivery: u64,
     /// Shards for which the data server accepts readings.
@@ -34,12 +36,13 @@ impl Backlog {
     /// Appends a reading to the queue.
     pub fn push(&mut self, reading: Reading) {
         self.last_sequence += 1;
+        self.weight += reading.weight();
         self.queued.push_back((self.last_sequence, reading));
     }
 
-    /// Returns the number of uncommitted readings, both queued and in flight.
+    /// Returns the number of uncommitted readings, both queued and in flight. One with many values counts as several.
     pub fn len(&self) -> usize {
-        self.queued.len() + self.in_flight_readings
+        self.weight
     }
 
     /// Returns whether all readings have been committed.
@@ -76,10 +79,11 @@ impl Backlog {
             return None;
         }
         let (mut sequences, mut readings) = (Vec::new(), Vec::new());
-        let mut skipped = VecDeque::new();
-        while readings.len() < MAX_DELIVERY_SIZE {
+        let (mut skipped, mut weight) = (VecDeque::new(), 0);
+        while weight < MAX_DELIVERY_SIZE {
             let Some((number, reading)) = self.queued.pop_front() else { break };
             if self.accepted_shards.contains(&reading.shard()) {
+                weight += reading.weight();
                 sequences.push(number);
                 readings.push(reading);
             } else {
@@ -107,6 +111,7 @@ impl Backlog {
     pub fn ack(&mut self, number: u64) -> Vec<Reading> {
         let readings = self.in_flight.remove(&number).map(|sent| sent.readings).unwrap_or_default();
         self.in_flight_readings -= readings.len();
+        self.weight -= readings.iter().map(Reading::weight).sum::<usize>();
         readings
     }
 
@@ -149,6 +154,7 @@ impl Backlog {
             self.queued.drain(..).partition(|(_, reading)| is_owned(reading));
         self.queued = owned;
         extracted.extend(unowned);
+        self.weight -= extracted.iter().map(|(_, reading)| reading.weight()).sum::<usize>();
         extracted.sort_by_key(|(number, _)| *number);
         extracted.into_iter().map(|(_, reading)| reading).collect()
     }

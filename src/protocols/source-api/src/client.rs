@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -43,6 +43,14 @@ pub enum Route {
 }
 
 impl Route {
+    /// Returns the route from the node `from`, whose `node.sock` is at `node_socket`, to the data server of the node `to`.
+    pub fn between(from: u64, to: u64, node_socket: &Path) -> Route {
+        match from == to {
+            true => Route::Local(crate::data_server_socket_path(node_socket)),
+            false => Route::Relay(crate::relay_socket_path(node_socket), to),
+        }
+    }
+
     async fn connect(&self) -> io::Result<UnixStream> {
         match self {
             Route::Local(socket) => UnixStream::connect(socket).await,

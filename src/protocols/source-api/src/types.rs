@@ -1,6 +1,8 @@
 //! The messages exchanged between a source and the data server.
 
 use elpis_monitor::check::confirmation::NetworkFailure;
+use elpis_monitor::check::metrics::Series;
+use elpis_monitor::check::push::Call;
 use elpis_monitor::plugin::output::CheckDetails;
 use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement, Observation};
 use elpis_monitor::{AgentId, Check, ModuleId, ModuleType};
@@ -14,6 +16,8 @@ pub const VERSION: u16 = 3;
 pub const CONFIRMATION_VERSION: u16 = 3;
 /// The first version with [`ToSource::Recall`], and in which checks continue after [`ToSource::Leaving`].
 pub const RECALL_VERSION: u16 = 3;
+/// The first version with [`Reading::Scrape`].
+const SCRAPE_VERSION: u16 = 3;
 
 /// A message from a source to the data server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -181,6 +185,44 @@ pub enum Reading {
     /// The result of a check that failed because of a network error, which another node may not have. Added in
     /// version 3.
     FailedCheck(CheckResult, Option<Box<CheckDetails>>, TimedFailure),
+    /// The result of a metrics check, with the series that are not encoded as part of its details. Added in version 3.
+    Scrape(CheckResult, Box<CheckDetails>, Vec<Series>),
+    /// What a client has sent to the console. That is accepted only after an update has finished, so no data server of an
+    /// earlier version receives this variant.
+    Pushed(Box<Pushed>),
+}
+
+/// A call of a push URL, or values from the API.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Pushed {
+    /// A random number that deduplicates it, also across connections.
+    pub key: [u8; 16],
+    /// The agent's name.
+    pub agent: String,
+    /// When the console received it, in Unix milliseconds.
+    pub time_ms: i64,
+    /// What the client sent.
+    pub content: PushedContent,
+}
+
+/// The content of [`Pushed`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PushedContent {
+    /// A call for this push check.
+    Call(ModuleId, Call),
+    /// Values, which are processed like an agent's report.
+    Values(Vec<PushedValue>),
+}
+
+/// A value from the API.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PushedValue {
+    /// The module and its value.
+    pub value: NamedValue,
+    /// The unit to use if the module has to be created.
+    pub unit: String,
+    /// Time of measurement, in Unix seconds; `None` = when it was received.
+    pub time: Option<i64>,
 }
 
 /// A network failure, and when it was found.
@@ -201,7 +243,10 @@ impl Reading {
     ) -> Reading {
         match (details, failure) {
             (details, Some(failure)) => Reading::FailedCheck(result, details, failure),
-            (Some(details), None) => Reading::DetailedCheck(result, details),
+            (Some(mut details), None) => match std::mem::take(&mut details.series) {
+                series if series.is_empty() => Reading::DetailedCheck(result, details),
+                series => Reading::Scrape(result, details, series),
+            },
             (None, None) => Reading::Check(result),
         }
     }
@@ -209,11 +254,31 @@ impl Reading {
     /// Returns the result, if this is the reading of a check.
     pub fn check_result(&self) -> Option<&CheckResult> {
         match self {
-            Reading::Check(result) | Reading::DetailedCheck(result, _) | Reading::FailedCheck(result, ..) => {
-                Some(result)
-            }
-            Reading::Report(_) | Reading::Cluster(_) | Reading::TrapAlert(_) | Reading::Derived(_) => None,
+            Reading::Check(result)
+            | Reading::DetailedCheck(result, _)
+            | Reading::FailedCheck(result, ..)
+            | Reading::Scrape(result, ..) => Some(result),
+            Reading::Report(_)
+            | Reading::Cluster(_)
+            | Reading::TrapAlert(_)
+            | Reading::Derived(_)
+            | Reading::Pushed(_) => None,
         }
+    }
+
+    /// Returns for how many ordinary readings this one counts in the limits of queues and messages.
+    pub(crate) fn weight(&self) -> usize {
+        const VALUES_PER_READING: usize = 8;
+        let values = match self {
+            Reading::Scrape(_, _, series) => series.len(),
+            Reading::Pushed(pushed) => match &pushed.content {
+                PushedContent::Call(..) => 0,
+                // A text can be as large as several numbers.
+                PushedContent::Values(all) => all.iter().map(|one| 1 + one.value.value.len() / 1_000).sum(),
+            },
+            _ => 0,
+        };
+        1 + values / VALUES_PER_READING
     }
 
     /// Returns a copy that a data server with this protocol version can decode.
@@ -221,6 +286,9 @@ impl Reading {
         let reading = match self.clone() {
             Reading::FailedCheck(result, details, _) if version < CONFIRMATION_VERSION => {
                 Reading::of_check(result, details, None)
+            }
+            Reading::Scrape(result, details, _) if version < SCRAPE_VERSION => {
+                Reading::DetailedCheck(result, details)
             }
             other => other,
         };
@@ -230,9 +298,11 @@ impl Reading {
     /// Returns the shard that the reading belongs to.
     pub fn shard(&self) -> u16 {
         match self {
-            Reading::Check(result) | Reading::DetailedCheck(result, _) | Reading::FailedCheck(result, ..) => {
-                result.shard
-            }
+            Reading::Check(result)
+            | Reading::DetailedCheck(result, _)
+            | Reading::FailedCheck(result, ..)
+            | Reading::Scrape(result, ..) => result.shard,
+            Reading::Pushed(pushed) => elpis_monitor::Shard::of_agent(&pushed.agent).number(),
             Reading::Report(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),
             Reading::TrapAlert(update) => elpis_monitor::Shard::of_agent(&update.agent).number(),
             Reading::Derived(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),

@@ -120,6 +120,8 @@ pub(crate) struct CachedAgent {
     pub(crate) next_position: u16,
     /// The time since which this process has been monitoring the agent (cluster time, Unix seconds).
     pub(crate) monitored_since: i64,
+    /// When this process took over the agent. Unlike `monitored_since`, enabling a module does not change it.
+    pub(crate) owned_since: i64,
     /// Additional information from the agent's reports.
     pub(crate) info: AgentInfo,
     /// The settings that operators have overridden.
@@ -190,6 +192,7 @@ impl CachedAgent {
             last_samples,
             next_position,
             monitored_since: since,
+            owned_since: since,
             info,
             overrides,
             remark_events: HashMap::new(),
@@ -366,7 +369,7 @@ impl AgentCache {
         let id = fresh.agent.id;
         let mut changes = AgentChanges::default();
         if let Some(cached) = self.agents.remove(&id) {
-            fresh.monitored_since = cached.monitored_since;
+            (fresh.monitored_since, fresh.owned_since) = (cached.monitored_since, cached.owned_since);
             fresh.next_position = fresh.next_position.max(cached.next_position);
             (fresh.last_samples, fresh.last_report) = (cached.last_samples, cached.last_report);
             (fresh.info, fresh.clock_skew, fresh.parent_name, fresh.remark_events) =
@@ -400,7 +403,15 @@ impl AgentCache {
                         if (&before.warning, &before.critical) != (&after.warning, &after.critical) {
                             changes.changed_thresholds.push(old.to_module());
                         }
+                        let is_rescheduled = after.is_push()
+                            && (cached.agent.disabled
+                                || before.disabled
+                                || before.check != after.check
+                                || interval_s != effective_interval(&cached.agent, before));
                         (new.state, new.report_state) = (old.state, old.report_state);
+                        if is_rescheduled {
+                            elpis_monitor::check::push::expect_from_now(&mut new.state);
+                        }
                         if interval_s != effective_interval(&cached.agent, &old.settings)
                             && new.settings.cron.is_empty()
                         {

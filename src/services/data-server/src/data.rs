@@ -31,6 +31,7 @@ mod lookups;
 mod metrics;
 mod open_batch;
 mod poison;
+mod push_calls;
 mod rejections;
 mod report_keys;
 mod report_split;

@@ -4,10 +4,13 @@ mod unsupported;
 
 use crate::agent_cache::{AgentCache, CachedAgent, CachedModule, NodePin, SERIES_TTL_S};
 use crate::lag::check_horizon;
+use elpis_monitor::check::{metrics, push};
+use elpis_monitor::plugin::metric_module_name;
 use elpis_monitor::{
-    Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, Outcome, Status,
+    Agent, AgentId, Context, Event, EventType, Module, ModuleId, ModuleState, ModuleType, Outcome, Status,
     agent_no_data_event, auto_disable, detect_unknown, effective_interval,
 };
+use std::sync::Arc;
 use unsupported::{UnsupportedChecks, detect_unsupported, unsupported_type_reason};
 
 /// Number of ticks over which a full scan is spread.
@@ -65,7 +68,7 @@ impl UnknownDetector {
         ctx: &Context<'_>,
         mut write: impl FnMut(&Agent, &Module, Outcome) -> ModuleState,
     ) -> UnknownFindings {
-        let mut findings = UnknownFindings::default();
+        let (mut findings, zone) = (UnknownFindings::default(), elpis_store::zone(ctx.settings));
         if self.remaining.is_empty() {
             self.remaining = cache.agents().map(|cached| cached.agent.id).collect();
             self.agents_per_tick = self.remaining.len() / TICKS_PER_SCAN + 1;
@@ -79,6 +82,7 @@ impl UnknownDetector {
             let safe_mode_trigger = cached.safe_mode_trigger();
             let since = cached.monitored_since.max(self.paused_until);
             let pin = NodePin { nodes: &cached.pinned_nodes, has_fallback: cached.has_pin_fallback };
+            let scrapes = scrapes(cached);
             let mut found = Vec::new();
             for (index, module) in cached.modules.iter_mut().enumerate() {
                 if module
@@ -93,6 +97,13 @@ impl UnknownDetector {
                 let interval_s = i64::from(effective_interval(&cached.agent, &module.settings));
                 let full_module = module.to_module();
                 let is_paused = safe_mode_trigger.is_some_and(|safe| safe != module.id);
+                if full_module.is_push() {
+                    let subject = (&cached.agent, &full_module, &module.state);
+                    let since = cached.owned_since.max(self.paused_until);
+                    let missed = (!is_paused).then(|| push::detect_missed(subject, since, &zone, ctx));
+                    found.extend(missed.flatten().map(|outcome| (index, outcome)));
+                    continue;
+                }
                 let (covered_since, unsupported) = match coverage(cached.shard, pin, &full_module) {
                     Some(Coverage::Monitored(time)) => (time, None),
                     Some(Coverage::Unsupported(time)) => {
@@ -112,6 +123,10 @@ impl UnknownDetector {
                 }
                 let outcome = match unsupported {
                     Some(cause) => detect_unsupported(&cached.agent, &full_module, &module.state, cause, ctx),
+                    None if full_module.module_type == ModuleType::SERIES => {
+                        let now = horizon(&cached.agent, module, spool_horizon, &late_plugins).min(ctx.now);
+                        time_out_series((&cached.agent, &full_module, &module.state), &scrapes, now, ctx)
+                    }
                     None => {
                         let now = horizon(&cached.agent, module, spool_horizon, &late_plugins).min(ctx.now);
                         let detect = |ctx: &Context<'_>| {
@@ -159,11 +174,41 @@ fn horizon(agent: &Agent, module: &CachedModule, spool_horizon: i64, late_plugin
     plugins.map(|(_, horizon)| *horizon).fold(spool_horizon + lag_s, i64::min)
 }
 
-/// Returns the plugin checks whose next run is late: the name prefix of their performance data, and their horizon.
+/// A metrics check: the name prefix of its series, its settings and its state.
+type Scrape = (String, Arc<Module>, ModuleState);
+
+fn scrapes(cached: &CachedAgent) -> Vec<Scrape> {
+    let checks = cached.modules.iter().filter(|one| metrics::is_scrape(&one.settings));
+    checks
+        .map(|one| (metric_module_name(&one.settings.name, ""), one.settings.clone(), one.state.clone()))
+        .collect()
+}
+
+/// Handles a series that has had no value up to its `horizon`.
+fn time_out_series(
+    subject @ (agent, module, state): (&Agent, &Module, &ModuleState),
+    scrapes: &[Scrape],
+    horizon: i64,
+    ctx: &Context<'_>,
+) -> Option<Outcome> {
+    // `ignore_unknown` does not apply, or a vanished series would keep its status for ever.
+    let interval_s = state.current_interval.max(effective_interval(agent, module));
+    let deadline = state.utimestamp + i64::from(ctx.settings.unknown_interval) * i64::from(interval_s);
+    if agent.disabled || module.disabled || deadline >= horizon {
+        return None;
+    }
+    let owners = scrapes.iter().filter(|(prefix, ..)| module.name.starts_with(prefix));
+    let owner = owners.max_by_key(|(prefix, ..)| prefix.len()).map(|(_, check, state)| (&**check, state));
+    // A new series gets its first value with the next scrape.
+    let is_new = state.utimestamp == 0 && owner.is_some();
+    metrics::time_out_series(owner, subject, ctx).filter(|_| !is_new)
+}
+
+/// Returns the plugin and metrics checks whose next run is late: the name prefix of their further modules, and their horizon.
 fn late_plugin_checks(cached: &CachedAgent, now: i64) -> Vec<(String, i64)> {
     let late_plugin = |check: &CachedModule| {
         let settings = &check.settings;
-        if settings.disabled || !settings.check_type()?.uses_plugin_server() {
+        if settings.disabled || settings.is_push() || !settings.check_type()?.feeds_modules() {
             return None;
         }
         let horizon = check_horizon(&check.state, effective_interval(&cached.agent, settings), 0);

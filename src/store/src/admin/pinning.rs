@@ -125,7 +125,7 @@ pub(crate) async fn load_for_agents(
     c: &mut MySqlConnection,
     agents: &mut [LoadedAgent],
 ) -> Result<(), sqlx::Error> {
-    let has_checks = |loaded: &LoadedAgent| loaded.modules.iter().any(|(module, _)| module.is_check());
+    let has_checks = |loaded: &LoadedAgent| loaded.modules.iter().any(|(module, _)| module.is_polled());
     if !agents.iter().any(has_checks) {
         return Ok(());
     }

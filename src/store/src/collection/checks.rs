@@ -163,6 +163,7 @@ fn is_same(existing: &Module, requested: &Module) -> bool {
 
 fn name_conflict(existing: &Module) -> StoreError {
     let origin = match &existing.check {
+        Some(_) if existing.is_push() => "a push check".to_owned(),
         Some(check) => format!("a check of {}", check.target),
         None => "reported by the agent".to_owned(),
     };
@@ -203,7 +204,7 @@ impl Command for CopyChecks {
             let Some(check) = module.check.as_mut() else { continue };
             check.forced = false;
             let old = check.target.clone();
-            if old == from.address || old == from.name {
+            if !old.is_empty() && (old == from.address || old == from.name) {
                 let new = if to.address.is_empty() { &to.name } else { &to.address };
                 let original = check.clone();
                 elpis_monitor::check::http::replace_host(check, &old, new);
@@ -252,6 +253,11 @@ impl Command for RunCheck {
         if existing.kind != u16::from(ServerKind::Network.number()) {
             let text =
                 format!("module {module} is not a network check: its agent reports it on its own schedule");
+            return Err(StoreError::invalid(text).into());
+        }
+        if existing.is_push {
+            let text =
+                format!("module {module} is a push check, which Elpis does not run: its job calls its URL");
             return Err(StoreError::invalid(text).into());
         }
         // Every writer locks the agent's row before the rows of its modules.

@@ -272,3 +272,23 @@ async fn samples_are_purged_during_the_rollback_window() {
     );
     assert_eq!(db.rows("SELECT COUNT(*) FROM tagent_data").await.unwrap(), ["0"]);
 }
+
+#[tokio::test]
+async fn only_series_that_retired_a_month_ago_are_deleted() {
+    use elpis_monitor::check::metrics::RETIRED;
+    let (db, store, _, job) = setup().await;
+    db.execute("UPDATE tagent_module SET id_type_module=82 WHERE id_agent_module<4").await.unwrap();
+    for (module, agent, days, remark) in
+        [(1, 1, 31, RETIRED), (2, 1, 29, RETIRED), (3, 2, 31, "Not measured"), (4, 2, 31, RETIRED)]
+    {
+        let since = NOW - days * DAY;
+        let state = format!(
+            "INSERT INTO tmodule_state (id_agent_module, id_agent, data, status, last_status_change, last_error) \
+             VALUES ({module}, {agent}, '', 4, {since}, '{remark}')"
+        );
+        db.execute(&state).await.unwrap();
+    }
+    store.purge(&job, NOW).await.unwrap();
+    let remaining = "SELECT id_agent_module FROM tagent_module WHERE delete_pending=0 ORDER BY 1";
+    assert_eq!(db.rows(remaining).await.unwrap(), ["2", "3", "4"]);
+}

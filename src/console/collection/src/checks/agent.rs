@@ -57,6 +57,9 @@ impl AgentIndex {
                         "a plugin check needs an agent; choose one (--agent NAME), or append `with target HOST`",
                     ))
                 }
+                _ if module.is_push() => {
+                    Err(ApiError::bad_request("a push check needs an agent; choose one (--agent NAME)"))
+                }
                 target => Ok(target.to_owned()),
             },
         }

@@ -2,7 +2,7 @@
 
 use super::agent::AgentIndex;
 use super::service::{add_one, parse_request};
-use super::{TEST, test_run};
+use super::{TEST, series_picker, test_run};
 use crate::mibs::names::OidResolver;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -17,7 +17,7 @@ use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, url_encode};
 use elpis_monitor::check::{CHECK_TYPES, definition};
-use elpis_monitor::{Module, SettingValues};
+use elpis_monitor::{Module, ModuleId, SettingValues};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -61,6 +61,7 @@ pub(crate) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(input);
+    series_picker::add_to_definition(&mut form);
     let parsed = parse_definition(&view, &app, &form).await?;
     let destination = find_destination(&view, &app, &mut form, parsed.as_ref().ok()).await?;
     let respond = |status: StatusCode, form: &FormState, outcome: Markup| {
@@ -90,6 +91,9 @@ pub(crate) async fn submit(
         return respond(StatusCode::CONFLICT, &form, html! {});
     }
     match add_one(&view.caller, &app, request).await {
+        Ok(added) if added.new && !added.url.is_empty() => {
+            Ok(crate::push::page::url_page(&view, &app, ModuleId(added.id), &added.url).await?)
+        }
         Ok(added) if added.new || !added.also_added.is_empty() => {
             Ok(Redirect::to(&format!("/agents/{}", url_encode(&added.agent))).into_response())
         }
@@ -227,5 +231,6 @@ fn test_result(test: &CheckTest) -> Markup {
             }
             @if !test.pin_warning.is_empty() { span.under-line { strong { (test.pin_warning) } } }
         }
+        (series_picker::render(test))
     }
 }

@@ -3,6 +3,7 @@
 use super::agent::{AgentIndex, MissingAgent};
 use super::default_names::{DefaultNames, omits_text, stored_checks};
 use crate::mibs::names::OidResolver;
+use crate::push;
 use elpis_api::checks::{AddCheckRequest, AddedCheck};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -134,13 +135,22 @@ pub(crate) async fn add_one(
 ) -> Result<AddedCheck, ApiError> {
     let store = caller.store(app)?;
     let (check, missing) = parse_requests(&store, vec![request]).await?;
+    if check.iter().any(|new| new.module.is_push()) {
+        push::urls::require_support(app)?;
+    }
     let added = insert_checks(caller, app, &check).await?;
     let (module, new) =
         added.first().ok_or_else(|| ApiError::internal("the database did not add the check; try again"))?;
     let agent = store.resolve_agent(&format!("id:{}", module.agent), app.now()).await?;
     let agent = agent.map_or_else(|| module.agent.to_string(), |row| row.agent.name);
     let notice = missing.values().next().map(MissingAgent::created_notice).unwrap_or_default();
+    let url = if module.is_push() {
+        push::urls::issue(caller, app, module.id, false).await?
+    } else {
+        String::new()
+    };
     Ok(AddedCheck {
+        url,
         id: module.id.0,
         agent,
         name: module.name.clone(),

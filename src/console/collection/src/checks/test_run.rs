@@ -5,11 +5,12 @@
 
 use super::service::parse_requests;
 use axum::http::StatusCode;
-use elpis_api::checks::{AddCheckRequest, CheckTest, TestCheckRequest};
+use elpis_api::checks::{AddCheckRequest, CheckTest, OfferedMetric, TestCheckRequest, TestedSeries};
 use elpis_console_admin::pinning;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_monitor::check::metrics::{Series, series_module};
 use elpis_monitor::check::plugin;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::{
@@ -17,6 +18,7 @@ use elpis_monitor::{
     parse_number, process,
 };
 use elpis_probe::{Limits, Outcome, ProbeResult, Prober};
+use elpis_reports::value::format_value;
 use elpis_store::credentials::referenced_names;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +51,9 @@ pub(super) async fn run(
     let (checks, missing) = parse_requests(&caller.store(app)?, vec![request]).await?;
     let parsed = checks.first().and_then(|new| Some((new, new.module.check.as_ref()?)));
     let (new, check) = parsed.ok_or_else(|| ApiError::bad_request("only network checks can be tested"))?;
+    if new.module.is_push() {
+        return Err(ApiError::bad_request("a push check has nothing to run; add it, and call its URL"));
+    }
     let _permit = acquire_permit(app)?;
     // The text to send and the SNMP community may be credentials, so they are not recorded.
     let port = if check.port == 0 { String::new() } else { format!(" port {}", check.port) };
@@ -72,8 +77,21 @@ pub(super) async fn run(
     let probe = Box::pin(prober.run(&resolved, new.module.module_type, target));
     let result = match timeout(TEST_TIMEOUT, probe).await {
         Ok(ProbeResult { outcome: Outcome::Data(raw), note, details, .. }) => {
-            let status = details.and_then(|details| new.module.plugin_status(details.status, &raw));
-            evaluate(&new.module, raw, status, &note, app.now())
+            let details = details.unwrap_or_default();
+            let status = new.module.plugin_status(details.status, &raw);
+            let series = details.series.iter().map(|series| describe_series(&new.module, series)).collect();
+            let metrics = details.catalog.offers.into_iter().map(|offer| OfferedMetric {
+                select: offer.rule,
+                description: offer.help,
+                modules: offer.modules,
+            });
+            let exporter = details.catalog.template.to_owned();
+            CheckTest {
+                series,
+                exporter,
+                metrics: metrics.collect(),
+                ..evaluate(&new.module, raw, status, &note, app.now())
+            }
         }
         Ok(ProbeResult { outcome: Outcome::Error(why), .. }) => without_value(&why),
         Ok(ProbeResult { outcome: Outcome::Cancelled, .. }) => {
@@ -108,6 +126,16 @@ pub(crate) fn acquire_permit(app: &App) -> Result<OwnedSemaphorePermit, ApiError
         let text = format!("{MAX_CHECK_TESTS} tests are already running on this node; try again in a minute");
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
     })
+}
+
+fn describe_series(check: &Module, series: &Series) -> TestedSeries {
+    let value = series.value.filter(|value| value.is_finite());
+    let summary = match (series.value, value) {
+        (_, Some(value)) => format_value(&series_module(check, series), &value.to_string()),
+        (None, _) => "a rate needs two runs".to_owned(),
+        (Some(_), _) => "undefined at present".to_owned(),
+    };
+    TestedSeries { name: series.name.clone(), value, summary }
 }
 
 fn without_value(why: &str) -> CheckTest {

@@ -40,7 +40,7 @@ fn console_address(mut map: ClusterMap, preferred: NodeId) -> String {
 }
 
 /// Returns the address that an install command contains unless the user enters another.
-pub(super) fn default_server(app: &App) -> String {
+pub(crate) fn default_server(app: &App) -> String {
     let map = ClusterMap::clone(&app.link.map().borrow());
     console_address(map, app.link.welcome().node)
 }

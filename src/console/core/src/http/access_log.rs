@@ -4,7 +4,7 @@
 use super::serve::Peer;
 use super::throttle::Throttle;
 use crate::app::App;
-use crate::auth::{api_tokens, share_links};
+use crate::auth::{api_tokens, push_urls, share_links};
 use crate::ui::ellipsize;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
@@ -23,7 +23,7 @@ const REDACTED: &str = "[redacted]";
 const CLIENT_DISCONNECTED: u16 = 499;
 /// The paths that agents, load balancers and browsers request automatically. Their successes are logged at the debug
 /// level, because they would displace everything else from the journal.
-const ROUTINE_PREFIXES: [&str; 4] = ["/agent/", "/healthz", "/metrics", "/static/"];
+const ROUTINE_PREFIXES: [&str; 5] = ["/agent/", "/healthz", "/metrics", push_urls::PATH_PREFIX, "/static/"];
 
 /// An address may log this many lines at once, and then one per [`ADDRESS_INTERVAL`].
 const ADDRESS_BURST: u32 = 300;
@@ -109,12 +109,13 @@ impl Drop for Entry {
     }
 }
 
-/// Returns a path without the token of an acknowledgement link or a share link, and without a token that was put
+/// Returns a path without the token of an acknowledgement link, a share link or a push URL, and without a token that was put
 /// there by mistake.
 fn loggable_path(path: &str) -> String {
-    let after_route =
-        ["/p/", share_links::PATH_PREFIX].map(|route| path.find(route).map(|at| at + route.len()));
-    let tokens = [api_tokens::TOKEN_PREFIX, share_links::TOKEN_PREFIX].map(|prefix| path.find(prefix));
+    let after_route = ["/p/", share_links::PATH_PREFIX, push_urls::PATH_PREFIX]
+        .map(|route| path.find(route).map(|at| at + route.len()));
+    let tokens = [api_tokens::TOKEN_PREFIX, share_links::TOKEN_PREFIX, push_urls::TOKEN_PREFIX]
+        .map(|prefix| path.find(prefix));
     match after_route.into_iter().chain(tokens).flatten().min() {
         Some(at) => format!("{}{REDACTED}", ellipsize(&path[..at], MAX_PATH_CHARS)),
         None => ellipsize(path, MAX_PATH_CHARS),
@@ -180,6 +181,8 @@ mod tests {
             ("/agents/web-1", "/agents/web-1"),
             ("/p/abc", "/p/[redacted]"),
             ("/share/abc", "/share/[redacted]"),
+            ("/push/abc/fail", "/push/[redacted]"),
+            ("/api/Push/elpis_push_00ff", "/api/Push/[redacted]"),
             ("/Share/elpis_share_00ff", "/Share/[redacted]"),
             ("//p/abc/", "//p/[redacted]"),
             ("/api/v1/tokens/elpis_api_00ff", "/api/v1/tokens/[redacted]"),

@@ -8,7 +8,7 @@ use crate::{alerts, availability, derived, events, module_alerts, notifications,
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_admin::pinning;
-use elpis_console_collection::{checks, mibs};
+use elpis_console_collection::{checks, mibs, push};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
@@ -77,7 +77,7 @@ struct PageData<'a> {
     availability: Markup,
     /// The panel with the policy that manages the module, if any.
     policy: Markup,
-    /// The panel with the definition of a derived module.
+    /// The panel with the definition of a derived module, or the schedule of a push check.
     definition: Markup,
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn render(
     let may_be_compound = row.module.check.is_none() && row.module.module_type == ModuleType::GENERIC_PROC;
     let compounds = if may_be_compound { store.compounds().await? } else { Vec::new() };
     let compound = compounds.into_iter().find(|one| one.module == id);
-    let pin = match row.module.is_check() {
+    let pin = match row.module.is_polled() {
         true => store.effective_pin(row.module.agent).await?,
         false => None,
     };
@@ -140,7 +140,10 @@ pub(super) async fn render(
         None => None,
     };
     let availability = Box::pin(availability::panel::for_module(app, &store, id, view.now)).await;
-    let definition = Box::pin(derived::module_panel(view, &store, row)).await?;
+    let definition = match row.module.is_push() {
+        true => Box::pin(push::page::module_panel(view, &store, row)).await?,
+        false => Box::pin(derived::module_panel(view, &store, row)).await?,
+    };
     let policy =
         Box::pin(elpis_console_collection::policies::origin::module_panel(view, &store, row)).await?;
     let data = PageData {
@@ -180,7 +183,7 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
             }
         }
         @if !row.state.last_error.is_empty() {
-            @if module.is_derived { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
+            @if module.is_derived || module.module_type == ModuleType::SERIES { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
             @else { p.note { strong { "Last error: " } (row.state.last_error) } }
         }
         @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }
@@ -239,7 +242,7 @@ pub(super) fn page_header(view: &View, row: &ModuleRow, tab: &str) -> Markup {
                     button.button.main data-ack disabled[!view.writable] { "Acknowledge" }
                 }
             }
-            @if module.check.is_some() && view.may_in(&RUN, row.group) {
+            @if module.is_polled() && view.may_in(&RUN, row.group) {
                 form.end method="post" action={(module_url) "/run"} {
                     (view.csrf())
                     button.button disabled[!view.writable] title="Run this check once, immediately" { "Run now" }
@@ -266,6 +269,7 @@ fn state_explanation(view: &View, row: &ModuleRow) -> Markup {
             li class=(state.status.as_str()) {
                 @match state.status {
                     Status::NotInit if first_sample.is_some() => { "The value of a counter is calculated from two samples, and only one has arrived" }
+                    Status::NotInit if module.module_type == ModuleType::SERIES && !state.last_error.is_empty() => { (state.last_error) }
                     Status::NotInit => { "No data received yet" }
                     Status::Unknown if !state.last_error.is_empty() => { (ellipsize(&state.last_error, 300)) }
                     Status::Unknown => { "No data received for more than twice the module's interval" }
@@ -285,7 +289,7 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, 
     html! {
         dl.facts {
             dt { "Type" } dd { (module.module_type.name()) }
-            @if let Some(check) = &module.check {
+            @if let Some(check) = module.check.as_ref().filter(|_| module.is_polled()) {
                 dt { "Target" } dd.mono { (checks::service::target(row)) }
                 @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) @if let Some(name) = oid_name { span.under-line { (name) } } } }
                 @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono {

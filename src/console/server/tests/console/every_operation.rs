@@ -74,6 +74,10 @@ DELETE /downtimes/$DOWNTIME/occurrence
 PUT /alerts/channels/Duty {"to": "weekly: Mail, Web"}
 POST /on-call/overrides {"rotation": "Duty", "channel": "Mail", "for": "2h"}
 POST /checks/test {"check": "tcp $SERVER"}
+POST /samples {"agent": "new-1", "samples": [{"module": "Rows", "value": 7}]}
+POST /checks {"check": "push", "agent": "new-1"}
+POST /checks/$CHECK/url
+POST /checks/$CHECK/url/rotate
 POST /snmp/browse {"target": "$SNMPD"}
 POST /snmp/checks {"device": {"target": "$SNMPD"}, "names": ["Uptime"], "agent": "new-1"}
 POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
@@ -395,6 +399,7 @@ async fn every_operation_matches_its_schemas() {
     crate::traps::add_alert(&world).await;
     crate::policies::add_policy(&world).await;
     crate::sql::install_views(&world).await;
+    crate::push::start_data_server(&world);
     for upload in UPLOADS {
         world.db.execute(upload).await.unwrap();
     }

@@ -61,6 +61,7 @@ mod policies;
 mod problems;
 mod programs;
 mod providers;
+mod push;
 mod remote_access;
 mod remote_browser;
 mod remote_cli;

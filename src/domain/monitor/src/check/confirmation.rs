@@ -70,7 +70,7 @@ pub fn max_duration(module_type: ModuleType, check: &Check) -> Duration {
         "certificate" if check.parameter("starttls").is_empty() => retried(defaults::TLS_TIMEOUT, attempts),
         "certificate" => retried(defaults::STARTTLS_TIMEOUT, attempts),
         "plugin" | "wmi" => Duration::from_secs(effective_timeout_s(0, check.timeout_s).into()),
-        "http" => match Transaction::from_check(check) {
+        "http" | "metrics" => match Transaction::from_check(check) {
             Ok(Transaction { attempts: scripted @ 1.., .. }) => retried(defaults::TCP_TIMEOUT, scripted),
             _ => retried(defaults::TCP_TIMEOUT, attempts),
         },
@@ -122,7 +122,9 @@ mod tests {
 
     #[test]
     fn the_setting_overrides_the_default_of_every_type() {
-        for (definition, _) in CHECK_TYPES.iter().flat_map(|one| one.examples) {
+        for (definition, _) in
+            CHECK_TYPES.iter().filter(|one| one.name != "push").flat_map(|one| one.examples)
+        {
             for (value, expected) in [("on", true), ("true", true), ("OFF", false), ("no", false)] {
                 let module = with_setting(definition, "confirm", value);
                 assert_eq!(permissions(&module), [expected; 3], "{definition}: {value}");

@@ -56,7 +56,7 @@ impl Definition<'_> {
     }
 }
 
-/// Applies pairs of a setting's name and its value. `retries N` sets the attempts, and `header LINE` may be repeated.
+/// Applies pairs of a setting's name and its value. `retries N` sets the attempts, and `header LINE` and `select RULE` may be repeated.
 pub(super) fn apply_arguments(module: &mut Module, arguments: &[&str]) -> Result<(), String> {
     let own = module.check_type().map_or(&[][..], |check_type| check_type.settings);
     let names =
@@ -81,7 +81,7 @@ pub(super) fn apply_arguments(module: &mut Module, arguments: &[&str]) -> Result
         }
         let [_, value] = pair else { return invalid(format!("{word} needs a value; write {word} \"TEXT\"")) };
         let value = match (word.as_str(), values.get(name)) {
-            ("header", Some(earlier)) => format!("{earlier}\n{value}"),
+            ("header" | "select", Some(earlier)) => format!("{earlier}\n{value}"),
             (_, Some(_)) => return invalid(format!("{word} appears twice")),
             ("retries", None) => parse_attempts(&mut pair.to_vec(), false)?.to_string(),
             _ => (*value).to_owned(),
@@ -114,6 +114,10 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
     }
     let keyword = words.first().map(|word| word.to_ascii_lowercase()).unwrap_or_default();
     let (check_type, module_type) = find_keyword(&keyword)?;
+    if module_type == ModuleType::PUSH {
+        // The job calls Elpis, so there is no target.
+        words.insert(1, "");
+    }
     let [_, target, arguments @ ..] = &words[..] else {
         let example = check_type.examples.iter().find(|(text, _)| !is_url(text)).map_or("", |(text, _)| text);
         return invalid(format!("{keyword} needs a target, as in {example}"));

@@ -4,7 +4,7 @@ mod address;
 mod header;
 pub mod outage;
 mod script;
-mod settings;
+pub(super) mod settings;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -97,6 +97,11 @@ fn parse(definition: &Definition<'_>) -> Result<Module, String> {
     Ok(module)
 }
 
+/// Returns the check's URL for a default name.
+pub(super) fn url_without_secrets(check: &Check) -> String {
+    ellipsize(&address::without_secrets(check.parameter("url")), MAX_NAME_CHARS / 2)
+}
+
 fn with_time_defaults(module: Module) -> Module {
     let at_least = |min| Threshold { min, ..Threshold::default() };
     Module { unit: "s".to_owned(), warning: at_least(2.0), critical: at_least(10.0), ..module }
@@ -113,7 +118,7 @@ fn default_name(keyword: &str, check: &Check) -> String {
     ellipsize(&words.join(" "), MAX_NAME_CHARS)
 }
 
-fn validate(check: &Check, _: ModuleType) -> Result<(), String> {
+pub(super) fn validate(check: &Check, _: ModuleType) -> Result<(), String> {
     let has = |name| !check.parameter(name).is_empty();
     match (has("url"), has("script")) {
         (false, false) => return invalid("a web check needs a URL or a script; set one of them"),

@@ -40,6 +40,12 @@ pub struct CheckDetails {
     pub status: Option<Status>,
     /// The values for further modules.
     pub metrics: Vec<Metric>,
+    /// The values of an exporter. The released encoding has no place for them, so they have their own message.
+    #[serde(skip)]
+    pub series: Vec<elpis_metrics::Series>,
+    /// What the exporter offers; only in a test run.
+    #[serde(skip)]
+    pub catalog: elpis_metrics::catalog::Catalog,
 }
 
 /// A module's value from a plugin.

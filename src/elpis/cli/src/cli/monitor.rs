@@ -158,6 +158,16 @@ pub(crate) enum Check {
         #[command(flatten)]
         files: CheckFiles,
     },
+    /// Print the secret URL of a push check, and create it if the check has none
+    Url {
+        /// The check's ID, from `elpis check list`
+        id: u32,
+    },
+    /// Replace the URL of a push check, and print the new one; the old one stops working
+    RotateUrl {
+        /// The check's ID, from `elpis check list`
+        id: u32,
+    },
     /// Change settings of network checks, for example `elpis check set "ping *" --interval 60`
     Set {
         /// Check name; * is a wildcard

@@ -17,13 +17,20 @@ pub(super) async fn run(
 ) -> Result<()> {
     let body = json!(request);
     let response = cluster.call_api(Method::POST, "/api/v1/checks/test", Some(&body)).await?;
-    let CheckTest { status, summary, duration_ms, node, notice, pin_warning, .. } = parse(&response)?;
+    let CheckTest { status, summary, duration_ms, node, notice, pin_warning, series, metrics, .. } =
+        parse(&response)?;
     let place = if node.is_empty() { node } else { format!(" on node {node}") };
     print_outcome(
         scope,
         &response,
         &format!("{status}: {summary} ({duration_ms} ms{place}; nothing was saved)"),
     );
+    for one in metrics.iter().filter(|_| series.is_empty()) {
+        print_notice(scope, format!("  select '{}'  {}", one.select, one.description).trim_end());
+    }
+    for one in series {
+        print_notice(scope, &format!("  {}: {}", one.name, one.summary));
+    }
     print_notice(scope, &notice);
     print_notice(scope, &pin_warning);
     ensure!(status == "normal", "the check would be {status}");

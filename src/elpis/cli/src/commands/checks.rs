@@ -12,6 +12,7 @@ use crate::cli::{Check, CheckAdd, CheckFiles, GlobalOptions};
 use crate::locate::ClusterClient;
 use anyhow::Result;
 use elpis_api::checks::{AddCheckRequest, AddedCheck, AddedChecks, TestCheckRequest};
+use elpis_api::push::PushUrl;
 use elpis_monitor::format::count_of;
 use elpis_monitor::time::format_duration;
 use elpis_node_api::Method;
@@ -27,6 +28,10 @@ pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
             let settings = edit::setting_values(&settings)?;
             let selector = edit::ModuleSelector { name: pattern, agent, checks: true, expect_single: false };
             edit::set_modules(cluster, scope, selector, settings, dry_run).await?;
+        }
+        Check::Url { id } => print_url(cluster, scope, &format!("/api/v1/checks/{id}/url")).await?,
+        Check::RotateUrl { id } => {
+            print_url(cluster, scope, &format!("/api/v1/checks/{id}/url/rotate")).await?;
         }
         Check::Test { check, agent, files } => {
             let AddCheckRequest { script, ca, .. } = read_check_files(&files)?;
@@ -69,7 +74,7 @@ pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
                 ..read_check_files(&files)?
             });
             let added = cluster.call_api(Method::POST, "/api/v1/checks", Some(&body)).await?;
-            let AddedCheck { id, agent, name, new, notice, also_added, .. } = parse(&added)?;
+            let AddedCheck { id, agent, name, new, notice, also_added, url, .. } = parse(&added)?;
             let text = match new {
                 false if !also_added.is_empty() => {
                     format!("check {id} ({name}) of agent {agent} already exists")
@@ -77,13 +82,27 @@ pub(super) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
                 false => {
                     format!("check {id} ({name}) of agent {agent} already exists; nothing was changed")
                 }
+                true if !url.is_empty() => format!("check {id} ({name}) added to agent {agent}"),
                 true => format!("check {id} ({name}) added to agent {agent}{}", interval_suffix(interval)),
             };
             print_outcome(scope, &added, &text);
             also_added.iter().for_each(|name| print_notice(scope, &format!("also added: {name}")));
             print_notice(scope, &notice);
+            if !url.is_empty() {
+                print_notice(
+                    scope,
+                    "Let the job call this secret URL when it has succeeded, for example with curl -fsS:",
+                );
+                print_notice(scope, &url);
+            }
         }
     }
+    Ok(())
+}
+
+async fn print_url(cluster: &ClusterClient, scope: &GlobalOptions, path: &str) -> Result<()> {
+    let response = cluster.call_api(Method::POST, path, None).await?;
+    print_outcome(scope, &response, &parse::<PushUrl>(&response)?.url);
     Ok(())
 }
 

@@ -158,6 +158,7 @@ fn plan(module: &Module, device: &Device, timeout_s: u32) -> Result<Trial, Strin
         || check.parameter("resolver") == "system";
     let attempts = match check_type.name {
         _ if check_type.uses_plugin_server() => return Err("discovery does not run plugins".to_owned()),
+        "push" => return Err("it waits for a job's call".to_owned()),
         _ if contacts_others => {
             return Err("it contacts another host, which discovery does not do".to_owned());
         }

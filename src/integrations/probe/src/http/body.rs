@@ -7,9 +7,14 @@ use super::text::{self, Text};
 use encoding_rs::Encoding;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use std::borrow::Cow;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Limit on a body, both as received and after decompression.
 const MAX_BODY_BYTES: usize = 2 * 1024 * 1024;
+/// The same for the response of an exporter.
+const MAX_LARGE_BYTES: usize = 16 * 1024 * 1024;
+/// Limits the memory of the responses that have exceeded [`MAX_BODY_BYTES`].
+static LARGE_BODIES: Semaphore = Semaphore::const_new(16);
 /// Larger bodies are not processed on the threads that run the probes.
 const MAX_SMALL_BYTES: usize = 32 * 1024;
 const MAX_CODINGS: usize = 4;
@@ -32,6 +37,8 @@ pub(super) enum BodyUse {
     /// Read it to verify and time the transfer.
     Discard,
     Retain,
+    /// Retain up to [`MAX_LARGE_BYTES`].
+    RetainLarge,
 }
 
 /// Why only the start of a body was read.
@@ -42,7 +49,7 @@ pub(super) enum Cut {
 }
 
 /// The body of a response as received.
-pub(super) struct Body {
+pub(crate) struct Body {
     body_use: BodyUse,
     bytes: Vec<u8>,
     length: usize,
@@ -52,6 +59,7 @@ pub(super) struct Body {
     codings: Vec<Coding>,
     media_type: String,
     charset: Option<&'static Encoding>,
+    large_permit: Option<SemaphorePermit<'static>>,
 }
 
 impl Body {
@@ -64,7 +72,8 @@ impl Body {
         let codings = codings.filter_map(|name| Coding::from_name(&name)).collect();
         let charset =
             head.list(CONTENT_TYPE).iter().rev().find_map(|value| text::named_encoding(value, "charset"));
-        Body { body_use, bytes: Vec::new(), length: 0, cut: None, is_stream, codings, media_type, charset }
+        let (bytes, length, cut, large_permit) = Default::default();
+        Body { body_use, bytes, length, cut, is_stream, codings, media_type, charset, large_permit }
     }
 
     pub(super) fn is_needed(&self) -> bool {
@@ -72,14 +81,19 @@ impl Body {
             BodyUse::Skip => false,
             // A healthy event stream may be silent.
             BodyUse::Discard => self.media_type != EVENT_STREAM,
-            BodyUse::Retain => true,
+            BodyUse::Retain | BodyUse::RetainLarge => true,
         }
     }
 
     pub(super) fn push(&mut self, data: &[u8]) {
-        let length = data.len().min(MAX_BODY_BYTES - self.length);
+        let is_large = self.body_use == BodyUse::RetainLarge && self.length + data.len() > MAX_BODY_BYTES;
+        if is_large && self.large_permit.is_none() {
+            self.large_permit = LARGE_BODIES.try_acquire().ok();
+        }
+        let limit = if self.large_permit.is_some() { MAX_LARGE_BYTES } else { MAX_BODY_BYTES };
+        let length = data.len().min(limit - self.length);
         self.length += length;
-        if self.body_use == BodyUse::Retain {
+        if matches!(self.body_use, BodyUse::Retain | BodyUse::RetainLarge) {
             self.bytes.extend_from_slice(&data[..length]);
         } else if self.is_live_stream() {
             self.end_stream();
@@ -109,6 +123,29 @@ impl Body {
     }
 
     pub(super) fn decode(&self) -> Result<(Text, Option<Cut>), Error> {
+        let (bytes, cut) = self.decompress(MAX_BODY_BYTES)?;
+        Ok((Text::decode(&bytes, &self.media_type, self.charset), cut))
+    }
+
+    /// Returns the whole response of an exporter. A part of it would make series vanish.
+    pub(crate) fn complete(&self) -> Result<Cow<'_, [u8]>, Error> {
+        if matches!(self.cut, Some(Cut::Size)) && self.large_permit.is_none() {
+            return Err(Error::local("this node is reading too many large responses at once"));
+        }
+        match self.decompress(MAX_LARGE_BYTES)? {
+            (bytes, None) => Ok(bytes),
+            (_, Some(Cut::Stream)) => Err(Error::target("response", "it does not end; check the URL's path")),
+            (_, Some(Cut::Size)) => Err(Error::target(
+                "response",
+                format!(
+                    "it is larger than {} MiB; disable some of the exporter's collectors",
+                    MAX_LARGE_BYTES >> 20
+                ),
+            )),
+        }
+    }
+
+    fn decompress(&self, limit: usize) -> Result<(Cow<'_, [u8]>, Option<Cut>), Error> {
         let failed = |why: &str| Error::target("response", format!("cannot decompress the body: {why}"));
         if self.codings.len() > MAX_CODINGS {
             return Err(failed("it has too many encodings"));
@@ -116,14 +153,14 @@ impl Body {
         let (mut bytes, mut cut) = (Cow::from(&self.bytes), self.cut);
         for coding in self.codings.iter().rev().filter(|_| !self.bytes.is_empty()) {
             let mut output = Vec::new();
-            match decompress(*coding, &bytes, &mut output, MAX_BODY_BYTES + 1) {
-                _ if output.len() > MAX_BODY_BYTES => cut = Some(Cut::Size),
+            match decompress(*coding, &bytes, &mut output, limit + 1) {
+                _ if output.len() > limit => cut = Some(Cut::Size),
                 Err(why) if cut.is_none() || output.is_empty() => return Err(failed(&why.to_string())),
                 _ => {}
             }
-            output.truncate(MAX_BODY_BYTES);
+            output.truncate(limit);
             bytes = output.into();
         }
-        Ok((Text::decode(&bytes, &self.media_type, self.charset), cut))
+        Ok((bytes, cut))
     }
 }

@@ -5,7 +5,7 @@ use elpis_monitor::check::confirmation::NetworkFailure;
 
 /// The reason why a transaction did not complete.
 #[derive(Debug)]
-pub(super) enum Error {
+pub(crate) enum Error {
     /// The service failed the check. The text starts with the category of the failure.
     Target(Failure),
     /// A problem of this node or of the settings, which must not be recorded as an outage.
@@ -13,7 +13,7 @@ pub(super) enum Error {
 }
 
 impl Error {
-    pub(super) fn target(category: &str, reason: impl std::fmt::Display) -> Error {
+    pub(crate) fn target(category: &str, reason: impl std::fmt::Display) -> Error {
         Error::Target(Failure::failed(format!("{category}: {reason}")))
     }
 
@@ -31,7 +31,7 @@ impl Error {
         }
     }
 
-    pub(super) fn local(reason: impl Into<String>) -> Error {
+    pub(crate) fn local(reason: impl Into<String>) -> Error {
         Error::Local(Failure::failed(reason))
     }
 

@@ -18,6 +18,19 @@ use std::sync::Arc;
 
 /// Maximum number of Digest challenges to answer for one request.
 const MAX_CHALLENGES: u32 = 2;
+/// The media types to accept from an exporter. Some refuse a request that names neither.
+const METRICS_TYPES: &str =
+    "text/plain;version=0.0.4,application/openmetrics-text;version=1.0.0;q=0.5,*/*;q=0.1";
+
+fn check_status(head: &Head, step: &Step) -> Result<(), Error> {
+    match step.status.contains(head.status.as_u16()) {
+        true => Ok(()),
+        false => Err(Error::target(
+            "status",
+            format!("{}, expected {}", describe_status(head.status), step.status),
+        )),
+    }
+}
 
 pub(super) struct Session<'a> {
     job: &'a ProbeJob<'a>,
@@ -90,6 +103,20 @@ impl<'a> Session<'a> {
         }))
     }
 
+    /// Returns the response to the first step, which may be much larger than a page.
+    pub(super) async fn fetch_metrics(&mut self) -> Result<Body, Error> {
+        let step =
+            self.transaction.steps.first().ok_or_else(|| Error::local("the check has no URL; set one"))?;
+        let mut step = step.clone();
+        if !step.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("accept")) {
+            step.headers.push(("Accept".to_owned(), METRICS_TYPES.to_owned()));
+        }
+        let request = Request::of(&step, &self.variables)?;
+        self.step_host = host_name(&request.url);
+        let (head, body) = self.fetch(&step, request, BodyUse::RetainLarge).await?;
+        check_status(&head, &step).map(|()| body)
+    }
+
     /// Returns a value if and only if `measurement` is set.
     async fn run_step(
         &mut self,
@@ -110,10 +137,7 @@ impl<'a> Session<'a> {
         if measurement == Some(Measurement::StatusLine) {
             return Ok(Some(content::to_stored_text(head.status_line(), self.secrets)));
         }
-        if !step.status.contains(head.status.as_u16()) {
-            let status = describe_status(head.status);
-            return Err(Error::target("status", format!("{status}, expected {}", step.status)));
-        }
+        check_status(&head, step)?;
         if body_use != BodyUse::Retain {
             return Ok(None);
         }

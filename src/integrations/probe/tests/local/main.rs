@@ -4,6 +4,7 @@
 mod certificate;
 mod dns;
 mod http;
+mod metrics;
 mod network_failures;
 mod snmp;
 mod snmp_agent;

@@ -2,7 +2,7 @@
 
 use super::incoming::IncomingReport;
 use super::lane::Lane;
-use super::metrics::limit_new_modules;
+use super::metrics::{FurtherValue, limit_new_modules};
 use super::poison::{PoisonState, check_result_key};
 use super::sources::{DeliveredCheck, Delivery, SourceMessage};
 use crate::agent_cache::NodePin;
@@ -123,16 +123,11 @@ impl Lane {
         let index = agent.module_index(result.module)?;
         let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != result.module);
         if let Some(details) = details.as_mut() {
-            limit_new_modules(
-                agent,
-                &agent.modules.get(index)?.settings,
-                &mut details.metrics,
-                &mut result.note,
-            );
+            limit_new_modules(agent, &agent.modules.get(index)?.settings, details, &mut result.note);
         }
         let pin = NodePin { nodes: &agent.pinned_nodes, has_fallback: agent.has_pin_fallback };
         let cached = agent.modules.get_mut(index)?;
-        if cached.settings.disabled || agent.agent.disabled || !cached.settings.is_check() {
+        if cached.settings.disabled || agent.agent.disabled || !cached.settings.is_polled() {
             return None;
         }
         let module = cached.to_module();
@@ -229,8 +224,8 @@ impl Lane {
                 ..AgentUpdate::default()
             });
         }
-        if let Some(details) = details.take().filter(|details| !is_paused && !details.metrics.is_empty()) {
-            self.record_metrics(result.module, (result.slot, stretched_s), details.metrics);
+        if let Some(details) = details.take().filter(|_| !is_paused) {
+            self.record_metrics(result.module, (result.slot, stretched_s), FurtherValue::all(*details));
         }
         Some(())
     }

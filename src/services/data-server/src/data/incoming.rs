@@ -9,12 +9,16 @@ use super::report_split::ReportParts;
 use super::sources::{Receipt, SourceReport};
 use aws_lc_rs::digest;
 use elpis_agentxml::{AgentReport, Limits, PackedReport, ReportItem, ReportModule, extract_agent_name};
-use elpis_monitor::Shard;
+use elpis_monitor::check::push::Call;
 use elpis_monitor::self_monitoring::Measurement;
+use elpis_monitor::{ModuleId, Shard};
 use elpis_regex::Budget;
-use elpis_source_api::{ClusterReport, DerivedReport, DerivedValue, Report, TrapAlertUpdate};
+use elpis_source_api::{
+    ClusterReport, DerivedReport, DerivedValue, Pushed, PushedContent, PushedValue, Report, TrapAlertUpdate,
+};
 use elpis_store::admission::HeldReport;
 use elpis_tentacle::spool::{Entry, Header};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// An incoming report, with its content or parse error.
@@ -48,6 +52,8 @@ pub(super) struct IncomingReport {
     pub(super) trap_alert: Option<Box<TrapAlertUpdate>>,
     /// Present only if these are values of derived modules, with their time. The content then names only the agent.
     pub(super) derived: Option<Box<(i64, Vec<DerivedValue>)>>,
+    /// Present only if this is a call of a push check. The content then names only the agent.
+    pub(super) push_call: Option<Box<(ModuleId, Call)>>,
 }
 
 /// The origin of a report, which determines how it is acknowledged.
@@ -125,6 +131,7 @@ impl IncomingReport {
             measurements: None,
             trap_alert: None,
             derived: None,
+            push_call: None,
         }
     }
 
@@ -153,6 +160,7 @@ impl IncomingReport {
             measurements: None,
             trap_alert: None,
             derived: None,
+            push_call: None,
         }
     }
 
@@ -176,6 +184,7 @@ impl IncomingReport {
             measurements: None,
             trap_alert: None,
             derived: None,
+            push_call: None,
         }
     }
 
@@ -212,6 +221,7 @@ impl IncomingReport {
                     ..IncomingReport::from_named_values(receipt, run, header, now_ms)
                 }
             }
+            SourceReport::Pushed(pushed) => IncomingReport::from_pushed(receipt, *pushed),
             SourceReport::Cluster(ClusterReport { number, time, measurements }) => {
                 let mut parsed = IncomingReport::from_named_values(
                     receipt,
@@ -230,26 +240,66 @@ impl IncomingReport {
         }
     }
 
+    fn from_pushed(receipt: Receipt, pushed: Pushed) -> IncomingReport {
+        let Pushed { key, agent, time_ms, content } = pushed;
+        let (values, push_call) = match content {
+            PushedContent::Call(check, call) => (Vec::new(), Some(Box::new((check, call)))),
+            PushedContent::Values(values) => (values, None),
+        };
+        // The key does not depend on the run, because the console opens another connection after a failover.
+        let unique = sha256(&[b"\0pushed", &key]);
+        let report =
+            IncomingReport::from_values(receipt, unique, (agent, time_ms.div_euclid(1000)), values, time_ms);
+        IncomingReport {
+            bytes: report.bytes + push_call.as_ref().map_or(0, |call| call.1.output.len()),
+            push_call,
+            ..report
+        }
+    }
+
     fn from_named_values(receipt: Receipt, run: &[u8; 16], input: Report, now_ms: i64) -> IncomingReport {
         let unique = sha256(&[run, &input.number.to_be_bytes()]);
-        let bytes = input.values.iter().map(|value| value.module.len() + value.value.len()).sum();
-        let modules = input.values.into_iter().map(|value| ReportModule {
-            name: value.module,
-            module_type: value.module_type,
-            tags: Vec::new(),
-            items: vec![ReportItem { value: value.value, timestamp: None }],
-        });
-        let attributes = [("agent_name", input.agent), ("timestamp", input.time.to_string())];
+        let values =
+            input.values.into_iter().map(|value| PushedValue { value, unit: String::new(), time: None });
+        IncomingReport::from_values(receipt, unique, (input.agent, input.time), values.collect(), now_ms)
+    }
+
+    fn from_values(
+        receipt: Receipt,
+        unique: [u8; 32],
+        (agent, time): (String, i64),
+        values: Vec<PushedValue>,
+        received_ms: i64,
+    ) -> IncomingReport {
+        let bytes = values.iter().map(|one| one.value.module.len() + one.value.value.len()).sum();
+        // The values of one module form a data list.
+        let (mut modules, mut indexes) = (Vec::<ReportModule>::new(), HashMap::new());
+        for PushedValue { value, unit, time } in values {
+            let index = *indexes.entry(value.module.clone()).or_insert(modules.len());
+            if index == modules.len() {
+                let tags = Vec::from_iter((!unit.is_empty()).then(|| ("unit".into(), unit)));
+                modules.push(ReportModule {
+                    name: value.module,
+                    module_type: value.module_type,
+                    tags,
+                    items: Vec::new(),
+                });
+            }
+            modules[index]
+                .items
+                .push(ReportItem { value: value.value, timestamp: time.map(|time| time.to_string()) });
+        }
+        let attributes = [("agent_name", agent), ("timestamp", time.to_string())];
         let content = AgentReport {
             attributes: attributes.map(|(name, value)| (name.to_owned(), value)).into(),
-            modules: modules.collect(),
+            modules,
             ..AgentReport::default()
         };
         IncomingReport {
             name: format!("from {}", receipt.source()),
-            received_ms: now_ms,
+            received_ms,
             origin: Origin::Source(receipt),
-            key: ReportKeys::new(unique, Some(input.time)),
+            key: ReportKeys::new(unique, Some(time)),
             content: Ok(PackedReport::from(&content)),
             bytes,
             file: Vec::new(),
@@ -262,6 +312,7 @@ impl IncomingReport {
             measurements: None,
             trap_alert: None,
             derived: None,
+            push_call: None,
         }
     }
 

@@ -1,4 +1,5 @@
-//! Records a plugin's performance data in further modules of the check's agent, and creates those that are missing.
+//! Records a check's further values in other modules of its agent, and creates those that are missing: a plugin's
+//! performance data, an exporter's series, and the duration and output of a push check's job.
 //!
 //! The values are committed with the check's result, so its slot also deduplicates them. They are not treated as a report,
 //! which would hide that a software agent on the same host has stopped reporting.
@@ -10,36 +11,75 @@ use super::limits::{self, modules_allowed};
 use super::poison::check_result_key;
 use crate::agent_cache::CachedAgent;
 use crate::lag::bridge_skipped_runs;
-use elpis_monitor::plugin::output::{MAX_METRICS, Metric, in_module_unit};
+use elpis_monitor::check::metrics::{MAX_VALUES, Series, record_series, series_module};
+use elpis_monitor::check::push;
+use elpis_monitor::plugin::output::{CheckDetails, MAX_METRICS, Metric, in_module_unit};
 use elpis_monitor::plugin::{METRIC_DESCRIPTION, metric_module_name};
-use elpis_monitor::{Context, Module, ModuleId, ModuleType, Reading, normalize_name, process_polled};
+use elpis_monitor::{Context, Module, ModuleId, ModuleType, Reading, Status, normalize_name, process_polled};
 use elpis_store::LimitKind;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Maximum number of checks whose values wait for their modules. Further checks try again with their next result.
 const MAX_PENDING_CHECKS: usize = 1_000;
-/// Maximum number of checks whose modules are created together. Their modules must fit into one creation batch.
-const MAX_CHECKS_PER_BATCH: usize = 50;
-/// The number of further modules at which a check gets no new ones.
-const MAX_MODULES_PER_CHECK: usize = 4 * MAX_METRICS;
+/// Once this many modules are requested, further checks wait. All must fit into one creation batch.
+const MAX_MODULES_PER_BATCH: usize = 250;
+/// The number of further modules at which a plugin check, or a metrics check, gets no new ones.
+const MAX_PLUGIN_MODULES: usize = 4 * MAX_METRICS;
+const MAX_SERIES_MODULES: usize = 2 * MAX_VALUES;
+
+/// A value for a further module of a check.
+#[derive(Debug)]
+pub(super) enum FurtherValue {
+    Plugin(Metric),
+    Series(Series),
+    /// A label and a value.
+    Push(&'static str, String),
+}
+
+impl FurtherValue {
+    /// Returns the values in a check's result.
+    pub(super) fn all(details: CheckDetails) -> Vec<FurtherValue> {
+        let metrics = details.metrics.into_iter().take(MAX_METRICS).map(FurtherValue::Plugin);
+        metrics.chain(details.series.into_iter().take(MAX_VALUES).map(FurtherValue::Series)).collect()
+    }
+
+    fn label(&self) -> &str {
+        match self {
+            FurtherValue::Plugin(metric) => &metric.label,
+            FurtherValue::Series(series) => &series.name,
+            FurtherValue::Push(label, _) => label,
+        }
+    }
+
+    /// Returns whether the value justifies a new module. Exporters list many series that never have a value.
+    fn is_defined(&self) -> bool {
+        !matches!(self, FurtherValue::Series(Series { value: Some(value), .. }) if !value.is_finite())
+    }
+
+    fn new_module(&self, agent: &CachedAgent, check: &Module) -> Module {
+        let module = match self {
+            FurtherValue::Plugin(metric) => {
+                let counter = ModuleType::from_name("generic_data_inc").filter(|_| metric.is_counter);
+                let name = metric_module_name(&check.name, &metric.label);
+                Module {
+                    description: METRIC_DESCRIPTION.to_owned(),
+                    unit: metric.unit.clone(),
+                    ..Module::with_defaults(check.agent, &name, counter.unwrap_or(ModuleType::GENERIC_DATA))
+                }
+            }
+            FurtherValue::Series(series) => series_module(check, series),
+            FurtherValue::Push(label, _) => push::further_module(check, label),
+        };
+        Module { agent: agent.agent.id, interval_s: check.interval_s, ..module }
+    }
+}
 
 /// The values whose modules do not exist yet, with their slots, by check.
 #[derive(Debug, Default)]
 pub(super) struct PendingMetrics {
-    waiting: BTreeMap<ModuleId, (i64, Vec<Metric>)>,
+    waiting: BTreeMap<ModuleId, (i64, Vec<FurtherValue>)>,
     /// The entries whose modules are being created.
-    requested: Vec<(ModuleId, i64, Vec<Metric>)>,
-}
-
-fn new_module(agent: &CachedAgent, check: &Module, metric: &Metric) -> Module {
-    let counter = ModuleType::from_name("generic_data_inc").filter(|_| metric.is_counter);
-    let module_type = counter.unwrap_or(ModuleType::GENERIC_DATA);
-    Module {
-        description: METRIC_DESCRIPTION.to_owned(),
-        unit: metric.unit.clone(),
-        interval_s: check.interval_s,
-        ..Module::with_defaults(agent.agent.id, &metric_module_name(&check.name, &metric.label), module_type)
-    }
+    requested: Vec<(ModuleId, i64, Vec<FurtherValue>)>,
 }
 
 /// Removes the values that need a new module if the check has too many, and says so in the note. Labels that contain a
@@ -47,44 +87,61 @@ fn new_module(agent: &CachedAgent, check: &Module, metric: &Metric) -> Module {
 pub(super) fn limit_new_modules(
     agent: &CachedAgent,
     check: &Module,
-    metrics: &mut Vec<Metric>,
+    details: &mut CheckDetails,
     note: &mut String,
 ) {
-    if metrics.is_empty() || agent.modules.len() <= MAX_MODULES_PER_CHECK {
+    let CheckDetails { status, metrics, series, .. } = details;
+    let limit = if series.is_empty() { MAX_PLUGIN_MODULES } else { MAX_SERIES_MODULES };
+    let count = metrics.len() + series.len();
+    if count == 0 || agent.modules.len() <= limit {
         return;
     }
     let prefix = metric_module_name(&check.name, "");
     let names = agent.modules.iter().map(|cached| &cached.settings.name);
     let own: HashSet<String> =
         names.filter(|name| name.starts_with(&prefix)).map(|name| normalize_name(name)).collect();
-    let count = metrics.len();
-    if own.len() >= MAX_MODULES_PER_CHECK {
-        metrics
-            .retain(|metric| own.contains(&normalize_name(&metric_module_name(&check.name, &metric.label))));
+    let fits = |label: &str| {
+        own.len() < limit || own.contains(&normalize_name(&metric_module_name(&check.name, label)))
+    };
+    metrics.retain(|metric| fits(&metric.label));
+    series.retain(|series| fits(&series.name));
+    if metrics.len() + series.len() == count {
+        return;
     }
-    if metrics.len() < count {
-        *note = format!(
-            "{note}{}new performance labels are ignored, because the check already has {} modules; make the \
-             plugin's labels constant, and delete the outdated modules",
-            if note.is_empty() { "" } else { "; " },
-            own.len()
-        );
-    }
+    let (values, advice) = match limit {
+        MAX_PLUGIN_MODULES => ("performance labels", "make the plugin's labels constant"),
+        _ => ("series", "select series with constant labels"),
+    };
+    *status = status.or(Some(Status::Warning).filter(|_| limit == MAX_SERIES_MODULES));
+    *note = format!(
+        "{note}{}new {values} are ignored, because the check already has {} modules; {advice}, and delete the \
+         outdated modules",
+        if note.is_empty() { "" } else { "; " },
+        own.len()
+    );
 }
 
 impl Lane {
-    /// Records the performance data of a check's result. `stretched_s` is the time by which an overload delayed the run.
+    /// Records the further values of a check's result. `stretched_s` is the time by which an overload delayed the run.
     pub(super) fn record_metrics(
         &mut self,
         check: ModuleId,
         (slot, stretched_s): (i64, u32),
-        mut metrics: Vec<Metric>,
+        metrics: Vec<FurtherValue>,
     ) {
-        metrics.truncate(MAX_METRICS);
+        if metrics.is_empty() {
+            return;
+        }
         let missing =
             self.record_in_existing_modules(check, (slot, stretched_s), metrics).unwrap_or_default();
         if !missing.is_empty() && self.pending_metrics.waiting.len() < MAX_PENDING_CHECKS {
-            self.pending_metrics.waiting.insert(check, (slot, missing));
+            // A job's earlier call may have had a value that this one lacks.
+            let (at, waiting) = self.pending_metrics.waiting.entry(check).or_default();
+            waiting.retain(|old| {
+                matches!(old, FurtherValue::Push(..)) && missing.iter().all(|new| new.label() != old.label())
+            });
+            waiting.extend(missing);
+            *at = slot;
         }
     }
 
@@ -101,10 +158,11 @@ impl Lane {
                 .record_in_existing_modules(check, (slot, 0), metrics)
                 .is_some_and(|missing| !missing.is_empty())
             {
-                tracing::warn!(%check, "cannot create the modules for a plugin's performance data");
+                tracing::warn!(%check, "cannot create the modules for a check's further values");
             }
         }
-        while self.pending_metrics.requested.len() < MAX_CHECKS_PER_BATCH
+        while self.pending_metrics.requested.iter().map(|(.., values)| values.len()).sum::<usize>()
+            < MAX_MODULES_PER_BATCH
             && let Some((check, (slot, mut metrics))) = self.pending_metrics.waiting.pop_first()
         {
             if let Some(request) = self.create_request_for_metrics(check, slot, &mut metrics) {
@@ -126,7 +184,7 @@ impl Lane {
         &self,
         check: ModuleId,
         slot: i64,
-        metrics: &mut Vec<Metric>,
+        metrics: &mut Vec<FurtherValue>,
     ) -> Option<PendingCreate> {
         let agent = self.cache.get(self.cache.agent_of(check)?)?;
         let settings = &agent.modules.get(agent.module_index(check)?)?.settings;
@@ -144,7 +202,7 @@ impl Lane {
             report: check_result_key(check, slot),
             existing_agent: Some(agent.agent.id),
             header,
-            modules: metrics.iter().map(|metric| new_module(agent, settings, metric)).collect(),
+            modules: metrics.iter().map(|value| value.new_module(agent, settings)).collect(),
             is_approved: false,
         })
     }
@@ -154,8 +212,8 @@ impl Lane {
         &mut self,
         check: ModuleId,
         (slot, stretched_s): (i64, u32),
-        metrics: Vec<Metric>,
-    ) -> Option<Vec<Metric>> {
+        metrics: Vec<FurtherValue>,
+    ) -> Option<Vec<FurtherValue>> {
         let id = self.cache.agent_of(check)?;
         if !self.accepts_results(self.cache.get(id)?.shard) {
             return None;
@@ -169,21 +227,36 @@ impl Lane {
         let ctx = Context { now, local_offset_s: self.offset_s, mute: false, settings: &self.settings };
         let mut missing = Vec::new();
         for metric in metrics {
-            let Some(&index) = indexes.get(&normalize_name(&metric_module_name(&check.name, &metric.label)))
+            let Some(&index) = indexes.get(&normalize_name(&metric_module_name(&check.name, metric.label())))
             else {
-                missing.push(metric);
+                missing.extend(Some(metric).filter(FurtherValue::is_defined));
                 continue;
             };
             let cached = agent.modules.get_mut(index)?;
-            if cached.settings.disabled || !cached.settings.is_reported() || slot <= cached.state.timestamp {
+            // A job may call several times in a second, and through nodes that deliver out of order.
+            let is_recorded = slot <= cached.state.timestamp && !check.is_push();
+            if cached.settings.disabled || !cached.settings.is_reported() || is_recorded {
                 continue;
             }
             // The next value is due when the check runs again.
             let module =
                 Module { interval_s: check.interval_s, cron: check.cron.clone(), ..cached.to_module() };
-            let raw = in_module_unit(&module, metric.value, &metric.unit);
-            let reading = Reading { time: slot, raw, given_status: None };
-            let (confirmed, outcome) = process_polled(&agent.agent, &module, &cached.state, &reading, &ctx);
+            let process = |raw| {
+                let reading = Reading { time: slot.max(cached.state.timestamp), raw, given_status: None };
+                process_polled(&agent.agent, &module, &cached.state, &reading, &ctx)
+            };
+            let (confirmed, outcome) = match metric {
+                FurtherValue::Plugin(metric) => process(in_module_unit(&module, metric.value, &metric.unit)),
+                FurtherValue::Push(_, raw) => process(raw),
+                FurtherValue::Series(Series { value: Some(value), .. }) => {
+                    (None, record_series(value, (&agent.agent, &module, &cached.state), slot, &ctx))
+                }
+                // A rate needs another scrape. Its series still exists, so it must not time out.
+                FurtherValue::Series(_) => {
+                    cached.state.utimestamp = now;
+                    continue;
+                }
+            };
             if !outcome.late {
                 bridge_skipped_runs(
                     &mut cached.state,

@@ -126,7 +126,7 @@ pub(super) enum ReportOutcome {
     Done,
     /// The whole report was added to the open batch with its key, as held or as beyond the limits on held reports.
     Held,
-    /// The report belongs to another shard and is being forwarded.
+    /// The report is being forwarded to another shard, or its source has to deliver it again.
     Forwarded,
     /// The report is waiting for a background request.
     Waiting,
@@ -368,6 +368,15 @@ impl Lane {
         }
         if let Some((time, values)) = parsed.derived.as_deref() {
             self.record_derived(&header.name, *time, values);
+            self.acknowledge(parsed.origin);
+            return Ok(ReportOutcome::Done);
+        }
+        if let Some((check, call)) = parsed.push_call.as_deref() {
+            if self.record_push_call(*check, call, parsed.received_ms).is_none() {
+                // The console has just found the check enabled, so this process has yet to read the change.
+                leave_to_new_owner(parsed.origin);
+                return Ok(ReportOutcome::Forwarded);
+            }
             self.acknowledge(parsed.origin);
             return Ok(ReportOutcome::Done);
         }

@@ -67,6 +67,7 @@ pub(super) enum SourceReport {
     Cluster(ClusterReport),
     TrapAlert(elpis_source_api::TrapAlertUpdate),
     Derived(elpis_source_api::DerivedReport),
+    Pushed(Box<elpis_source_api::Pushed>),
 }
 
 /// The sending half of a source's connection.
@@ -339,6 +340,11 @@ fn split_by_lane(
                     Reading::FailedCheck(checked, details, failure) => {
                         checks.push((checked, details, Some(failure)));
                     }
+                    Reading::Scrape(checked, mut details, series) => {
+                        details.series = series;
+                        checks.push((checked, Some(details), None));
+                    }
+                    Reading::Pushed(pushed) => reports.push(SourceReport::Pushed(pushed)),
                     Reading::Report(report) => reports.push(SourceReport::Agent(report)),
                     Reading::TrapAlert(update) => reports.push(SourceReport::TrapAlert(update)),
                     Reading::Derived(report) => reports.push(SourceReport::Derived(report)),

@@ -10,6 +10,7 @@ use super::sources::SourceSender;
 use crate::agent_cache::{AgentCache, CachedAgent, CachedModule, NodePin};
 use crate::unknown_detection::Coverage;
 use elpis_cluster_core::reachability::Node;
+use elpis_monitor::check::metrics;
 use elpis_monitor::{AgentId, Check, Module, ModuleId, ModuleType, effective_interval};
 use elpis_source_api::{AgentChecks, CheckAssignment, ToSource, v1};
 use pinned::PinOffer;
@@ -277,8 +278,12 @@ pub(super) fn agent_checks(cached: &CachedAgent) -> AgentChecks {
 /// Returns what a source needs to run a module's check, if it has one.
 pub(super) fn assignment(owner: &CachedAgent, cached: &CachedModule) -> Option<CheckAssignment> {
     let (agent, module) = (&owner.agent, &cached.settings);
-    let mut check = owner.credentials.resolve(module.check.as_ref()?, &agent.address);
+    let mut check =
+        owner.credentials.resolve(module.check.as_ref().filter(|_| module.is_polled())?, &agent.address);
     elpis_monitor::check::plugin::add_macros(&mut check, agent, module);
+    if metrics::is_scrape(module) {
+        metrics::add_run(&mut check, cached.id, effective_interval(agent, module));
+    }
     Some(CheckAssignment {
         module: cached.id,
         module_type: module.module_type,

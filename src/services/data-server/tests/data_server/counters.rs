@@ -45,7 +45,10 @@ async fn checks_and_performance_data_survive_wraps_bad_readings_and_restarts_acr
             let (module, found) = (modules[0].id, Ok(value.clone()));
             let result = CheckResult { module, shard, slot, forced: false, found, note: String::new() };
             let metrics = vec![Metric { label: "in".into(), value, unit: String::new(), is_counter: true }];
-            source.push(Reading::DetailedCheck(result, Box::new(CheckDetails { status: None, metrics })));
+            source.push(Reading::DetailedCheck(
+                result,
+                Box::new(CheckDetails { metrics, ..CheckDetails::default() }),
+            ));
             source.send();
             slot += 100;
             while source.backlog() > 0 {

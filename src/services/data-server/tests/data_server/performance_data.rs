@@ -22,8 +22,10 @@ async fn first_value_is_stored_if_the_shard_moves_while_its_module_is_created() 
         CheckResult { module, shard, slot, forced: false, found: Ok("1".into()), note: String::new() };
     let metric = Metric { label: "length".into(), value: "7".into(), unit: String::new(), is_counter: false };
     let mut source = connect(&fixture);
-    source
-        .push(Reading::DetailedCheck(result, Box::new(CheckDetails { status: None, metrics: vec![metric] })));
+    source.push(Reading::DetailedCheck(
+        result,
+        Box::new(CheckDetails { metrics: vec![metric], ..CheckDetails::default() }),
+    ));
     let deliver = async {
         while source.backlog() > 0 {
             source.next_event().await;

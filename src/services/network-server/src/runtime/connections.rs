@@ -3,9 +3,7 @@
 use super::routes::Routes;
 use elpis_monitor::ModuleId;
 use elpis_node_api::{ClusterMap, NodeId, Role};
-use elpis_source_api::{
-    DataServerClient, Reading, RepeatResult, Route, SourceEvent, data_server_socket_path, relay_socket_path,
-};
+use elpis_source_api::{DataServerClient, Reading, RepeatResult, Route, SourceEvent};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::task::Poll;
@@ -84,10 +82,7 @@ impl Connections {
 
     /// Returns the client for the data server of `node`, and opens it if necessary.
     fn client(&mut self, node: NodeId) -> &mut DataServerClient {
-        let route = || match node == self.node {
-            true => Route::Local(data_server_socket_path(&self.node_socket)),
-            false => Route::Relay(relay_socket_path(&self.node_socket), node),
-        };
+        let route = || Route::between(self.node, node, &self.node_socket);
         let connection = self.by_node.entry(node).or_insert_with(|| Connection {
             number: 0,
             client: DataServerClient::open(route(), Role::NetworkServer.as_str(), &self.name)

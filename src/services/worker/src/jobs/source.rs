@@ -2,7 +2,7 @@
 
 use elpis_monitor::Shard;
 use elpis_node_api::{ClusterMap, NodeClient, NodeId};
-use elpis_source_api::{DataServerClient, Route, data_server_socket_path, relay_socket_path};
+use elpis_source_api::{DataServerClient, Route};
 
 /// Returns the node whose data server evaluates an agent.
 pub(super) fn owner(map: &ClusterMap, agent: &str) -> NodeId {
@@ -11,10 +11,6 @@ pub(super) fn owner(map: &ClusterMap, agent: &str) -> NodeId {
 
 /// Opens a connection to a node's data server. `source` identifies the job in its log.
 pub(super) fn connect(link: &NodeClient, node: NodeId, source: &'static str) -> DataServerClient {
-    let (me, socket) = (link.welcome(), link.socket());
-    let route = match node == me.node {
-        true => Route::Local(data_server_socket_path(socket)),
-        false => Route::Relay(relay_socket_path(socket), node),
-    };
-    DataServerClient::open(route, source, &me.name)
+    let me = link.welcome();
+    DataServerClient::open(Route::between(me.node, node, link.socket()), source, &me.name)
 }

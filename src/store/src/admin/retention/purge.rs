@@ -211,6 +211,9 @@ impl Store {
             .defer(Box::pin(self.maintain_status_history(w, &ranges, statuses, &clock, &mut purged)).await)?;
         failures.defer(Box::pin(self.purge_traps(w, &clock, &mut purged)).await)?;
         failures.defer(Box::pin(self.purge_remote_sessions(w, &clock, &mut purged)).await)?;
+        let retired_before = clock.cutoff_days(elpis_monitor::check::metrics::RETIRED_DAYS);
+        purged.has_more |=
+            failures.defer(Box::pin(self.delete_retired_series(w, retired_before, now)).await)?;
         purged.recounted = failures.defer(self.recount(w, now).await)?;
         purged.has_more |= purged.recounted == ROWS_PER_DELETE;
         purged.months =

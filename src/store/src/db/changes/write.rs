@@ -6,14 +6,14 @@ use elpis_monitor::{Agent, ModuleId};
 use sqlx::mysql::MySqlConnection;
 
 statements! {
-    /// Records the checks whose slots an agent update moves. Must run before the agent rows are updated.
+    /// Records the checks whose slots an agent update moves; push checks (type 80) have none. Must run before the agent rows are updated.
     RESCHEDULE = "INSERT INTO trun_schedule (id_agent_module, utimestamp, interval_s) \
         SELECT m.id_agent_module, ?, IF(COALESCE(v.di, a.disabled)=1 OR m.disabled=1, 0, IF(m.module_interval>0, \
         m.module_interval, IF(COALESCE(v.iv, a.`interval`)>0, COALESCE(v.iv, a.`interval`), 300))) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$.i', iv INT UNSIGNED PATH '$.n', \
         di TINYINT UNSIGNED PATH '$.d')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
         JOIN tagent_module m ON m.id_agent=a.id_agent AND m.id_module=2 AND m.delete_pending=0 AND m.cron_interval='' \
-        WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
+        AND m.id_type_module<>80 WHERE COALESCE(v.iv, a.`interval`)<>a.`interval` OR COALESCE(v.di, a.disabled)<>a.disabled";
 }
 
 pub(crate) const CHANGES: Bulk = Bulk {

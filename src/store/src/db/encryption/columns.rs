@@ -53,6 +53,7 @@ pub(crate) const ALL: &[&SecretColumn] = &[
     &HELD_REPORT,
     &TRAP_COMMUNITIES,
     &TRAP_PASSWORDS,
+    &PUSH_TOKEN,
 ];
 
 /// A module's ID is unknown until its row is inserted, but its position is known, and is never reused.
@@ -91,6 +92,17 @@ pub(crate) const CREDENTIAL_SECRET: SecretColumn = SecretColumn {
 };
 
 /// A user has at most one authenticator app.
+pub(crate) const PUSH_TOKEN: SecretColumn = SecretColumn {
+    kind: "Push URLs",
+    table: "tpush_url",
+    column: "token",
+    key: "id_agent_module",
+    row: "CAST(t.id_agent_module AS CHAR)",
+    label: "CONCAT('URL of the push check with ID ', t.id_agent_module)",
+    filter: "TRUE",
+    max_bytes: 600,
+};
+
 pub(crate) const TOTP_SECRET: SecretColumn = SecretColumn {
     kind: "Authenticator secrets",
     table: "tuser_factor",

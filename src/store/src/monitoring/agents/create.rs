@@ -468,7 +468,7 @@ async fn init_modules(c: &mut MySqlConnection, new: &[(&Agent, &Module)], now: i
 /// Returns the seconds between a check's slots as the run history expects them; 0 = the check does not run at
 /// a fixed interval.
 pub(crate) fn run_interval_s(agent: &Agent, module: &Module) -> u32 {
-    let is_unscheduled = agent.disabled || module.disabled || !module.cron.is_empty();
+    let is_unscheduled = agent.disabled || module.disabled || module.is_push() || !module.cron.is_empty();
     if is_unscheduled { 0 } else { effective_interval(agent, module) }
 }
 

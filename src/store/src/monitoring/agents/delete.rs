@@ -15,7 +15,7 @@ use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::{COUNT_ROW, LOCK};
 use crate::monitoring::modules::commands::{AGENTS, REQUEST_RECOUNT, STATES};
 use async_trait::async_trait;
-use elpis_monitor::{Agent, AgentId, ModuleId, Status, StatusCounts};
+use elpis_monitor::{Agent, AgentId, ModuleId, ModuleType, Status, StatusCounts};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, HashMap};
 
@@ -23,7 +23,7 @@ statements! {
     MODULE_ROWS = "SELECT m.id_agent_module, m.id_agent, m.disabled, m.id_module FROM JSON_TABLE(?, '$[*]' \
         COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id WHERE m.delete_pending=0";
     AGENT_STATES = "SELECT id_agent_module FROM tmodule_state WHERE id_agent=? ORDER BY id_agent_module FOR UPDATE";
-    MODULE_AGENT = "SELECT m.id_agent, m.id_module, m.name, a.id_group FROM tagent_module m \
+    MODULE_AGENT = "SELECT m.id_agent, m.id_module, m.id_type_module, m.name, a.id_group FROM tagent_module m \
         LEFT JOIN tagent a ON a.id_agent=m.id_agent WHERE m.id_agent_module=? AND m.delete_pending=0";
     AGENT_MODULES = "SELECT id_agent_module FROM tagent_module WHERE id_agent=? AND delete_pending=0";
     AGENT_CHECKS = "SELECT id_agent_module FROM tagent_module WHERE id_agent=? AND id_module=2 AND delete_pending=0 \
@@ -47,6 +47,7 @@ pub(crate) struct ExistingModule {
     /// The server kind, as stored in `tagent_module.id_module`.
     pub(crate) kind: u16,
     pub(crate) name: String,
+    pub(crate) is_push: bool,
 }
 
 /// Reads a module that the caller may change.
@@ -54,12 +55,14 @@ pub(crate) async fn existing_module(
     c: &mut MySqlConnection,
     module: ModuleId,
 ) -> Result<ExistingModule, TxAbort> {
-    let row: Option<(u32, u16, String, Option<u32>)> =
+    let row: Option<(u32, u16, u16, String, Option<u32>)> =
         sqlx::query_as(MODULE_AGENT).bind(module.0).fetch_optional(&mut *c).await?;
     let not_found = || StoreError::NotFound(format!("module {module}"));
-    let (agent, kind, name, group) = row.ok_or_else(not_found)?;
+    let (agent, kind, module_type, name, group) = row.ok_or_else(not_found)?;
     CommandScope::current().require(group.unwrap_or(0), not_found)?;
-    Ok(ExistingModule { agent: AgentId(agent), kind, name })
+    let is_push =
+        module_type == ModuleType::PUSH.id() && kind == u16::from(crate::ServerKind::Network.number());
+    Ok(ExistingModule { agent: AgentId(agent), kind, name, is_push })
 }
 
 /// Locks the agent's row, records a change for the services, and returns the agent's alias.

@@ -16,7 +16,7 @@ macro_rules! agent_state_columns {
         "a.id_agent, a.id_group, a.`interval`, a.last_contact, a.disabled, a.quiet, \
          IF(a.last_contact=0 OR a.last_contact+2*a.`interval`>=?, 0, COALESCE((SELECT 1 FROM tagent_module m \
          FORCE INDEX (agent_name) WHERE m.id_agent=a.id_agent AND m.delete_pending=0 AND m.disabled=0 \
-         AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 100) LIMIT 1), 0))"
+         AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 80, 100) LIMIT 1), 0))"
     };
 }
 pub(super) use agent_state_columns;

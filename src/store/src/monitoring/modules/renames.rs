@@ -3,8 +3,9 @@
 use crate::db::columns::{self, module_columns};
 use crate::db::command::json_ids;
 use crate::db::statements::statements;
-use elpis_monitor::plugin::{METRIC_DESCRIPTION, metric_module_name};
-use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, normalize_name};
+use elpis_monitor::check::CheckType;
+use elpis_monitor::plugin::{METRIC_DESCRIPTION, PUSH_DESCRIPTION, metric_module_name};
+use elpis_monitor::{Agent, AgentId, AgentOverrides, Module, ModuleId, ModuleType, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
@@ -20,18 +21,18 @@ pub(super) struct ModuleRename {
     pub(super) agent: AgentId,
     pub(super) from: String,
     pub(super) to: String,
-    is_plugin: bool,
+    feeds_modules: bool,
 }
 
 impl ModuleRename {
     pub(super) fn new(before: &Module, name: &str) -> ModuleRename {
         let (from, to) = (before.name.clone(), name.to_owned());
-        ModuleRename { cause: before.id, agent: before.agent, from, to, is_plugin: is_plugin(before) }
+        ModuleRename { cause: before.id, agent: before.agent, from, to, feeds_modules: feeds_modules(before) }
     }
 }
 
-fn is_plugin(module: &Module) -> bool {
-    module.check_type().is_some_and(|one| one.name == "plugin")
+fn feeds_modules(module: &Module) -> bool {
+    module.check_type().is_some_and(CheckType::feeds_modules)
 }
 
 /// Returns the label in a module's name, if that is the name of a performance module of this check.
@@ -48,7 +49,7 @@ pub(super) async fn rename_metrics(
     rows: &mut Vec<Module>,
     overrides: &HashMap<AgentId, AgentOverrides>,
 ) -> Result<(), sqlx::Error> {
-    let agents: Vec<u32> = renamed.iter().filter(|one| one.is_plugin).map(|one| one.agent.0).collect();
+    let agents: Vec<u32> = renamed.iter().filter(|one| one.feeds_modules).map(|one| one.agent.0).collect();
     if agents.is_empty() {
         return Ok(());
     }
@@ -56,17 +57,18 @@ pub(super) async fn rename_metrics(
     let siblings = columns::modules(c, siblings).await?;
     // A module belongs to the check with the longest matching name, which may be one that keeps its name.
     let mut checks = HashMap::<AgentId, Vec<(&str, Option<&ModuleRename>)>>::new();
-    for check in siblings.iter().filter(|one| is_plugin(one)) {
+    for check in siblings.iter().filter(|one| feeds_modules(one)) {
         checks.entry(check.agent).or_default().push((&check.name, None));
     }
-    for check in renamed.iter().filter(|one| one.is_plugin) {
+    for check in renamed.iter().filter(|one| one.feeds_modules) {
         checks.entry(check.agent).or_default().push((&check.from, Some(check)));
     }
     let positions: HashMap<ModuleId, usize> = rows.iter().map(|row| row.id).zip(0..).collect();
     let mut metrics = Vec::new();
     for module in siblings.iter().filter(|one| one.is_reported()) {
         // The agent's reports may have a module with such a name too.
-        let is_metric = module.description == METRIC_DESCRIPTION
+        let is_metric = [METRIC_DESCRIPTION, PUSH_DESCRIPTION].contains(&module.description.as_str())
+            || module.module_type == ModuleType::SERIES
             || overrides.get(&module.agent).is_some_and(|all| all.is_pinned(module.id, "description"));
         let candidates = checks.get(&module.agent).filter(|_| is_metric).into_iter().flatten();
         let owner = candidates

@@ -6,7 +6,7 @@ use super::{PASSKEY_CHALLENGE_PATH, SECOND_FACTOR_PATH, redirect};
 use crate::app::App;
 use crate::auth::remote_sessions::{RELAY_PATH, SOCKET_PATH, TICKETS_PATH, audit_refusal};
 use crate::auth::sessions::{self, RequiredStep, SessionUser, constant_time_eq};
-use crate::auth::{Principal, api_tokens, password, share_links};
+use crate::auth::{Principal, api_tokens, password, push_urls, share_links};
 use crate::http::access_log::note_user;
 use crate::http::error::ApiError;
 use crate::http::serve::Peer;
@@ -132,7 +132,7 @@ impl Target {
 }
 
 fn is_public(path: &str) -> bool {
-    ["/static/", "/p/", "/manual/", "/agent/", "/sso/", share_links::PATH_PREFIX]
+    ["/static/", "/p/", "/manual/", "/agent/", "/sso/", push_urls::PATH_PREFIX, share_links::PATH_PREFIX]
         .iter()
         .any(|prefix| path.starts_with(prefix))
         || matches!(path, "/manual" | "/sign-in" | "/healthz" | "/theme" | "/dismiss" | outage::NOTICE_PATH)

@@ -323,7 +323,9 @@ impl Evaluator {
             (module.quiet, "the module was muted"),
             (self.alerting.muted_groups.contains(&agent.group), "the agent's group was muted"),
             (
-                subject.state.status == Status::NotInit && is_built_in(&agent.name),
+                subject.state.status == Status::NotInit
+                    && (is_built_in(&agent.name)
+                        || crate::check::metrics::has_ended(subject.module, subject.state)),
                 "the module is no longer measured",
             ),
             (rule.disabled, "the rule was disabled"),

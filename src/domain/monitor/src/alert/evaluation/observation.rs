@@ -103,7 +103,7 @@ impl Subject<'_> {
     /// time.
     pub(super) fn value_expires_at(&self, ctx: &Context<'_>) -> Option<i64> {
         let is_exempt = self.agent.ignore_unknown || self.module.ignore_unknown;
-        let expires = self.module.module_type.is_async() && ctx.settings.async_recovery && !is_exempt;
+        let expires = self.module.expects_no_value() && ctx.settings.async_recovery && !is_exempt;
         expires
             .then(|| self.state.utimestamp + i64::from(ctx.settings.unknown_interval) * self.interval_s() + 1)
     }

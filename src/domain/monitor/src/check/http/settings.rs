@@ -15,7 +15,7 @@ const PHASES: &[&str] = &["total", "dns", "connect", "tls", "wait", "transfer"];
 /// Maximum length of a single-line setting, in characters.
 const MAX_LINE_CHARS: usize = 4_000;
 
-pub(super) static URL: Setting<Module> = Setting {
+pub(in crate::check) static URL: Setting<Module> = Setting {
     name: "url",
     label: "URL",
     help: "The http or https address to request. Parameters such as token and key are masked; write any other secret as ${credential:NAME}",
@@ -44,7 +44,7 @@ pub(super) static METHOD: Setting<Module> = parameter!(
     "GET"
 );
 
-pub(super) static HEADERS: Setting<Module> = parameter!(
+pub(in crate::check) static HEADERS: Setting<Module> = parameter!(
     "headers",
     "Headers",
     "Further request headers, one per line, as Name: value",
@@ -60,7 +60,7 @@ pub(super) static BODY: Setting<Module> = parameter!(
     parse_lines
 );
 
-pub(super) static USER: Setting<Module> = parameter!(
+pub(in crate::check) static USER: Setting<Module> = parameter!(
     "user",
     "User",
     "User name for HTTP Basic or Digest authentication",
@@ -68,7 +68,7 @@ pub(super) static USER: Setting<Module> = parameter!(
     parse_text
 );
 
-pub(super) static PASSWORD: Setting<Module> = parameter!(
+pub(in crate::check) static PASSWORD: Setting<Module> = parameter!(
     "password",
     "Password",
     "Password for HTTP Basic or Digest authentication",
@@ -76,7 +76,7 @@ pub(super) static PASSWORD: Setting<Module> = parameter!(
     parse_text
 );
 
-pub(super) static AUTH_SCHEME: Setting<Module> = parameter!(
+pub(in crate::check) static AUTH_SCHEME: Setting<Module> = parameter!(
     "auth_scheme",
     "Authentication scheme",
     "auto = Basic, then Digest if the server asks for it; digest = never send the password itself",
@@ -85,7 +85,7 @@ pub(super) static AUTH_SCHEME: Setting<Module> = parameter!(
     "auto"
 );
 
-pub(super) static TOKEN: Setting<Module> = parameter!(
+pub(in crate::check) static TOKEN: Setting<Module> = parameter!(
     "bearer_token",
     "Bearer token",
     "Token for HTTP Bearer authentication",
@@ -93,7 +93,7 @@ pub(super) static TOKEN: Setting<Module> = parameter!(
     parse_text
 );
 
-pub(super) static REDIRECTS: Setting<Module> = parameter!(
+pub(in crate::check) static REDIRECTS: Setting<Module> = parameter!(
     "redirects",
     "Redirects",
     "Maximum number of redirects to follow, up to 20; 0 = test the first response",
@@ -148,15 +148,15 @@ pub(super) static PHASE: Setting<Module> = Setting {
     )
 };
 
-pub(super) static PROXY: Setting<Module> =
+pub(in crate::check) static PROXY: Setting<Module> =
     parameter!("proxy", "Proxy", "HTTP proxy, as http://HOST:PORT. Empty = none", FieldType::Text, |input| {
         parse_text(input).and_then(|text| parse_proxy(&text).map(|_| text))
     });
 
-pub(super) static PROXY_USER: Setting<Module> =
+pub(in crate::check) static PROXY_USER: Setting<Module> =
     parameter!("proxy_user", "Proxy user", "User name for the proxy", FieldType::Text, parse_text);
 
-pub(super) static PROXY_PASSWORD: Setting<Module> =
+pub(in crate::check) static PROXY_PASSWORD: Setting<Module> =
     parameter!("proxy_password", "Proxy password", "Password for the proxy", FieldType::Secret, parse_text);
 
 fn parse_text(input: &str) -> Result<String, String> {

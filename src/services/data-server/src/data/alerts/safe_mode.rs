@@ -22,7 +22,7 @@ impl Alerts {
             if cached.state.status != Status::Unknown {
                 self.changed_agents.insert(agent.id);
             }
-            if module.is_check() {
+            if module.is_polled() {
                 // The run history must not count paused checks as missed.
                 let is_scheduled =
                     trigger.is_none() && !agent.disabled && !module.disabled && module.cron.is_empty();

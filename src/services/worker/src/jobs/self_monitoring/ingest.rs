@@ -3,7 +3,7 @@
 use elpis_monitor::Shard;
 use elpis_monitor::self_monitoring::{AGENT_NAME, Measurement};
 use elpis_node_api::{ClusterMap, NodeClient, NodeId, Role};
-use elpis_source_api::{DataServerClient, Route, SourceEvent, data_server_socket_path, relay_socket_path};
+use elpis_source_api::{DataServerClient, SourceEvent};
 use std::time::Duration;
 
 /// A report that is not stored within this time is abandoned for a fresh one.
@@ -53,11 +53,6 @@ impl Ingest {
     }
 
     fn connect(&self, node: NodeId) -> DataServerClient {
-        let (me, socket) = (self.link.welcome(), self.link.socket());
-        let route = match node == me.node {
-            true => Route::Local(data_server_socket_path(socket)),
-            false => Route::Relay(relay_socket_path(socket), node),
-        };
-        DataServerClient::open(route, Role::Worker.as_str(), &me.name)
+        crate::jobs::source::connect(&self.link, node, Role::Worker.as_str())
     }
 }

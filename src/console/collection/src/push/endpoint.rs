@@ -1,0 +1,63 @@
+//! The push URLs themselves.
+
+use super::delivery::{TIMEOUT, deliver};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::push_urls::{PATH_PREFIX, authorize};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::serve::Peer;
+use elpis_monitor::check::push::{Call, MAX_OUTPUT_BYTES};
+use elpis_source_api::PushedContent;
+use futures_util::StreamExt as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long the body is read. A call counts even if its output is incomplete.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) async fn receive(State(app): State<Arc<App>>, request: Request) -> Response {
+    // Clients that were written for Uptime Kuma send a status, and parse the response.
+    let wants_json = request.uri().query().is_some_and(|query| query.contains("status="));
+    match (record(&app, request).await, wants_json) {
+        (Ok(_), true) => ([(CONTENT_TYPE, "application/json")], "{\"ok\":true}\n").into_response(),
+        (Ok(text), false) => (StatusCode::OK, text).into_response(),
+        (Err(error), _) => error.into_response(),
+    }
+}
+
+async fn record(app: &App, request: Request) -> Result<&'static str, ApiError> {
+    let (time_ms, (parts, body)) = (app.now_ms(), request.into_parts());
+    let path = parts.uri.path().strip_prefix(PATH_PREFIX).unwrap_or_default();
+    let (token, action) = path.split_once('/').unwrap_or((path, ""));
+    let address = parts.extensions.get::<Peer>().and_then(|peer| peer.0);
+    let target = authorize(app, token, address, Instant::now() + TIMEOUT).await?;
+    let output = read_end(body).await;
+    let call =
+        Call::parse(action, parts.uri.query().unwrap_or_default(), &output).map_err(ApiError::bad_request)?;
+    if target.is_disabled {
+        // An error would make the job report a failure of its own.
+        return Ok("OK, but ignored: the check is disabled\n");
+    }
+    let content = (PushedContent::Call(target.module, call), output.len());
+    deliver(app, (target.agent, time_ms), content, Instant::now() + TIMEOUT).await?;
+    Ok("OK\n")
+}
+
+/// Returns at least the last [`MAX_OUTPUT_BYTES`] of what arrives in time.
+async fn read_end(body: Body) -> Vec<u8> {
+    let (mut chunks, mut end) = (body.into_data_stream(), Vec::new());
+    let deadline = tokio::time::Instant::now() + BODY_TIMEOUT;
+    while let Ok(Some(Ok(chunk))) = tokio::time::timeout_at(deadline, chunks.next()).await {
+        end.extend_from_slice(&chunk);
+        // The surplus hides that the cut may split a character.
+        end.drain(..end.len().saturating_sub(2 * MAX_OUTPUT_BYTES));
+        if tokio::time::Instant::now() >= deadline {
+            break;
+        }
+    }
+    end
+}

@@ -1,0 +1,140 @@
+//! Push checks: `push [SETTING VALUE]...` waits for a job to call its URL. Each finished or missed run is a sample.
+
+mod call;
+mod deadline;
+#[cfg(test)]
+mod tests;
+
+pub use call::{Call, DURATION_LABEL, MAX_OUTPUT_BYTES, OUTPUT_LABEL, Signal, further_module, record_call};
+pub use deadline::{Expectation, detect_missed};
+
+use super::common::parameter;
+use super::definition::{Definition, apply_arguments};
+use super::{CheckType, Variant};
+use crate::setting::{FieldType, Setting, parse_line};
+use crate::time::{Crontab, Unit, parse_duration_in};
+use crate::{Agent, Check, Context, Module, ModuleState, Outcome, Reading, process};
+use jiff::tz::TimeZone;
+
+const MAX_GRACE_S: u32 = 31 * 86_400;
+
+pub(super) static TYPE: CheckType = CheckType {
+    name: "push",
+    variants: &[Variant::new("push", 80, "async_push_proc", "Calls of a job")],
+    settings: &[&SCHEDULE, &TIMEZONE, &GRACE],
+    parse,
+    examples: &[
+        ("push", "whether a job, such as a backup, calls its secret URL once per interval"),
+        ("push schedule \"30 2 * * mon-fri\" grace 2h", "the same for a cron job that may take two hours"),
+    ],
+    ..CheckType::DEFAULTS
+};
+
+static SCHEDULE: Setting<Module> = parameter!(
+    "schedule",
+    "Schedule",
+    "When the job starts, as in a crontab, such as 30 2 * * mon-fri. Empty = once per interval",
+    FieldType::Text,
+    parse_schedule
+);
+
+static TIMEZONE: Setting<Module> = parameter!(
+    "timezone",
+    "Time zone",
+    "The time zone of the schedule, such as Europe/Madrid or UTC. Empty = the cluster's",
+    FieldType::Text,
+    |input| {
+        let zone = TimeZone::get(input.trim()).ok();
+        let name = zone.as_ref().and_then(TimeZone::iana_name).map(str::to_owned);
+        name.ok_or_else(|| format!("{input:?} is not a time zone; use a name such as Europe/Madrid or UTC"))
+    }
+);
+
+static GRACE: Setting<Module> = parameter!(
+    "grace",
+    "Grace time",
+    "How long the job may take, or its call may be late. 0 = an hour, or the time between two runs if that is shorter",
+    FieldType::Duration,
+    |input| parse_duration_in(input, Unit::Seconds, 0..=MAX_GRACE_S).map(|seconds| seconds.to_string()),
+    "0"
+);
+
+fn parse(definition: &Definition<'_>) -> Result<Module, String> {
+    let mut module = definition.module("push", Check::default());
+    let is_alias = |(index, word): &(usize, &&str)| index % 2 == 0 && word.eq_ignore_ascii_case("cron");
+    let arguments = definition.arguments.iter().enumerate();
+    let arguments: Vec<&str> =
+        arguments.map(|one| if is_alias(&one) { SCHEDULE.name } else { *one.1 }).collect();
+    apply_arguments(&mut module, &arguments)?;
+    Ok(module)
+}
+
+fn parse_schedule(input: &str) -> Result<String, String> {
+    let text = parse_line(input, 200)?;
+    let text = match text.to_ascii_lowercase().as_str() {
+        "@hourly" => "0 * * * *",
+        "@daily" | "@midnight" => "0 0 * * *",
+        "@weekly" => "0 0 * * 0",
+        "@monthly" => "0 0 1 * *",
+        "@yearly" | "@annually" => "0 0 1 1 *",
+        _ => &text,
+    };
+    match Crontab::parse(text)?.next_start(0, &TimeZone::UTC) {
+        Some(_) => Ok(text.split_whitespace().collect::<Vec<_>>().join(" ")),
+        None => Err(format!("{text:?} never matches: none of its months has that day")),
+    }
+}
+
+/// What a push check remembers between calls. It is stored as the module's counter base, which it has no other use for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Timer {
+    /// The start of the run that has not finished yet, in Unix milliseconds.
+    started_ms: Option<i64>,
+    /// The time after which the next run is expected, in Unix seconds.
+    since: i64,
+}
+
+impl Timer {
+    fn of(state: &ModuleState) -> Option<Timer> {
+        let (started_ms, since) = state.increment?;
+        Some(Timer { started_ms: (started_ms > 0.0).then_some(started_ms as i64), since })
+    }
+
+    /// Returns the outcome with this timer and remark. The whole state is written, because calls are no contacts.
+    fn store(self, mut outcome: Outcome, note: String) -> Outcome {
+        outcome.state.increment = Some((self.started_ms.unwrap_or(0) as f64, self.since));
+        outcome.state.last_error = outcome.rejection.clone().unwrap_or(note);
+        Outcome { increment_changed: true, state_row_changed: true, only_value_changed: false, ..outcome }
+    }
+}
+
+/// Makes a check whose schedule has changed, or that was disabled, ignore the runs that would have been due until now.
+pub fn expect_from_now(state: &mut ModuleState) {
+    state.increment = None;
+}
+
+fn unchanged(state: &ModuleState) -> Outcome {
+    Outcome { state: state.clone(), ..Outcome::default() }
+}
+
+/// Returns the time for the next sample, which must count as the newest whatever the order of the calls.
+fn sample_time(state: &ModuleState, time: i64, ctx: &Context<'_>) -> i64 {
+    let after = if ctx.settings.lifo { state.utimestamp + 1 } else { 0 };
+    time.max(state.timestamp).max(Timer::of(state).map_or(0, |timer| timer.since)).max(after)
+}
+
+fn record_run(
+    has_succeeded: bool,
+    (agent, module, state): (&Agent, &Module, &ModuleState),
+    time: i64,
+    ctx: &Context<'_>,
+) -> Outcome {
+    let raw = u8::from(has_succeeded).to_string();
+    process(
+        agent,
+        module,
+        state,
+        &Reading { time: sample_time(state, time, ctx), raw, given_status: None },
+        ctx,
+    )
+}

@@ -1,0 +1,107 @@
+//! Metrics checks: fetches an exporter's response, and applies the check's rules with the counters of its previous scrape.
+
+use crate::http::{self, Error};
+use crate::{ProbeFuture, ProbeJob, ProbeValue};
+use elpis_metrics::catalog::{self, Catalog};
+use elpis_metrics::template::Template;
+use elpis_metrics::{Counters, Rule, Scrape, parse_rules, scrape};
+use elpis_monitor::check::metrics::run_of;
+use elpis_monitor::plugin::output::CheckDetails;
+use elpis_monitor::{ModuleId, Status};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::time::{Duration, SystemTime};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+/// Maximum number of responses that are decompressed and parsed at once.
+const MAX_PARSERS: usize = 2;
+/// Counters are forgotten after this many intervals, because the check has then run elsewhere or not at all.
+const MAX_AGE_INTERVALS: u32 = 3;
+const MIN_MAX_AGE: Duration = Duration::from_secs(60);
+
+/// The counters of a check's last scrape.
+struct Previous {
+    counters: Counters,
+    /// The URL and the target, because the counters of another exporter would give wrong rates.
+    source: (String, String),
+    at: Instant,
+    expires: Instant,
+}
+
+/// What the metrics checks of a prober share.
+pub(crate) struct Scrapes {
+    /// The last scrapes, and when to remove the expired ones.
+    previous: Mutex<(HashMap<ModuleId, Previous>, Instant)>,
+    parsers: Semaphore,
+}
+
+impl Default for Scrapes {
+    fn default() -> Scrapes {
+        Scrapes {
+            previous: Mutex::new((HashMap::new(), Instant::now())),
+            parsers: Semaphore::new(MAX_PARSERS),
+        }
+    }
+}
+
+impl Scrapes {
+    fn take(&self, check: ModuleId, now: Instant) -> Option<Previous> {
+        let (all, next_sweep) = &mut *self.previous.lock();
+        if now >= *next_sweep {
+            all.retain(|_, previous| now < previous.expires);
+            *next_sweep = now + MIN_MAX_AGE;
+        }
+        all.remove(&check).filter(|previous| previous.at < now && now < previous.expires)
+    }
+}
+
+pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
+    Box::pin(async move {
+        match scrape_once(job).await {
+            Ok(value) => Ok(value),
+            Err(Error::Target(failure)) => Ok(failure.into_down()),
+            Err(Error::Local(failure)) => Err(failure),
+        }
+    })
+}
+
+async fn scrape_once(job: &ProbeJob<'_>) -> Result<ProbeValue, Error> {
+    let (check, scrapes) = (job.check, &job.prober.scrapes);
+    let selected =
+        parse_rules(check.parameter("select")).map_err(|why| Error::local(format!("select: {why}")))?;
+    let template = Template::named(check.parameter("exporter"));
+    let body = http::fetch_metrics(job).await?;
+    let (now, run) = (Instant::now(), run_of(check));
+    let source = (check.parameter("url").to_owned(), job.target.to_owned());
+    let previous = run.and_then(|(id, _)| scrapes.take(id, now)).filter(|previous| previous.source == source);
+    let _permit = scrapes.parsers.acquire().await;
+    let evaluated = tokio::task::spawn_blocking(move || -> Result<_, Error> {
+        let bytes = body.complete()?;
+        let response = elpis_text::decode(&bytes);
+        let template =
+            template.or_else(|| selected.is_empty().then(|| Template::recognise(&response)).flatten());
+        let rules: Vec<&Rule> =
+            selected.iter().chain(template.into_iter().flat_map(Template::rules)).collect();
+        let previous = previous.as_ref().map(|one| (&one.counters, (now - one.at).as_secs_f64()));
+        let unix_time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+        let result =
+            scrape(&response, &rules, previous, unix_time).map_err(|why| Error::target("response", why))?;
+        let offers = if run.is_none() { catalog::offers(&response) } else { Vec::new() };
+        Ok((result, !rules.is_empty(), Catalog { template: template.map_or("", |one| one.name), offers }))
+    });
+    let (Scrape { series, counters, problems }, has_rules, catalog) =
+        evaluated.await.map_err(|error| Error::local(format!("cannot evaluate the response: {error}")))??;
+    if let Some((id, interval_s)) = run {
+        let expires = now + (Duration::from_secs(interval_s.into()) * MAX_AGE_INTERVALS).max(MIN_MAX_AGE);
+        scrapes.previous.lock().0.insert(id, Previous { counters, source, at: now, expires });
+    }
+    let note = match (has_rules, series.is_empty() && problems.is_empty()) {
+        (false, _) => "the exporter is not a known one; choose its series with the setting select".to_owned(),
+        (true, true) => "no series matches the selection at present".to_owned(),
+        (true, false) => problems.join("; "),
+    };
+    let status = (!has_rules || !problems.is_empty()).then_some(Status::Warning);
+    let details = CheckDetails { status, series, catalog, ..CheckDetails::default() };
+    Ok(ProbeValue { note, details: Some(Box::new(details)), ..ProbeValue::from("1".to_owned()) })
+}

@@ -1,0 +1,221 @@
+//! Evaluates an expression on one response, with the counters of the previous one.
+
+use crate::exposition::{Labels, Sample};
+use crate::query::{Aggregation, Expr, Grouping, Matcher, Operator, Selector, Test, label};
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// Maximum number of series that all selectors of a scrape may examine together.
+const MAX_EXAMINED: usize = 500_000;
+
+/// The counters of one scrape, by a hash of their names and labels.
+#[derive(Clone, Debug, Default)]
+pub struct Counters(HashMap<u64, f64>);
+
+/// A value; `None` = a rate whose counter has no earlier reading.
+pub(crate) type Point = Option<f64>;
+/// Series by their labels.
+pub(crate) type Vector<'a> = BTreeMap<Labels<'a>, Point>;
+
+pub(crate) enum Value<'a> {
+    Scalar(f64),
+    Vector(Vector<'a>),
+}
+
+impl<'a> Value<'a> {
+    pub(crate) fn into_vector(self) -> Vector<'a> {
+        match self {
+            Value::Scalar(number) => Vector::from([(Labels::new(), Some(number))]),
+            Value::Vector(vector) => vector,
+        }
+    }
+}
+
+pub(crate) struct Evaluator<'a> {
+    by_metric: HashMap<&'a str, Vec<Sample<'a>>>,
+    /// The previous scrape's counters, and the seconds since then.
+    previous: Option<(&'a Counters, f64)>,
+    unix_time: f64,
+    examined: usize,
+    pub(crate) counters: Counters,
+    /// Whether a selector has produced a rate since this was last reset.
+    pub(crate) has_rate: bool,
+}
+
+impl<'a> Evaluator<'a> {
+    pub(crate) fn new(
+        samples: Vec<Sample<'a>>,
+        previous: Option<(&'a Counters, f64)>,
+        unix_time: f64,
+    ) -> Evaluator<'a> {
+        let mut by_metric = HashMap::<_, Vec<_>>::new();
+        for sample in samples {
+            by_metric.entry(sample.name).or_default().push(sample);
+        }
+        Evaluator {
+            by_metric,
+            previous,
+            unix_time,
+            examined: 0,
+            counters: Counters::default(),
+            has_rate: false,
+        }
+    }
+
+    pub(crate) fn evaluate(&mut self, expression: &Expr) -> Result<Value<'a>, String> {
+        Ok(Value::Vector(match expression {
+            Expr::Number(number) => return Ok(Value::Scalar(*number)),
+            Expr::Time => return Ok(Value::Scalar(self.unix_time)),
+            Expr::Selector(selector) => self.select(selector)?,
+            Expr::Aggregate(aggregation, grouping, inner) => {
+                let mut groups = BTreeMap::<_, Vec<_>>::new();
+                for (labels, point) in self.evaluate(inner)?.into_vector() {
+                    groups.entry(grouping.key(labels)).or_default().push(point);
+                }
+                groups
+                    .into_iter()
+                    .map(|(labels, points)| (labels, aggregate(*aggregation, &points)))
+                    .collect()
+            }
+            Expr::Quantile(quantile, inner) => {
+                let mut histograms = BTreeMap::<_, Vec<_>>::new();
+                for (mut labels, count) in self.evaluate(inner)?.into_vector() {
+                    let bound = label(&labels, "le").parse::<f64>().ok().filter(|bound| !bound.is_nan());
+                    let bound = bound.ok_or("histogram_quantile needs the label le of a _bucket metric")?;
+                    labels.retain(|(name, _)| *name != "le");
+                    histograms.entry(labels).or_default().push(count.map(|count| (bound, count)));
+                }
+                let estimate =
+                    |buckets: Vec<_>| Some(estimate(*quantile, buckets.into_iter().collect::<Option<_>>()?));
+                histograms.into_iter().map(|(labels, buckets)| (labels, estimate(buckets))).collect()
+            }
+            Expr::Binary(operator, pairing, operands) => {
+                let (left, right) = (self.evaluate(&operands[0])?, self.evaluate(&operands[1])?);
+                return combine(*operator, pairing, left, right);
+            }
+        }))
+    }
+
+    fn select(&mut self, selector: &Selector) -> Result<Vector<'a>, String> {
+        let samples = self.by_metric.get(selector.metric.as_str()).map_or(&[][..], Vec::as_slice);
+        self.examined += samples.len() * selector.matchers.len().max(1);
+        if self.examined > MAX_EXAMINED {
+            return Err("the rules examine too many series; use fewer rules".to_owned());
+        }
+        let mut vector = Vector::new();
+        for sample in samples {
+            if !matches_all(&selector.matchers, &sample.labels)? {
+                continue;
+            }
+            let mut point = Some(sample.value);
+            if selector.is_rate.unwrap_or(sample.is_counter) {
+                let mut hasher = DefaultHasher::new();
+                (sample.name, &sample.labels).hash(&mut hasher);
+                let key = hasher.finish();
+                self.counters.0.insert(key, sample.value);
+                self.has_rate = true;
+                point = self.previous.and_then(|(counters, elapsed_s)| {
+                    // A counter that has decreased was restarted from zero.
+                    let before = Some(*counters.0.get(&key)?).filter(|before| *before <= sample.value);
+                    Some((sample.value - before.unwrap_or(0.0)) / elapsed_s)
+                });
+            }
+            vector.insert(sample.labels.clone(), point);
+        }
+        Ok(vector)
+    }
+}
+
+fn matches_all(matchers: &[Matcher], labels: &Labels<'_>) -> Result<bool, String> {
+    for Matcher { label: name, test, is_negated } in matchers {
+        let is_match = match test {
+            Test::Equals(text) => label(labels, name) == text,
+            Test::Matches(regex) => regex
+                .is_match(label(labels, name))
+                .map_err(|why| format!("cannot apply the pattern of {name}: {why}"))?,
+        };
+        if is_match == *is_negated {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Combines the points of a group. A series that has only just appeared must not withhold the result of the others.
+fn aggregate(aggregation: Aggregation, points: &[Point]) -> Point {
+    let values = || points.iter().flatten().copied();
+    let sum = || values().reduce(|a, b| a + b);
+    match aggregation {
+        Aggregation::Count => Some(points.len() as f64),
+        Aggregation::Sum => sum(),
+        Aggregation::Avg => Some(sum()? / values().count() as f64),
+        Aggregation::Min => values().reduce(f64::min),
+        Aggregation::Max => values().reduce(f64::max),
+    }
+}
+
+/// Estimates a quantile from the upper bounds and cumulative counts of buckets, by linear interpolation within a bucket.
+fn estimate(quantile: f64, mut buckets: Vec<(f64, f64)>) -> f64 {
+    buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let [_, .., (f64::INFINITY, total)] = buckets[..] else { return f64::NAN };
+    let rank = quantile * total;
+    let mut below = None;
+    for (bound, count) in buckets {
+        if count >= rank && count > 0.0 {
+            let (lower, before) = below.unwrap_or((bound.min(0.0), 0.0));
+            return if bound.is_finite() {
+                lower + (bound - lower) * (rank - before) / (count - before)
+            } else {
+                lower
+            };
+        }
+        below = Some((bound, count));
+    }
+    f64::NAN
+}
+
+fn combine<'a>(
+    operator: Operator,
+    pairing: &Grouping,
+    left: Value<'a>,
+    right: Value<'a>,
+) -> Result<Value<'a>, String> {
+    // `kept` is the operand that a comparison passes on. The outer `None` drops the series.
+    let apply = |a: Point, b: Point, kept: Point| match (operator, a.zip(b)) {
+        (_, None) => Some(None),
+        (Operator::Arithmetic(calculate), Some((a, b))) => Some(Some(calculate(a, b))),
+        (Operator::Filter(holds), Some((a, b))) => holds(a, b).then_some(kept),
+    };
+    let vector = match (left, right) {
+        (Value::Scalar(a), Value::Scalar(b)) => {
+            return Ok(Value::Scalar(apply(Some(a), Some(b), Some(a)).flatten().unwrap_or(f64::NAN)));
+        }
+        (Value::Vector(left), Value::Scalar(b)) => {
+            left.into_iter().filter_map(|(labels, a)| Some((labels, apply(a, Some(b), a)?))).collect()
+        }
+        (Value::Scalar(a), Value::Vector(right)) => {
+            right.into_iter().filter_map(|(labels, b)| Some((labels, apply(Some(a), b, b)?))).collect()
+        }
+        (Value::Vector(left), Value::Vector(right)) => {
+            let (left, right) = (regroup(left, pairing)?, regroup(right, pairing)?);
+            let pair = |(labels, a)| {
+                let point = apply(a, *right.get(&labels)?, a)?;
+                Some((labels, point))
+            };
+            left.into_iter().filter_map(pair).collect()
+        }
+    };
+    Ok(Value::Vector(vector))
+}
+
+fn regroup<'a>(vector: Vector<'a>, pairing: &Grouping) -> Result<Vector<'a>, String> {
+    let count = vector.len();
+    let regrouped: Vector<'a> =
+        vector.into_iter().map(|(labels, point)| (pairing.key(labels), point)).collect();
+    match regrouped.len() == count {
+        true => Ok(regrouped),
+        false => {
+            Err("on() or ignoring() matches several series of one operand; aggregate them first".to_owned())
+        }
+    }
+}

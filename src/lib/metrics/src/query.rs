@@ -1,0 +1,100 @@
+//! The subset of PromQL that one response and its predecessor can answer.
+
+mod parser;
+
+pub(crate) use parser::Parser;
+
+use crate::exposition::Labels;
+use elpis_regex::Regex;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Expr {
+    Number(f64),
+    /// The time of the scrape, in Unix seconds.
+    Time,
+    Selector(Selector),
+    Aggregate(Aggregation, Grouping, Box<Expr>),
+    /// An operator, the labels by which it pairs series, and its operands.
+    Binary(Operator, Grouping, Box<[Expr; 2]>),
+    Quantile(f64, Box<Expr>),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Selector {
+    pub(crate) metric: String,
+    pub(crate) matchers: Vec<Matcher>,
+    /// Whether to use the rate instead of the value; `None` = only for a counter.
+    pub(crate) is_rate: Option<bool>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Matcher {
+    pub(crate) label: String,
+    pub(crate) test: Test,
+    pub(crate) is_negated: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Test {
+    Equals(String),
+    Matches(Regex),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Aggregation {
+    Sum,
+    Avg,
+    Min,
+    Max,
+    Count,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Operator {
+    Arithmetic(fn(f64, f64) -> f64),
+    /// Keeps the series for which the comparison holds.
+    Filter(fn(f64, f64) -> bool),
+}
+
+/// The labels that identify a group of series: only the listed ones, or all others.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Grouping {
+    pub(crate) labels: Vec<String>,
+    pub(crate) is_only: bool,
+}
+
+impl Grouping {
+    pub(crate) fn key<'a>(&self, mut labels: Labels<'a>) -> Labels<'a> {
+        labels.retain(|(name, _)| self.labels.iter().any(|listed| listed == name) == self.is_only);
+        labels
+    }
+}
+
+impl Expr {
+    /// Returns the selectors, from left to right.
+    pub(crate) fn selectors(&self) -> Vec<&Selector> {
+        match self {
+            Expr::Number(_) | Expr::Time => Vec::new(),
+            Expr::Selector(selector) => vec![selector],
+            Expr::Aggregate(_, _, inner) | Expr::Quantile(_, inner) => inner.selectors(),
+            Expr::Binary(_, _, operands) => operands.iter().flat_map(Expr::selectors).collect(),
+        }
+    }
+}
+
+/// Returns the value of a label; empty if it is absent.
+pub(crate) fn label<'a>(labels: &'a Labels<'_>, name: &str) -> &'a str {
+    labels.iter().find(|(own, _)| *own == name).map_or("", |(_, value)| value)
+}
+
+impl Matcher {
+    pub(crate) fn is_equality(&self) -> bool {
+        matches!(self.test, Test::Equals(_)) && !self.is_negated
+    }
+}
+
+impl Aggregation {
+    pub(crate) fn keeps_unit(self) -> bool {
+        self != Aggregation::Count
+    }
+}

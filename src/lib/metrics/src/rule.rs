@@ -1,0 +1,179 @@
+//! A rule: an expression, followed by the name and the settings of the modules for its series.
+
+use crate::exposition::Labels;
+use crate::query::{Expr, Parser, label};
+use serde::{Deserialize, Serialize};
+
+const MAX_RULES: usize = 100;
+const MAX_NAME_CHARS: usize = 150;
+/// The part of a label's value that replaces a placeholder.
+const MAX_LABEL_CHARS: usize = 500;
+const MAX_UNIT_CHARS: usize = 20;
+
+/// The settings with which the module of a series is created.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModuleDefaults {
+    /// The unit; empty = none.
+    pub unit: String,
+    /// The warning threshold as a user writes it; empty = none.
+    pub warning: String,
+    /// The critical threshold.
+    pub critical: String,
+    /// The number of consecutive samples that a change of status requires; 0 = one.
+    pub consecutive_samples: u8,
+}
+
+/// One line of the setting `select`, or of an exporter's template.
+#[derive(Clone, Debug)]
+pub struct Rule {
+    pub(crate) expression: Expr,
+    /// The expression as it was written.
+    pub text: String,
+    /// The modules' name, in which `{LABEL}` stands for a label's value; empty = the expression and its labels.
+    pub name: String,
+    /// The modules' settings.
+    pub defaults: ModuleDefaults,
+}
+
+/// Returns the rules in a text, which has one per line. Lines that start with `#` are comments.
+pub fn split_rules(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Parses a text of rules.
+///
+/// # Errors
+/// If one is invalid. The message has its number if there are several.
+pub fn parse_rules(text: &str) -> Result<Vec<Rule>, String> {
+    let lines: Vec<&str> = split_rules(text).collect();
+    if lines.len() > MAX_RULES {
+        return Err(format!("a check can have at most {MAX_RULES} rules; add another check"));
+    }
+    let parse = |(number, line): (usize, &&str)| {
+        Rule::parse(line).map_err(|why| if lines.len() > 1 { format!("rule {number}: {why}") } else { why })
+    };
+    (1..).zip(&lines).map(parse).collect()
+}
+
+impl Rule {
+    fn parse(line: &str) -> Result<Rule, String> {
+        const KEYWORDS: &str = "an operator, as, unit, warning, critical or samples";
+        let mut parser = Parser::new(line);
+        let expression = parser.expression()?;
+        if expression.selectors().is_empty() {
+            return Err("the expression needs a metric's name".to_owned());
+        }
+        let text = line[..line.len() - parser.rest.len()].trim().to_owned();
+        let mut rule = Rule { expression, text, name: String::new(), defaults: ModuleDefaults::default() };
+        let mut samples = String::new();
+        while !parser.rest.trim().is_empty() {
+            let unexpected = parser.error(KEYWORDS);
+            let (keyword, field) = match parser.name() {
+                Some(word @ "as") => (word, &mut rule.name),
+                Some(word @ "unit") => (word, &mut rule.defaults.unit),
+                Some(word @ "warning") => (word, &mut rule.defaults.warning),
+                Some(word @ "critical") => (word, &mut rule.defaults.critical),
+                Some(word @ "samples") => (word, &mut samples),
+                _ => return Err(unexpected),
+            };
+            if !field.is_empty() {
+                return Err(format!("{keyword} appears twice"));
+            }
+            *field = parser.quoted()?.unwrap_or_else(|| take_word(&mut parser.rest).to_owned());
+            if field.is_empty() {
+                return Err(format!("{keyword} needs a value"));
+            }
+        }
+        if !samples.is_empty() {
+            rule.defaults.consecutive_samples =
+                samples.parse().map_err(|_| "samples must be a number up to 255".to_owned())?;
+        }
+        if rule.name.chars().count() > MAX_NAME_CHARS || rule.defaults.unit.chars().count() > MAX_UNIT_CHARS {
+            return Err(format!(
+                "a name has at most {MAX_NAME_CHARS} characters, and a unit {MAX_UNIT_CHARS}"
+            ));
+        }
+        Ok(rule)
+    }
+
+    /// Returns the names of the metrics that the rule reads, from left to right. There is at least one.
+    pub fn metrics(&self) -> impl Iterator<Item = &str> {
+        self.expression.selectors().into_iter().map(|selector| selector.metric.as_str())
+    }
+
+    /// Returns the name of the series with these labels.
+    pub(crate) fn name_for(&self, labels: &Labels<'_>) -> String {
+        let (mut name, mut rest) = (String::new(), self.name.as_str());
+        while let Some((before, (key, after))) =
+            rest.split_once('{').and_then(|(before, inner)| Some((before, inner.split_once('}')?)))
+        {
+            name.push_str(before);
+            name.extend(label(labels, key).chars().take(MAX_LABEL_CHARS));
+            rest = after;
+        }
+        name.push_str(rest);
+        if self.name.is_empty() {
+            name.push_str(match &self.expression {
+                Expr::Selector(selector) => &selector.metric,
+                _ => &self.text,
+            });
+        }
+        // Without a placeholder, several series would have one name.
+        if rest == self.name && !labels.is_empty() && (self.name.is_empty() || !self.has_one_series(labels)) {
+            let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
+            name = format!("{name}{{{}}}", pairs.join(","));
+        }
+        shorten(name.replace(char::is_control, " ").trim())
+    }
+
+    /// Returns whether the expression fixes the value of each of these labels.
+    fn has_one_series(&self, labels: &Labels<'_>) -> bool {
+        let selectors = self.expression.selectors();
+        let fixed =
+            || selectors.iter().flat_map(|selector| &selector.matchers).filter(|one| one.is_equality());
+        labels.iter().all(|(name, _)| fixed().any(|matcher| matcher.label == *name))
+    }
+
+    /// Returns the unit that the metric's name implies. `is_rate` says whether its values became rates.
+    pub(crate) fn implied_unit(&self, is_rate: bool) -> String {
+        let (mut expression, mut is_rate) = (&self.expression, is_rate);
+        let metric = loop {
+            match expression {
+                Expr::Selector(selector) => break selector.metric.as_str(),
+                Expr::Aggregate(aggregation, _, inner) if aggregation.keeps_unit() => expression = inner,
+                Expr::Quantile(_, inner) => (expression, is_rate) = (inner, false),
+                _ => return String::new(),
+            }
+        };
+        let base = ["_total", "_sum", "_bucket"].iter().find_map(|suffix| metric.strip_suffix(suffix));
+        let unit = match base.unwrap_or(metric).rsplit('_').next().unwrap_or_default() {
+            "seconds" => "s",
+            "milliseconds" => "ms",
+            "bytes" => "B",
+            "celsius" => "°C",
+            "volts" => "V",
+            "amperes" => "A",
+            "watts" => "W",
+            "joules" => "J",
+            "hertz" => "Hz",
+            "percent" => "%",
+            _ => "",
+        };
+        if is_rate { format!("{unit}/s") } else { unit.to_owned() }
+    }
+}
+
+fn take_word<'a>(text: &mut &'a str) -> &'a str {
+    let trimmed = text.trim_start();
+    let (word, rest) = trimmed.split_once(char::is_whitespace).unwrap_or((trimmed, ""));
+    *text = rest;
+    word
+}
+
+/// Cuts a long name, and appends a checksum of all of it. Modules are found by name, so the checksum must never change.
+fn shorten(name: &str) -> String {
+    let Some((end, _)) = name.char_indices().nth(MAX_NAME_CHARS) else { return name.to_owned() };
+    let fnv_1a =
+        name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    format!("{}… {fnv_1a:08x}", &name[..end])
+}

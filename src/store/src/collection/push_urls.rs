@@ -1,0 +1,117 @@
+//! The secret URLs of push checks. A call is found by the hash of its token. The token is also stored encrypted, so that
+//! those who may edit the check can see its URL again.
+
+use crate::DbRole::{Console, Worker};
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, GroupTargets};
+use crate::db::encryption::codec::{Codec, is_unreadable};
+use crate::db::encryption::columns::PUSH_TOKEN;
+use crate::db::entity::Entity;
+use crate::db::pool::read;
+use crate::db::statements::{by_role, statements};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::delete::{existing_module, touch_agent};
+use crate::{ScopedStore, Secret, Store, StoreError, boxed};
+use async_trait::async_trait;
+use elpis_monitor::ModuleId;
+use jiff::tz::TimeZone;
+use sqlx::mysql::MySqlConnection;
+
+statements! {
+    FIND = "SELECT m.id_agent_module, a.name, m.disabled+a.disabled>0 FROM tpush_url u \
+        JOIN tagent_module m ON m.id_agent_module=u.id_agent_module AND m.delete_pending=0 \
+        JOIN tagent a ON a.id_agent=m.id_agent WHERE u.token_hash=?";
+    LOCK = "SELECT token FROM tpush_url WHERE id_agent_module=? FOR UPDATE";
+    SAVE = "INSERT INTO tpush_url (id_agent_module, token_hash, token) VALUES (?,?,?) \
+        ON DUPLICATE KEY UPDATE token_hash=VALUES(token_hash), token=VALUES(token)";
+}
+
+const ORPHANED: &str = "DELETE FROM tpush_url WHERE NOT EXISTS (SELECT 1 FROM tagent_module m \
+    WHERE m.id_agent_module=tpush_url.id_agent_module) ORDER BY id_agent_module LIMIT ?";
+
+pub(crate) const ENTITY: Entity = Entity {
+    grants: &[("tpush_url", &[(Worker, "SD"), (Console, "SIU")])],
+    statements: by_role! { Worker: ORPHANED; Console: STATEMENTS; },
+    orphans: &[("tpush_url", ORPHANED)],
+    ..Entity::EMPTY
+};
+
+/// The check that a URL belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PushTarget {
+    /// The check.
+    pub module: ModuleId,
+    /// The name of its agent.
+    pub agent: String,
+    /// Whether the check or its agent is disabled.
+    pub is_disabled: bool,
+}
+
+impl Store {
+    /// Returns the check whose URL has the token with this hash.
+    #[boxed]
+    pub async fn push_target(&self, hash: &[u8; 32]) -> Result<Option<PushTarget>, StoreError> {
+        let row: Option<(u32, String, i64)> = read!(self, "looking up a push URL", |c| {
+            Ok(sqlx::query_as(FIND).bind(&hash[..]).fetch_optional(&mut *c).await?)
+        })?;
+        Ok(row.map(|(id, agent, disabled)| PushTarget {
+            module: ModuleId(id),
+            agent,
+            is_disabled: disabled != 0,
+        }))
+    }
+}
+
+impl ScopedStore {
+    /// Returns the time zone of the schedules that name none.
+    #[boxed]
+    pub async fn cluster_zone(&self) -> Result<TimeZone, StoreError> {
+        Ok(crate::zone(&self.store.settings().await?))
+    }
+}
+
+/// Returns the token of a push check's URL. It is a command even if the check has one, so that the audit log shows who
+/// has seen it.
+#[derive(Clone, Debug)]
+pub struct IssuePushToken {
+    /// The check.
+    pub module: ModuleId,
+    /// A new token and its hash, for a check that has none.
+    pub candidate: (Secret, [u8; 32]),
+    /// Whether the candidate replaces an existing token, which then stops working.
+    pub replaces: bool,
+}
+
+#[async_trait]
+impl Command for IssuePushToken {
+    type Output = Secret;
+    const DESCRIPTION: &'static str = "issuing a push URL";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<Secret>, TxAbort> {
+        let (id, (token, hash)) = (self.module.0, &self.candidate);
+        let module = existing_module(c, self.module).await?;
+        if !module.is_push {
+            return Err(
+                StoreError::invalid(format!("module {id} is not a push check, so it has no URL")).into()
+            );
+        }
+        let alias = touch_agent(c, module.agent).await?;
+        let audit = |action| AuditChange::new(action, "module", id, &module.name).with_agent(&alias);
+        let stored: Option<String> = sqlx::query_scalar(LOCK).bind(id).fetch_optional(&mut *c).await?;
+        let (mut codec, row) = (Codec::default(), id.to_string());
+        if let Some(stored) = stored.filter(|_| !self.replaces) {
+            let existing = codec.decrypt(c, &PUSH_TOKEN, &row, stored).await?;
+            if existing.is_empty() || is_unreadable(&existing) {
+                let text = "the URL still works, but its encryption key is missing; replace the URL to get a new one";
+                return Err(StoreError::Conflict(text.to_owned()).into());
+            }
+            return Ok(Applied::single(Secret::new(existing), audit(AuditAction::Run)));
+        }
+        let encrypted = codec.encrypt(c, &PUSH_TOKEN, &row, token.expose()).await?;
+        sqlx::query(SAVE).bind(id).bind(&hash[..]).bind(encrypted).execute(&mut *c).await?;
+        Ok(Applied::single(token.clone(), audit(AuditAction::Changed)))
+    }
+}

@@ -1,0 +1,15 @@
+//! Fuzzes the rules of a metrics check, and an exporter's response. The first line is a rule, and the rest the response.
+#![no_main]
+
+use elpis_metrics::template::TEMPLATES;
+use elpis_metrics::{MAX_VALUES, Rule, parse_rules, scrape};
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|text: &str| {
+    let (rule, response) = text.split_once('\n').unwrap_or((text, ""));
+    let own = parse_rules(rule).unwrap_or_default();
+    let rules: Vec<&Rule> = own.iter().chain(TEMPLATES[0].rules()).collect();
+    let Ok(first) = scrape(response, &rules, None, 0.0) else { return };
+    let second = scrape(&response.replace('1', "2"), &rules, Some((&first.counters, 10.0)), 10.0);
+    assert!(first.series.len() <= MAX_VALUES && second.unwrap_or_default().series.len() <= MAX_VALUES);
+});

@@ -1,0 +1,96 @@
+//! Metrics checks on a cluster: the life of their series.
+
+use crate::push::{state, wait_for_state};
+use crate::support::dev::DevCluster;
+use elpis_store::testdb::TestDb;
+use elpis_test_devices::Daemon;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+
+/// Serves a text as metrics, or fails while it is empty.
+fn serve(text: &str) -> (u16, Arc<Mutex<String>>) {
+    let (listener, text) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(text.to_owned())));
+    let (port, served) = (listener.local_addr().unwrap().port(), text.clone());
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            assert!(client.read(&mut [0; 4096]).unwrap() > 0);
+            let body = served.lock().unwrap().clone();
+            let status = if body.is_empty() { 503 } else { 200 };
+            write!(client, "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        }
+    });
+    (port, text)
+}
+
+#[test]
+fn series_appear_and_retire_and_a_dead_exporter_is_one_problem() {
+    let dev = DevCluster::up(&["--nodes", "1"]);
+    let (port, text) = serve("depth{queue=\"a\"} 1.5e-9\ndepth{queue=\"b\"} 500\njobs_total 5\n");
+    let definition =
+        format!("metrics 127.0.0.1:{port} select 'depth as {{queue}} critical 100..' select jobs_total");
+    let tested = dev.run(&["check", "test", &definition]);
+    assert!(
+        tested.contains("a: 1.50e-9") && tested.contains("jobs_total: a rate needs two runs"),
+        "{tested}"
+    );
+    dev.run(&["check", "add", &definition, "--agent", "app", "--name", "App", "--interval", "2s"]);
+    let wait = |module, start| wait_for_state(&dev, "app", module, start);
+    let problems = || {
+        let all = dev.json(&["problem", "list"]);
+        let own = all.as_array().unwrap().iter().filter(|one| one["agent"] == "app");
+        own.map(|one| one["module"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    wait("App: jobs_total", "0|0.00000");
+    assert_eq!(["App: a", "App: b"].map(|name| state(&dev, "app", name)), ["0|1.5e-9|", "1|500.00000|"]);
+    assert_eq!(dev.count("SELECT COUNT(*) FROM elpis.tagent_data WHERE data=1.5e-9"), 1);
+    assert_eq!(problems(), ["App: b"]);
+
+    *text.lock().unwrap() = "depth{queue=\"a\"} 2\ndepth{queue=\"c\"} 3\njobs_total 5\n".to_owned();
+    wait("App: c", "0|3.00000");
+    wait("App: b", "4||Retired");
+    assert_eq!(problems(), [""; 0]);
+
+    let healthy = std::mem::take(&mut *text.lock().unwrap());
+    wait("App", "1|0.00000|status: ");
+    wait("App: c", "4||Not measured");
+    assert_eq!(problems(), ["App"]);
+    assert!(state(&dev, "app", "App: b").contains("Retired"));
+
+    *text.lock().unwrap() = healthy;
+    dev.run(&["check", "set", "App", "--name", "Queue"]);
+    wait("Queue: c", "0|3.00000|");
+    assert_eq!(dev.count("SELECT COUNT(*) FROM elpis.tagent_module WHERE id_type_module=82"), 4);
+    assert_eq!(
+        dev.count(
+            "SELECT COUNT(*) FROM elpis.tevent WHERE event_type='going_unknown' AND event LIKE '%App%'"
+        ),
+        0
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_mysql_exporter_gets_its_template() {
+    let server = TestDb::empty().await.unwrap();
+    let url = server.endpoint().url;
+    let (_, socket) = url.split_once("?socket=").unwrap();
+    let exporter = Daemon::exporter("mysqld", "", &format!("root@unix({socket})/"));
+    let dev = DevCluster::up(&["--nodes", "1"]);
+    let definition = format!("metrics http://127.0.0.1:{}/metrics", exporter.port);
+    dev.run(&["check", "add", &definition, "--agent", "db", "--name", "DB", "--interval", "2s"]);
+    for name in [
+        "Server up",
+        "Connection usage",
+        "Running threads",
+        "Queries",
+        "Slow queries",
+        "Failed connections",
+        "Pages read from disk",
+        "Row lock waits",
+        "Uptime",
+    ] {
+        wait_for_state(&dev, "db", &format!("DB: {name}"), "0|");
+    }
+    drop(server);
+    wait_for_state(&dev, "db", "DB: Server up", "1|0.00000");
+}
