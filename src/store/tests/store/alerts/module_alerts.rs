@@ -124,6 +124,8 @@ async fn problems_are_counted_exactly_and_paged() {
     let states = "INSERT IGNORE INTO tmodule_state (id_agent_module, id_agent, data, status) \
         SELECT id_agent_module, id_agent, '', 2 FROM tagent_module";
     world.db.execute(states).await.unwrap();
+    // InnoDB updates the statistics only after a delay. Until then, the plan is that for one module.
+    world.db.execute("ANALYZE TABLE tagent_module, tmodule_state").await.unwrap();
     let page = async |offset| {
         world
             .store

@@ -234,5 +234,7 @@ async fn viewing_another_group_does_not_allow_changing_it() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let samples = r#"{"agent": "zqx-agent", "samples": [{"module": "Rows", "value": 1}]}"#;
+    assert_eq!(user.send("POST", "/api/v1/samples", samples).await.status, 404);
     assert_eq!(outside_state(&world).await, before);
 }

@@ -19,6 +19,7 @@ const GROUPED_OBJECTS: &[(&str, [&str; 3])] = &[
     ("/agents", ["db-001.site.example", "zqx-agent", "nil-agent"]),
     ("/identities", ["db-001.site.example", "zqx-agent", "nil-agent"]),
     ("/modules", ["20", OUTSIDE_ID, MISSING_ID]),
+    ("/checks", ["20", OUTSIDE_ID, MISSING_ID]),
     ("/problems", ["20", OUTSIDE_ID, MISSING_ID]),
     ("/events", ["1", OUTSIDE_ID, MISSING_ID]),
     ("/incidents", ["1", OUTSIDE_ID, MISSING_ID]),
