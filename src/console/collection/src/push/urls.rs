@@ -22,7 +22,12 @@ pub(crate) async fn issue(
     replaces: bool,
 ) -> Result<String, ApiError> {
     require_support(app)?;
-    let base = match caller.delivery(app).await?.console_url.trim_end_matches('/') {
+    // A user of only some groups may not read the notification settings.
+    let configured = match caller.may_in_all_groups(&super::SHOW_URL) {
+        true => caller.delivery(app).await?.console_url,
+        false => String::new(),
+    };
+    let base = match configured.trim_end_matches('/') {
         "" => format!("https://{}", default_server(app)),
         configured => configured.to_owned(),
     };
