@@ -191,7 +191,7 @@ fn time_out_series(
     horizon: i64,
     ctx: &Context<'_>,
 ) -> Option<Outcome> {
-    // `ignore_unknown` does not apply, or a vanished series would keep its status for ever.
+    // `ignore_unknown` does not apply, or a vanished series would keep its status forever.
     let interval_s = state.current_interval.max(effective_interval(agent, module));
     let deadline = state.utimestamp + i64::from(ctx.settings.unknown_interval) * i64::from(interval_s);
     if agent.disabled || module.disabled || deadline >= horizon {
