@@ -80,6 +80,7 @@ mod tests {
         (56, "5ca5653996d40553b0badc15"),
         (57, "5259ce7a02cadf31c53436e6"),
         (58, "70eb4aec080bceb6f121bcd9"),
+        (59, "049330b74000fbb7ffc7874a"),
     ];
 
     /// Like `RELEASED`, for the history database.

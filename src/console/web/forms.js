@@ -63,6 +63,35 @@
     previewTimer = setTimeout(() => updatePreview(form), 300);
   });
 
+  // ---- Counts of what a selector matches ----
+  /** @type {WeakMap<HTMLElement, string>} */
+  const countedQueries = new WeakMap();
+  /** @param {HTMLElement} count */
+  const updateCount = async (count) => {
+    const form = count.closest("form"), params = new URLSearchParams();
+    for (const name of ["agents", "modules", "groups"]) {
+      const field = form?.elements.namedItem(count.dataset[name] ?? "");
+      if ((field instanceof HTMLInputElement || field instanceof HTMLSelectElement) && field.checkVisibility()) params.set(name, field.value);
+    }
+    const query = params.toString();
+    if (countedQueries.get(count) === query) return;
+    countedQueries.set(count, query);
+    let text = "";
+    try {
+      const response = params.has("agents") ? await fetch(`/selection?${query}`, { redirect: "error" }) : undefined;
+      if (response?.ok === false) throw new Error(String(response.status));
+      text = (await response?.json()) ?? "";
+    } catch { text = "The matches cannot be counted."; }
+    if (countedQueries.get(count) === query) count.textContent = text;
+  };
+  let countTimer = 0;
+  for (const type of ["input", "focusin"]) addEventListener(type, (e) => {
+    const count = e.target instanceof Element ? e.target.closest("form")?.querySelector("[data-selector-count]") : null;
+    if (!(count instanceof HTMLElement)) return;
+    clearTimeout(countTimer);
+    countTimer = setTimeout(() => updateCount(count), 300);
+  });
+
   // ---- Pickers, following the ARIA combobox pattern ----
   /** @typedef {{ value: string, label: string, detail: string }} Suggestion */
   const listbox = document.createElement("ul");
@@ -99,8 +128,8 @@
   };
   /** @param {HTMLInputElement} input */
   const openSuggestions = async (input) => {
-    // A pattern or a quoted name needs no completion, and the list could cover the form's buttons.
-    if (input.closest("[data-multiple]") && /[*"]/.test(splitEntries(input).typed)) return closeSuggestions(input);
+    // A pattern, a quoted name or a combination of tags needs no completion, and the list could cover the form's buttons.
+    if (input.closest("[data-multiple]") && /[*"]|^not |tag:\S+ /.test(splitEntries(input).typed)) return closeSuggestions(input);
     suggestionRequest?.abort();
     const request = (suggestionRequest = new AbortController());
     const params = new URLSearchParams({ picker: input.dataset.picker ?? "", q: splitEntries(input).typed });

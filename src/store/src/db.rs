@@ -35,6 +35,7 @@ pub(crate) mod schema_state;
 pub(crate) mod scoped;
 pub(crate) mod statements;
 pub(crate) mod states;
+pub(crate) mod tags;
 pub(crate) mod timezone;
 pub(crate) mod transaction;
 
@@ -47,6 +48,7 @@ pub(crate) const ENTITY: Entity = Entity {
     statements: by_role! {
         Data | Network | Worker | Console: samples::statements::reading();
         Data | Network | Worker: samples::statements::writing();
+        Data | Worker | Console: tags::STATEMENTS, tags::INSERT;
         Data: changes::STATEMENTS, fence::STATEMENTS, events::STATEMENTS, changes::write::STATEMENTS;
         Network: changes::STATEMENTS, fence::STATEMENTS, events::STATEMENTS;
         Worker: fence::STATEMENTS, revision::STATEMENTS, owner::CHANNEL_OWNERS, events::EVENTS,

@@ -110,6 +110,7 @@ pub use db::samples::Layout as SampleLayout;
 pub use db::schema_state::record_schema_complete;
 pub use db::scoped::{Scope, ScopedStore};
 pub use db::states::{LastSamples, States};
+pub use db::tags::TaggedModules;
 pub use db::timezone::{local_offset_s, zone};
 pub use ingest::batch::{AgentUpdate, Batch, Committed, Flush, ModuleUpdate, Row};
 pub use ingest::intake::{LimitHit, LimitKind, ReportCrash};

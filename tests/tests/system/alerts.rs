@@ -34,7 +34,7 @@ fn send_samples(dev: &DevCluster, agent: &str, modules: u32, value: &str) {
     send_report(dev, agent, &(1..=modules).map(module).collect::<String>());
 }
 
-fn send_report(dev: &DevCluster, agent: &str, modules: &str) {
+pub(crate) fn send_report(dev: &DevCluster, agent: &str, modules: &str) {
     static NUMBER: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(1);
     let number = NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     let file = dev.dir().join(format!("{agent}.{number}.data"));
@@ -44,9 +44,28 @@ fn send_report(dev: &DevCluster, agent: &str, modules: &str) {
     dev.run(&["tentacle-client", "send", "--server", &server, &file.display().to_string()]);
 }
 
+/// Adds the rule Hook, which notifies a new webhook of critical modules at once.
+pub(crate) fn add_webhook_rule(dev: &DevCluster, selector: &[&str]) -> Recorder {
+    let webhook = Recorder::webhook();
+    dev.run(&["alert", "channel", "set", "Hook", "--to", &format!("http://127.0.0.1:{}/", webhook.port)]);
+    let rule =
+        ["alert", "rule", "set", "Hook", "--notify", "Hook", "--group-wait", "0", "--values-in-a-row", "1"];
+    dev.run(&[&rule, selector].concat());
+    webhook
+}
+
+/// Returns the problems that a webhook has received.
+pub(crate) fn notified(webhook: &Recorder) -> Value {
+    let problems = |request: String| {
+        let body: Value = serde_json::from_str(&request[request.find('{').unwrap()..]).unwrap();
+        body["problems"].as_array().unwrap().clone()
+    };
+    webhook.received().into_iter().flat_map(problems).collect()
+}
+
 /// Waits until all data servers have loaded all rule changes. Adds a downtime as a marker; `downtimes` is the
 /// expected number including it.
-fn wait_for_rules_loaded(dev: &DevCluster, downtimes: usize) {
+pub(crate) fn wait_for_rules_loaded(dev: &DevCluster, downtimes: usize) {
     dev.run(&["downtime", "add", "--agent", "nobody", "--for", "1h"]);
     let expected = format!("downtimes={downtimes}");
     let status = dev.json(&["cluster", "status"]);

@@ -49,9 +49,18 @@ fn enrolled_agent_reports_fails_over_and_is_configured_remotely() {
 #[test]
 fn agent_survives_key_rotations_while_offline_and_while_running() {
     let dev = DevCluster::up(&["--nodes", "1"]);
-    let token = dev.json(&["agent", "token", "create", "--server", &dev.env("ELPIS_CONSOLE_1")]);
+    let token = dev.json(&[
+        "agent",
+        "token",
+        "create",
+        "--server",
+        &dev.env("ELPIS_CONSOLE_1"),
+        "--tags",
+        "env:prod",
+    ]);
     let mut agent = Agent::enroll(&dev, &token);
     wait_for_value(&dev, "Local", 1.0);
+    assert_eq!(dev.json(&["agent", "list", "--tag", "env:prod"])[0]["name"], NAME);
     for (round, is_offline) in [(2.0, true), (3.0, false)] {
         agent.stop();
         dev.run(&["agent", "key", "rotate"]);

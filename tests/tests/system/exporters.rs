@@ -1,5 +1,6 @@
 //! Metrics checks on a cluster: the life of their series.
 
+use crate::alerts::{add_webhook_rule, notified};
 use crate::push::{state, wait_for_state};
 use crate::support::dev::DevCluster;
 use elpis_store::testdb::TestDb;
@@ -51,10 +52,16 @@ fn series_appear_and_retire_and_a_dead_exporter_is_one_problem() {
     wait("App: b", "4||Retired");
     assert_eq!(problems(), [""; 0]);
 
+    let webhook = add_webhook_rule(&dev, &["--agents", "app", "--when", "not normal"]);
     let healthy = std::mem::take(&mut *text.lock().unwrap());
     wait("App", "1|0.00000|status: ");
     wait("App: c", "4||Not measured");
     assert_eq!(problems(), ["App"]);
+    dev.wait_until("the failure is notified", std::time::Duration::from_secs(60), || {
+        !webhook.received().is_empty()
+    });
+    let notified = notified(&webhook);
+    assert_eq!(notified.as_array().unwrap().iter().map(|one| &one["module"]).collect::<Vec<_>>(), ["App"]);
     assert!(state(&dev, "app", "App: b").contains("Retired"));
 
     *text.lock().unwrap() = healthy;

@@ -45,5 +45,6 @@ mod sql;
 mod stock_agent_config;
 mod support;
 mod sync;
+mod tags;
 mod traps;
 mod web_checks;

@@ -1,5 +1,6 @@
 //! Push checks and `POST /api/v1/samples`, called with curl.
 
+use crate::alerts::{add_webhook_rule, notified};
 use crate::support::dev::DevCluster;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -44,6 +45,7 @@ pub(crate) fn wait_for_state(dev: &DevCluster, agent: &str, module: &str, start:
 #[test]
 fn a_job_reports_its_runs_and_values() {
     let dev = DevCluster::up(&["--nodes", "1"]);
+    let webhook = add_webhook_rule(&dev, &["--agents", "silent"]);
     add(&dev, "push grace 1", "silent", "2s");
     let (id, url) = add(&dev, "push", "db-1", "1d");
     let call = |suffix: &str, options: &[&str]| curl(&[options, &[&format!("{url}{suffix}")]].concat())[0];
@@ -69,6 +71,9 @@ fn a_job_reports_its_runs_and_values() {
     assert!(burst.contains(&429), "{burst:?}");
 
     wait_for_state(&dev, "silent", "Backup", "1|0.00000|the job was due at");
+    dev.wait_until("the missed run is notified", TIMEOUT, || {
+        notified(&webhook).to_string().contains("the job was due at")
+    });
     assert_eq!(dev.json(&["run-history", "check", "--to", "0s"])["missed"], 0);
     send_samples(&dev);
     let token = url.rsplit('/').next().unwrap();

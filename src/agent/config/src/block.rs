@@ -214,7 +214,7 @@ fn warn_about_ineffective_settings(entries: &[Entry<'_>], diagnostics: &mut Diag
     for Entry { line, value } in entries {
         let token = line.token;
         let message = match token {
-            "module_tags" | "module_alert_template" if !value.is_empty() => {
+            "module_alert_template" if !value.is_empty() => {
                 format!("`{token}` has no effect in Elpis; use alert rules")
             }
             "module_proc" | "module_service" if !has_type => format!(

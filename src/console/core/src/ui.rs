@@ -20,6 +20,7 @@ pub mod outage;
 pub mod report_table;
 pub mod sign_in;
 pub mod sparkline;
+pub mod tags;
 pub mod time;
 pub mod upload;
 pub mod wall;

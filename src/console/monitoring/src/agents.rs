@@ -11,10 +11,11 @@ pub(crate) mod state;
 
 use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{EditChecks, View};
+use elpis_api::agents::AgentListQuery;
 use elpis_api::agents::{
     AddAgentRequest, AddedAgent, Agent, AgentDetail, BulkSetRequest, CopiedChecks, CopyChecksRequest,
 };
-use elpis_api::common::{BulkChanges, Changes, Deleted, PageQuery};
+use elpis_api::common::{BulkChanges, Changes, Deleted};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
     AGENT_NAME, Cli, NO_PARAMS, ParamLocation, op, operations, path, settings,
@@ -57,8 +58,8 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     LIST = op!("agent list", GET "/api/v1/agents", View, api::list, NO_PARAMS, "List all agents")
-        .query::<PageQuery>().response::<Vec<Agent>>()
-        .cli(Cli::table(&["id", "name", "alias", "group", "status", "modules", "last_contact"], "no agents yet"));
+        .query::<AgentListQuery>().response::<Vec<Agent>>()
+        .cli(Cli::table(&["id", "name", "alias", "group", "status", "modules", "last_contact", "tags"], "no agents yet"));
     SHOW = op!("agent show", GET "/api/v1/agents/{agent}", View, api::show, || vec![AGENT_NAME],
         "Show an agent, its settings, and any parts of its reports that could not be interpreted")
         .response::<AgentDetail>()

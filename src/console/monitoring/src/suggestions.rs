@@ -1,4 +1,4 @@
-//! The suggestions of pickers: agents, modules, groups, channels and users that match what the user has typed.
+//! The suggestions of pickers for what the user has typed, and the count of what a selector matches.
 
 use axum::extract::State;
 use elpis_access::Permission::View;
@@ -11,8 +11,12 @@ use elpis_console_core::http::operation::Operation;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::http::routing::get;
 use elpis_console_core::ui::form::Picker;
+use elpis_monitor::alert::Scope;
 use elpis_monitor::alert::name_list::entry_for;
-use elpis_monitor::format::natural_cmp;
+use elpis_monitor::format::{count_of, natural_cmp};
+use elpis_monitor::normalize_name;
+use elpis_monitor::setting::parse_line;
+use elpis_monitor::tags::{ReportedTags, TagCondition};
 use elpis_reports::labels::group_label;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,9 +24,13 @@ use std::sync::Arc;
 const MAX_SUGGESTIONS: usize = 20;
 /// Maximum length of the search text, in characters.
 const MAX_SEARCH_LEN: usize = 200;
+/// Maximum length of a selector's list, in characters.
+const MAX_LIST_LEN: usize = 2_000;
 
-pub(super) static FEATURE: Feature =
-    Feature { pages: &[page!("/suggestions", &SUGGEST, get(suggest))], ..Feature::EMPTY };
+pub(super) static FEATURE: Feature = Feature {
+    pages: &[page!("/suggestions", &SUGGEST, get(suggest)), page!("/selection", &SUGGEST, get(count))],
+    ..Feature::EMPTY
+};
 
 static SUGGEST: Operation = Operation::without_api("suggestions", View);
 
@@ -59,6 +67,10 @@ async fn suggest(
         query.q.replace('*', " ").chars().take(MAX_SEARCH_LEN).collect::<String>().trim().to_lowercase();
     let words: Vec<&str> = search.split_whitespace().collect();
     let mut suggestions = candidates(&caller, &app, query.picker, &words).await?;
+    if query.quote {
+        suggestions.iter_mut().for_each(|one| one.value = entry_for(&one.value));
+        suggestions.extend(tags(&caller, &app, query.picker, &search).await?);
+    }
     // Names that start with the search text come first.
     let is_later = |one: &Suggestion| !one.label.to_lowercase().starts_with(&search);
     suggestions.sort_by(|a, b| {
@@ -68,10 +80,55 @@ async fn suggest(
             .then_with(|| natural_cmp(&a.detail, &b.detail))
     });
     suggestions.truncate(MAX_SUGGESTIONS);
-    if query.quote {
-        suggestions.iter_mut().for_each(|one| one.value = entry_for(&one.value));
-    }
     Ok(json_response(&suggestions))
+}
+
+/// Returns the entries for the tags that contain `search`. Those of modules are slow to read, and need the prefix.
+async fn tags(caller: &Caller, app: &App, picker: Picker, search: &str) -> Result<Vec<Suggestion>, ApiError> {
+    let has_modules = picker == Picker::ModuleName && search.starts_with(&TagCondition::entry_for(""));
+    let suggestion = |(tag, (agents, modules)): (String, _)| {
+        let counts = [(agents, "agent"), (modules, "module")].into_iter().filter(|(count, _)| *count > 0);
+        let counts: Vec<String> = counts.map(|(count, noun): (usize, _)| count_of(count, noun)).collect();
+        Suggestion::new(TagCondition::entry_for(&tag), counts.join(", "))
+    };
+    let all = caller.store(app)?.tag_counts(has_modules).await?.into_iter().map(suggestion);
+    Ok(all.filter(|one| one.label.contains(search)).collect())
+}
+
+#[derive(Deserialize)]
+struct SelectionQuery {
+    #[serde(default)]
+    agents: String,
+    /// `None` = the form selects only agents.
+    modules: Option<String>,
+    /// A group's name, or several that are separated by commas.
+    #[serde(default)]
+    groups: String,
+}
+
+/// Describes what a selector matches now.
+async fn count(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Query(query): Query<SelectionQuery>,
+) -> ApiResult {
+    let list = |text: &str| parse_line(text, MAX_LIST_LEN).map_err(ApiError::bad_request);
+    let (agents, modules) = (list(&query.agents)?, list(query.modules.as_deref().unwrap_or_default())?);
+    let store = caller.store(&app)?;
+    let all = store.groups().await?;
+    let find = |name: &str| {
+        all.iter().find(|one| normalize_name(&one.name) == normalize_name(name.trim())).map(|one| one.id)
+    };
+    let names = list(&query.groups)?;
+    let each = || names.split(',').filter(|name| !name.trim().is_empty()).map(find).collect();
+    let Some(groups) = find(&names).map(|group| vec![group]).or_else(each) else {
+        return Ok(json_response(&"There is no such group."));
+    };
+    let scope = Scope { modules, agents, groups, policy_agents: None };
+    let coverage = store.scope_coverage(&scope, ReportedTags::Always).await?;
+    let counts = if query.modules.is_some() { coverage.counts() } else { count_of(coverage.agents, "agent") };
+    let warning = coverage.warning().map(|warning| format!(" Warning: {warning}.")).unwrap_or_default();
+    Ok(json_response(&format!("Matches {counts}.{warning}")))
 }
 
 /// Returns the objects that contain all `words`, which are in lower case.

@@ -122,7 +122,7 @@ pub fn calculate(
     let mut downtimes = DowntimeMatcher::new(environment.downtimes, period, environment.zone);
     let (mut modules, mut steps) = (Vec::new(), 0);
     for history in histories {
-        let is_downtime = downtimes.timeline(history.agent, &history.module.name, MAX_STEPS)?;
+        let is_downtime = downtimes.timeline(history.agent, history.module.to_ref(), MAX_STEPS)?;
         let timeline = apply_outages(definition, environment, history)
             .zip(&is_retained, |state, is_retained| if is_retained { state } else { State::NotMonitored })
             .zip(is_downtime, |state, is_downtime| if is_downtime { State::Downtime } else { state })

@@ -1,7 +1,8 @@
 //! Determines when scheduled downtimes apply to a module.
 
 use crate::{Timeline, TooManyChanges};
-use elpis_monitor::alert::{Downtime, Scope};
+use elpis_monitor::alert::Downtime;
+use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::time::Crontab;
 use elpis_monitor::{Agent, AgentId};
 use jiff::tz::TimeZone;
@@ -10,9 +11,8 @@ use std::ops::Range;
 
 /// Matches the downtimes of a period with modules, and caches the results that modules share.
 pub(crate) struct DowntimeMatcher<'a> {
-    /// Each version of a downtime, with the part of the period in which it was current, and its scope without the
-    /// module names.
-    versions: Vec<(Range<i64>, &'a Downtime, Scope)>,
+    /// Each version of a downtime, with the part of the period in which it was current.
+    versions: Vec<(Range<i64>, &'a Downtime)>,
     period: &'a Range<i64>,
     zone: &'a TimeZone,
     /// The indexes of the versions that apply to some module of each agent.
@@ -30,7 +30,7 @@ impl<'a> DowntimeMatcher<'a> {
     ) -> DowntimeMatcher<'a> {
         let versions = downtimes.iter().map(|(valid, downtime)| {
             let range = valid.start.max(period.start).max(downtime.from)..valid.end.min(period.end);
-            (range, downtime, Scope { modules: String::new(), ..downtime.scope.clone() })
+            (range, downtime)
         });
         let versions = versions.filter(|(range, ..)| !range.is_empty()).collect();
         DowntimeMatcher {
@@ -47,21 +47,18 @@ impl<'a> DowntimeMatcher<'a> {
     pub(crate) fn timeline(
         &mut self,
         agent: &Agent,
-        module: &str,
+        module: ModuleRef<'_>,
         max_occurrences: usize,
     ) -> Result<&Timeline<bool>, TooManyChanges> {
         let versions = &self.versions;
         let candidates = self.by_agent.entry(agent.id).or_insert_with(|| {
-            (0..versions.len()).filter(|index| versions[*index].2.covers(agent, "")).collect()
+            (0..versions.len()).filter(|index| versions[*index].1.scope.covers_agent(agent)).collect()
         });
-        let covering: Vec<usize> = candidates
-            .iter()
-            .copied()
-            .filter(|index| versions[*index].1.scope.covers(agent, module))
-            .collect();
+        let covering: Vec<usize> =
+            candidates.iter().copied().filter(|index| versions[*index].1.covers(agent, module)).collect();
         if !self.timelines.contains_key(&covering) {
             let mut active = Vec::new();
-            for (range, downtime, _) in covering.iter().map(|index| &versions[*index]) {
+            for (range, downtime) in covering.iter().map(|index| &versions[*index]) {
                 active.extend(occurrences(downtime, range, self.zone));
                 if self.occurrence_count + active.len() > max_occurrences {
                     return Err(TooManyChanges);

@@ -114,6 +114,8 @@ pub struct Series {
     pub unit: String,
     /// The module's interval in seconds; 0 = the agent's.
     pub interval_s: u32,
+    /// The [labels](crate::tags::ModuleTags::labels) for the tags of the module and its agent.
+    pub labels: std::collections::BTreeMap<String, String>,
 }
 
 /// What became of the samples of one delivery.

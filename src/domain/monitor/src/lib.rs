@@ -43,6 +43,7 @@ pub mod secret_url;
 pub mod self_monitoring;
 pub mod setting;
 mod shard;
+pub mod tags;
 mod threshold;
 mod threshold_parse;
 mod threshold_preview;

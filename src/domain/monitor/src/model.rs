@@ -118,6 +118,9 @@ pub struct Agent {
     pub last_contact: i64,
     /// Time of the last contact by the agent's clock, in Unix seconds; 0 = never.
     pub last_remote_contact: i64,
+    /// A copy of the tags in the agent's [overrides](crate::AgentOverrides), for selectors.
+    #[serde(default)]
+    pub tags: crate::tags::Tags,
 }
 
 impl Agent {

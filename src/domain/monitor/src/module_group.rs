@@ -13,13 +13,19 @@ impl Module {
 
     /// Sets the name of the module's group, which must be a single line; empty = none.
     pub fn set_group_name(&mut self, name: &str) {
-        if name == self.group_name() {
+        self.set_info_line(LINE_PREFIX, name);
+    }
+
+    /// Replaces the line of the extended info that starts with `prefix`; an empty `value` removes it.
+    pub(crate) fn set_info_line(&mut self, prefix: &str, value: &str) {
+        if value == self.extended_info.lines().find_map(|line| line.strip_prefix(prefix)).unwrap_or_default()
+        {
             return;
         }
-        // The group comes first, so that it survives if the text is truncated.
-        let group = (!name.is_empty()).then(|| format!("{LINE_PREFIX}{name}"));
-        let others = self.extended_info.lines().filter(|line| !line.starts_with(LINE_PREFIX));
-        self.extended_info = group.as_deref().into_iter().chain(others).collect::<Vec<_>>().join("\n");
+        // The line comes first, so that it survives if the text is truncated.
+        let line = (!value.is_empty()).then(|| format!("{prefix}{value}"));
+        let others = self.extended_info.lines().filter(|line| !line.starts_with(prefix));
+        self.extended_info = line.as_deref().into_iter().chain(others).collect::<Vec<_>>().join("\n");
     }
 }
 

@@ -87,7 +87,7 @@ impl Policy {
             (self.groups.is_some() || !self.agent_patterns.is_empty())
                 && self.groups.as_ref().is_none_or(|groups| groups.contains(&agent.group.0))
                 && is_host(agent)
-                && Scope { agents: self.agent_patterns.clone(), ..Scope::default() }.covers(agent, "")
+                && Scope { agents: self.agent_patterns.clone(), ..Scope::default() }.covers_agent(agent)
         };
         self.reaches(agent) && (self.members.contains_key(&agent.id) || is_matched())
     }

@@ -57,6 +57,10 @@ fn check_count(kind: &str, count: usize, max: usize) -> Result<(), String> {
 }
 
 fn check_setting_names(settings: &Values) -> Result<(), String> {
+    // A policy could not tell such changes from those of an operator.
+    if settings.get("tags").is_some_and(|tags| tags.trim_start().starts_with(['+', '-'])) {
+        return Err("tags: list all tags of the module, without + or -".to_owned());
+    }
     let mut unknown = settings.clone();
     unknown.retain(|name, _| module_settings().iter().all(|setting| setting.name != name));
     // The error lists the valid names.

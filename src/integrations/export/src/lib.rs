@@ -146,6 +146,7 @@ mod tests {
             module_type: ModuleType::GENERIC_DATA,
             unit: String::new(),
             interval_s: 0,
+            labels: Default::default(),
         };
         Point { series: Arc::new(series), sample: Sample { module: ModuleId(1), time, value } }
     }

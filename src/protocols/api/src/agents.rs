@@ -6,6 +6,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// The filter and the page of the agent list.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AgentListQuery {
+    /// Only agents with all these tags, such as env:prod,db; * is a wildcard, and !db excludes.
+    pub tag: Option<String>,
+    /// Maximum number of rows; the X-Total-Count header has the total.
+    pub limit: Option<u32>,
+    /// Number of rows to skip.
+    pub offset: Option<u32>,
+}
+
 /// An agent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -26,6 +38,8 @@ pub struct Agent {
     pub last_contact: i64,
     /// Number of enabled modules.
     pub modules: i64,
+    /// Tags, in alphabetical order.
+    pub tags: Vec<String>,
 }
 
 /// An agent with its settings and the information from its reports.

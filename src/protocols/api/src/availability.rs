@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AvailabilityQuery {
-    /// Agent names or aliases, separated by commas and with * as a wildcard, or an ID such as id:12.
+    /// Agent names or aliases, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:12.
     pub agent: Option<String>,
-    /// Module names, separated by commas and with * as a wildcard, or an ID such as id:34.
+    /// Module names, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:34.
     pub module: Option<String>,
     /// A group, including its subgroups.
     pub group: Option<String>,

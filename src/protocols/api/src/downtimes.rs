@@ -49,7 +49,7 @@ pub struct Downtime {
 #[serde(default, deny_unknown_fields)]
 #[schemars(extend("required" = ["for"]))]
 pub struct DowntimeRequest {
-    /// Agent name pattern; * is a wildcard.
+    /// Agent name pattern; * is a wildcard, and tag:env:prod selects by tag.
     pub agent: String,
     /// Module name pattern, to limit the downtime to some of the agents' modules.
     pub module: String,

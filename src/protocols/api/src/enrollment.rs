@@ -14,6 +14,9 @@ pub struct NewEnrollmentToken {
     pub group: String,
     /// Agent names that it may enroll, such as web-*; empty = any.
     pub names: String,
+    /// Tags for the agents that it enrolls, such as env:prod, customer-a.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub tags: String,
     /// Number of agents that it may enroll. Defaults to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
@@ -67,6 +70,8 @@ pub struct EnrollmentToken {
     pub group: String,
     /// Agent names that it may enroll; empty = any.
     pub names: String,
+    /// Tags of the agents that it enrolls.
+    pub tags: Vec<String>,
     /// Number of agents that it may enroll.
     pub uses: u32,
     /// Number of agents that it has enrolled.

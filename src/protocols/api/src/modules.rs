@@ -11,6 +11,8 @@ use serde_json::Value;
 pub struct AgentQuery {
     /// Filter by agent: its name, or an ID such as id:12.
     pub agent: Option<String>,
+    /// Only modules that have all these tags, or whose agent has them, such as env:prod,db; * is a wildcard, and !db excludes.
+    pub tag: Option<String>,
     /// Maximum number of rows; the X-Total-Count header has the total.
     pub limit: Option<u32>,
     /// Number of rows to skip.
@@ -44,6 +46,10 @@ pub struct Module {
     pub alert_fired: bool,
     /// Whether the status may be out of date, because Elpis is behind with the module's check or reports.
     pub delayed: bool,
+    /// The tags that operators or templates have given the module. It also has those of its agent.
+    pub tags: Vec<String>,
+    /// The tags that the agent reports for the module.
+    pub reported_tags: Vec<String>,
 }
 
 /// A module with its settings.

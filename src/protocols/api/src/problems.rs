@@ -15,6 +15,8 @@ pub struct ProblemListQuery {
     pub group: Option<String>,
     /// Filter by state: unacknowledged, acknowledged or suppressed.
     pub state: Option<String>,
+    /// Only problems of modules that have all these tags, or whose agent has them, such as env:prod,db; * is a wildcard, and !db excludes.
+    pub tag: Option<String>,
     /// Maximum number of problems, up to 10,000. The X-Total-Count header holds the total.
     pub limit: Option<u32>,
     /// Number of problems to skip.

@@ -64,10 +64,10 @@ pub struct ReportItem {
     /// The position in the report, from 1. Only for adding or changing one item.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<u32>,
-    /// Names or aliases of agents, separated by commas. `*` matches any text.
+    /// Names or aliases of agents, separated by commas. `*` matches any text, and `tag:env:prod` selects by tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
-    /// Names of modules, separated by commas. `*` matches any text.
+    /// Names of modules, separated by commas. `*` matches any text, and `tag:env:prod` selects by tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub module: Option<String>,
     /// Only agents in this group and its subgroups.

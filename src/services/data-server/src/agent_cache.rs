@@ -302,9 +302,10 @@ fn interval_after_change(state: &ModuleState, interval_s: u32, ctx: &Context<'_>
 
 /// Clears the texts that are only displayed to users, to limit memory use with 100,000 checks.
 fn clear_display_texts(module: &mut Module) {
+    let tags = module.extended_info.lines().filter(|line| elpis_monitor::tags::is_tag_line(line));
+    module.extended_info = tags.collect::<Vec<_>>().join("\n");
     for text in [
         &mut module.description,
-        &mut module.extended_info,
         &mut module.custom_id,
         &mut module.critical_instructions,
         &mut module.warning_instructions,
@@ -417,7 +418,8 @@ impl AgentCache {
                         {
                             new.state.current_interval = interval_after_change(&new.state, interval_s, ctx);
                         }
-                        if is_override_removed {
+                        // The module may have been read before the changes of its last report were committed.
+                        if is_override_removed || old.settings.extended_info != new.settings.extended_info {
                             new.report_state.settings_hash = 0;
                         }
                     }
@@ -469,6 +471,9 @@ impl AgentCache {
     pub(crate) fn update_module(&mut self, module: Module) {
         let Some(agent) = self.agents.get_mut(&module.agent) else { return };
         if let Some(cached) = agent.module_index(module.id).and_then(|index| agent.modules.get_mut(index)) {
+            if cached.settings.tags() != module.tags() {
+                (cached.applicable_rules, cached.export_targets) = Default::default();
+            }
             cached.settings = self.interner.intern(module);
         }
     }

@@ -5,14 +5,16 @@ use crate::db::pool::{read, run};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::reads;
 use crate::db::statements::statements;
+use crate::db::tags;
 use crate::{AlertMode, GroupSettings, ScopedStore, Store, StoreError, boxed};
+use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::{Agent, GroupId};
 use std::collections::HashMap;
 
 statements! {
     GROUP_DESCRIPTIONS = "SELECT id_group, description FROM tgroup";
     GROUPS_REQUIRING_PASSWORD = "SELECT id_group FROM tgroup_password_required";
-    ALL_ALERT_MODES = "SELECT a.name, a.alias, a.id_group, m.name, w.id_alert_template, w.disabled, w.standby \
+    ALL_ALERT_MODES = "SELECT a.id_agent, a.name, a.alias, a.id_group, m.name, m.extended_info, w.id_alert_template, w.disabled, w.standby \
         FROM talert_template_modules w JOIN tagent_module m ON m.id_agent_module=w.id_agent_module AND m.delete_pending=0 \
         JOIN tagent a ON a.id_agent=m.id_agent WHERE w.disabled<>0 OR w.standby<>0 LIMIT 100000";
 }
@@ -50,15 +52,18 @@ impl Store {
     /// module.
     #[boxed]
     pub async fn all_alert_modes(&self) -> Result<Vec<(ConfigAlertMode, bool)>, StoreError> {
-        type Row = (String, String, u32, String, u32, u8, u8);
+        type Row = (u32, String, String, u32, String, String, u32, u8, u8);
         let rules = self.alerting(None).await?.unwrap_or_default().rules;
         let rows: Vec<Row> = read!(self, "reading alert modes", |c| {
             Ok(or_default_before_migration(sqlx::query_as(ALL_ALERT_MODES).fetch_all(&mut *c).await)?)
         })?;
-        let mode = |(name, alias, group, module, rule, disabled, standby): Row| {
+        let tags =
+            read!(self, "reading the tags of agents", |c| Ok(tags::of_all_agents(c, self.scope()).await?))?;
+        let mode = |(id, name, alias, group, module, info, rule, disabled, standby): Row| {
             let rule = rules.iter().find(|one| one.id == rule)?;
-            let agent = Agent { name, alias, group: GroupId(group), ..Agent::default() };
-            let applies = rule.scope.covers(&agent, &module);
+            let tags = tags.get(&elpis_monitor::AgentId(id)).cloned().unwrap_or_default();
+            let agent = Agent { name, alias, group: GroupId(group), tags, ..Agent::default() };
+            let applies = rule.scope.covers(&agent, ModuleRef { name: &module, extended_info: &info });
             let mode = AlertMode::from_flags(disabled != 0, standby != 0);
             Some((
                 ConfigAlertMode { agent: agent.name, module, rule: rule.template.name.clone(), mode },

@@ -45,7 +45,7 @@ fn read(rows: &[sqlx::mysql::MySqlRow]) -> Result<HashMap<AgentId, AgentOverride
     rows.iter().map(read).collect()
 }
 
-fn read_or_empty(
+pub(super) fn read_or_empty(
     rows: Result<Vec<sqlx::mysql::MySqlRow>, sqlx::Error>,
 ) -> Result<HashMap<AgentId, AgentOverrides>, sqlx::Error> {
     match rows {

@@ -67,7 +67,7 @@ impl<'r> Reader<'r> {
     }
 }
 
-/// Reads an agent and the position of its next module.
+/// Reads an agent, without its [tags](crate::db::tags), and the position of its next module.
 pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
     let agent = Agent {
         id: AgentId(r.take()?),
@@ -91,6 +91,7 @@ pub(crate) fn agent(r: &mut Reader<'_>) -> Result<(Agent, u16), sqlx::Error> {
         timezone_offset_h: r.take()?,
         last_contact: r.take()?,
         last_remote_contact: r.take()?,
+        tags: elpis_monitor::tags::Tags::default(),
     };
     Ok((agent, r.take()?))
 }

@@ -116,13 +116,11 @@ impl Renames {
             group: GroupId(group),
             ..Agent::default()
         };
-        let (subjects, all) = renames.into_iter().unzip();
-        let renames = Renames {
-            all,
-            subjects,
-            agents: rows.into_iter().map(agent).collect(),
-            outcomes: Mutex::default(),
-        };
+        let (subjects, mut all): (_, Vec<Rename>) = renames.into_iter().unzip();
+        let mut agents: Vec<Agent> = rows.into_iter().map(agent).collect();
+        let renamed = all.iter_mut().map(|rename| &mut rename.agent);
+        super::tags::add_to_agents(c, agents.iter_mut().chain(renamed).collect()).await?;
+        let renames = Renames { all, subjects, agents, outcomes: Mutex::default() };
         Cascade::Renamed(&renames).run(c).await?;
         let mut outcomes = renames.outcomes.into_inner();
         // A response shows only the first objects.

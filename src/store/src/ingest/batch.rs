@@ -199,7 +199,8 @@ pub struct ModuleUpdate {
     pub module: ModuleId,
     /// The free-text description.
     pub description: Option<String>,
-    /// The report's tags that map to no other field.
+    /// The report's elements that map to no other field. The stored line of assigned tags is kept, because an operator
+    /// may have changed it since the module was loaded.
     pub extended_info: Option<String>,
     /// The interval in seconds.
     pub interval_s: Option<u32>,

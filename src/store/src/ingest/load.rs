@@ -180,6 +180,7 @@ async fn load_chunk(
     // Pins are read after the modules, so that a new check is never loaded without a pin that was committed with it.
     for (agent, overrides) in crate::db::agent_overrides::load(c, column, keys).await? {
         if let Some(agent) = agents.get_mut(&agent) {
+            agent.agent.tags = overrides.tags.clone();
             agent.overrides = overrides;
         }
     }

@@ -12,6 +12,7 @@ use crate::{StoreError, limiting_group};
 use async_trait::async_trait;
 use elpis_monitor::alert::{Downtime, Scope};
 use elpis_monitor::setting::parse_line;
+use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::time::{Crontab, format_time_range};
 use jiff::tz::TimeZone;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection};
@@ -172,9 +173,9 @@ async fn summarize(
     zone: &TimeZone,
 ) -> Result<String, sqlx::Error> {
     let groups = subtree(c, downtime.scope.groups.first().map_or(0, |group| group.0)).await?;
+    let scope = Scope { groups, ..downtime.scope.clone() };
     let coverage =
-        scope_coverage::read(c, &Scope { groups, ..downtime.scope.clone() }, &CommandScope::current().view)
-            .await?;
+        scope_coverage::read(c, (&scope, ReportedTags::OnRequest), &CommandScope::current().view).await?;
     Ok(format!("{}; {}", downtime.describe(now, zone), coverage.describe()))
 }
 

@@ -46,7 +46,7 @@ impl Store {
             let mode = AlertMode::from_flags(disabled != 0, standby != 0);
             ModuleAlert { rule, mode, fired_since: (matches > 0 && firings > 0).then_some(begin), last_fired }
         };
-        let applies = |rule: &Rule| !rule.disabled && rule.scope.covers(&agent, &row.module.name);
+        let applies = |rule: &Rule| !rule.disabled && rule.scope.covers(&agent, row.module.to_ref());
         Ok(alerting.unwrap_or_default().rules.into_iter().filter(applies).map(alert).collect())
     }
 }

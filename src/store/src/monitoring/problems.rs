@@ -16,6 +16,7 @@ use crate::admin::groups::Group;
 use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
+use crate::db::tags::{self, TaggedModules};
 use crate::monitoring::agents::states::AgentState;
 use crate::monitoring::alerts::channel_access::limiting_group;
 use crate::monitoring::queries::rows::{self, FiredCounts, ModuleRow, Overview};
@@ -25,6 +26,7 @@ use collect::{Collector, collect};
 use elpis_monitor::alert::{
     AlertingConfig, CascadeNode, Condition, Downtime, Rule, find_suppressing_ancestor,
 };
+use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::{Agent, AgentId, GroupId, ModuleId, RollupStatus, Status};
 use filter::Matcher;
 use sqlx::mysql::MySqlConnection;
@@ -181,6 +183,11 @@ impl Problem {
         self.modules.first().copied().unwrap_or_default()
     }
 
+    /// Returns the module for a selector. A problem of a whole agent has none.
+    fn module_ref<'a>(&'a self, tagged: &'a TaggedModules) -> ModuleRef<'a> {
+        if self.module.is_empty() { ModuleRef::default() } else { tagged.get(self.id(), &self.module) }
+    }
+
     fn rank(&self) -> u8 {
         match self.status {
             Status::Critical => 0,
@@ -244,12 +251,13 @@ impl ProblemPage {
 /// latest end first. Only causes in `scope` are named; `agents` are those in it that have a problem.
 fn set_suppression(
     problem: &mut Problem,
-    agent: &Agent,
+    (agent, tagged): (&Agent, &TaggedModules),
     downtimes: &[(&Downtime, i64)],
     cascade: &HashMap<AgentId, CascadeNode>,
     (scope, agents): (&Scope, &HashMap<AgentId, Agent>),
 ) {
-    if let Some((downtime, end)) = downtimes.iter().find(|(one, _)| one.scope.covers(agent, &problem.module))
+    if let Some((downtime, end)) =
+        downtimes.iter().find(|(one, _)| one.covers(agent, problem.module_ref(tagged)))
     {
         let is_named = !downtime.name.is_empty() && scope.contains(limiting_group(&downtime.scope));
         problem.suppressed_by = if is_named { &downtime.name } else { "downtime" }.to_owned();
@@ -304,19 +312,27 @@ impl Store {
             let alerting = self.complete_alerting().await?;
             Ok::<_, StoreError>((alerting, cascade, self.groups().await?, self.time_zone().await?))
         };
-        let ((alerting, cascade, groups, zone), Collector { mut problems, agents, .. }) =
+        let ((alerting, cascade, groups, zone), Collector { mut problems, mut agents, .. }) =
             tokio::try_join!(Box::pin(settings), Box::pin(collect(self, states, now)))?;
         let matcher = Matcher::new(filter, &groups)?;
         let mut downtimes: Vec<(&Downtime, i64)> =
             alerting.downtimes.iter().filter_map(|one| Some((one, one.active_until(now, &zone)?))).collect();
         downtimes.sort_by_key(|(_, end)| Reverse(*end));
+        let tagged = read!(self, "reading the tags of problems", |c| {
+            tags::add_to_agents(c, agents.values_mut().collect()).await?;
+            if filter.tag.is_empty() && !downtimes.iter().any(|(one, _)| one.scope.needs_module_tags()) {
+                return Ok(TaggedModules::default());
+            }
+            let ids = json_ids(problems.iter().flat_map(|one| &one.modules).copied());
+            Ok(TaggedModules::read_by_ids(c, &ids).await?)
+        })?;
         let mut unfiltered =
             ProblemTotals { problems: problems.len(), unacknowledged: 0, agents: agents.len() };
         problems.retain_mut(|problem| {
             let Some(agent) = agents.get(&problem.agent) else { return false };
-            set_suppression(problem, agent, &downtimes, &cascade, (self.scope(), &agents));
+            set_suppression(problem, (agent, &tagged), &downtimes, &cascade, (self.scope(), &agents));
             unfiltered.unacknowledged += usize::from(problem.attention() == Attention::Unacknowledged);
-            matcher.matches(problem, agent)
+            matcher.matches(problem, agent, &tagged)
         });
         Ok(Selection { problems, unfiltered, agents, groups, alerting })
     }

@@ -68,6 +68,8 @@ impl ScopedStore {
         all_agent_overrides() -> Result<HashMap<AgentId, AgentOverrides>>;
         all_group_settings() -> Result<Vec<GroupSettings>>;
         count_agents() -> Result<u64>;
+        tag_counts(has_modules: bool) -> Result<BTreeMap<String, (usize, usize)>>;
+        tagged_modules(is_needed: bool) -> Result<crate::TaggedModules>;
         count_modules(agent: Option<AgentId>) -> Result<u64>;
         event_count(filter: &EventFilter) -> Result<Option<u64>>;
         event_count_up_to(filter: &EventFilter, max: Option<u64>) -> Result<Option<u64>>;

@@ -169,7 +169,8 @@ impl Store {
             else {
                 return Ok(None);
             };
-            let (agent, _) = columns::agent(&mut Reader::new(&row))?;
+            let (mut agent, _) = columns::agent(&mut Reader::new(&row))?;
+            crate::db::tags::add_to_agents(c, vec![&mut agent]).await?;
             let rows = sqlx::query(NODE_MODULES).bind(agent.id.0).fetch_all(&mut *c).await?;
             let modules = rows.iter().map(|row| columns::module(&mut Reader::new(row)));
             let mut modules: Vec<_> = modules.collect::<Result<_, _>>()?;

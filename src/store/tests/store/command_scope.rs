@@ -86,6 +86,7 @@ fn enrollment_token(secret: &str, group: &str) -> CreateToken {
         description: String::new(),
         group: group.into(),
         name_pattern: String::new(),
+        tags: Default::default(),
         max_uses: 9,
         lifetime_s: 600,
         created_by: "kim".into(),
@@ -365,10 +366,28 @@ async fn problems_events_and_downtimes_are_handled_only_in_the_scope() {
 
     f.admin(&AddDowntime { agents: "own, secret".into(), reason: "secret".into(), ..downtime("") }).await;
     let agent = f.store.agent("own", NOW).await.unwrap().unwrap().agent;
-    let downtimes = f.scoped.downtimes_of(&agent, Some("port")).await.unwrap();
+    let downtimes = f
+        .scoped
+        .downtimes_of(
+            &agent,
+            Some(&elpis_monitor::Module::with_defaults(
+                agent.id,
+                "port",
+                elpis_monitor::ModuleType::GENERIC_DATA,
+            )),
+        )
+        .await
+        .unwrap();
     assert_eq!(downtimes.iter().filter(|one| one.id == 0).count(), 1);
     assert_no_secret(&(downtimes, f.scoped.alerting(None).await.unwrap()));
-    assert_eq!(f.scoped.scope_coverage(&alert::Scope::default()).await.unwrap().examples, ["own", "seen"]);
+    assert_eq!(
+        f.scoped
+            .scope_coverage(&alert::Scope::default(), elpis_monitor::tags::ReportedTags::Always)
+            .await
+            .unwrap()
+            .examples,
+        ["own", "seen"]
+    );
 }
 
 #[tokio::test]

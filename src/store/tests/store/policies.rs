@@ -151,7 +151,12 @@ async fn a_policy_follows_its_template_and_its_agents_until_it_is_deleted() {
         "{events:?}"
     );
     let scope = f.rule().await.unwrap().scope;
-    let covers = |name: &str| scope.covers(&Agent { name: name.into(), ..Agent::default() }, "Latency");
+    let covers = |name: &str| {
+        scope.covers(
+            &Agent { name: name.into(), ..Agent::default() },
+            elpis_monitor::tags::ModuleRef::untagged("Latency"),
+        )
+    };
     assert_eq!(["web-1", "web-2", "web-3", "db-1"].map(covers), [true, true, false, false]);
     f.run(&SetAgents(vec![SettingsUpdate::new(second, values(&[("address", "10.0.0.2")]))])).await.unwrap();
 

@@ -167,12 +167,11 @@ fn included_files_contribute_only_modules() {
 fn ineffective_settings_are_kept_with_a_warning() {
     let warned = |lines: &str, fragment| with_problem(&block(lines), Warning, 3, fragment).modules.remove(0);
     assert_eq!(module("module_type log\nmodule_regexp x").module_type, "log");
-    for tag in ["tags", "alert_template"] {
-        assert_eq!(
-            warned(&format!("module_{tag} a\nmodule_exec x"), "alert rules").tags,
-            [(tag, "a".into())]
-        );
-    }
+    assert_eq!(module("module_tags a\nmodule_exec x").tags, [("tags", "a".into())]);
+    assert_eq!(
+        warned("module_alert_template a\nmodule_exec x", "alert rules").tags,
+        [("alert_template", "a".into())]
+    );
     for line in ["module_proc x", "module_service x"] {
         assert_eq!(warned(line, "generic_proc").module_type, "generic_data");
     }

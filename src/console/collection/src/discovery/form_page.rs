@@ -23,8 +23,17 @@ use std::sync::Arc;
 const COMMUNITY: &str = "community";
 const COMMUNITY_HINT: &str = "Optional. Identifies devices, their interfaces and their parents. It is stored as a named \
     credential, and sent to every address in this network.";
-const MORE_SETTINGS: [&str; 8] =
-    ["exclude", "ports", "snmp_credentials", "snmp_port", "interval", "rate", "resolve_names", "acceptance"];
+const MORE_SETTINGS: [&str; 9] = [
+    "tags",
+    "exclude",
+    "ports",
+    "snmp_credentials",
+    "snmp_port",
+    "interval",
+    "rate",
+    "resolve_names",
+    "acceptance",
+];
 const CONDITIONS: [&str; 3] = ["accept_types", "accept_templates", "accept_names"];
 
 pub(super) fn require_all_groups(view: &View) -> Result<(), ApiError> {

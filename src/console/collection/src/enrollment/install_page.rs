@@ -51,6 +51,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
                 (form.field("server", "Cluster address").hint("The host name or IP address at which the machines reach this console, optionally with :PORT.").required().text())
                 (form::advanced("More options", &html! {
                     (form.field("names", "Agent names").hint("Enroll only names that match this pattern, such as web-*. Leave empty for any name.").text())
+                    (form.field("tags", "Tags").hint("Added to the enrolled agents, such as env:prod, customer-a.").text())
                     (form.field("description", "Description").hint("Shown in the list of tokens.").text())
                 }))
             }))
@@ -83,6 +84,7 @@ fn parse(form: &FormState) -> Result<NewEnrollmentToken, ApiError> {
         description: form.get("description").to_owned(),
         group: form.get("group").to_owned(),
         names: form.get("names").to_owned(),
+        tags: form.get("tags").to_owned(),
         uses: Some(uses),
         expires: Some(form.duration_text("expires")).into(),
         server: form.get("server").to_owned(),

@@ -8,6 +8,8 @@ use elpis_console_core::auth::{Caller, agent_authority, secrets};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ParseDuration;
 use elpis_monitor::check::definition::parse_host_port;
+use elpis_monitor::setting::Invalid;
+use elpis_monitor::tags::Tags;
 use elpis_monitor::time::Unit;
 use elpis_node_api::{ClusterMap, NodeId, Role};
 use elpis_store::Secret;
@@ -61,6 +63,7 @@ pub(super) async fn create_token(
         description: request.description,
         group: request.group,
         name_pattern: request.names,
+        tags: Tags::parse(&request.tags).map_err(|why| Invalid::field("tags", why))?,
         max_uses: request.uses.unwrap_or(1),
         lifetime_s: request
             .expires
@@ -97,6 +100,7 @@ fn describe_token(token: Token, now: i64) -> EnrollmentToken {
         state: state.to_owned(),
         group: token.group_name.unwrap_or_default(),
         names: token.name_pattern,
+        tags: token.tags.to_vec(),
         uses: token.max_uses,
         used: token.uses,
         created_by: token.created_by,

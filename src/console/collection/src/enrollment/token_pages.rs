@@ -30,7 +30,12 @@ fn state_badge(token: &EnrollmentToken) -> Markup {
 
 fn scope(token: &EnrollmentToken) -> String {
     let names = if token.names.is_empty() { "any name" } else { &token.names };
-    format!("{}, {names}", if token.group.is_empty() { "deleted group" } else { group_label(&token.group) })
+    let tags =
+        if token.tags.is_empty() { String::new() } else { format!("; tags {}", token.tags.join(", ")) };
+    format!(
+        "{}, {names}{tags}",
+        if token.group.is_empty() { "deleted group" } else { group_label(&token.group) }
+    )
 }
 
 fn revoke_button(view: &View, enrollable: &[String], token: &EnrollmentToken) -> Markup {

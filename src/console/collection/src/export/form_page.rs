@@ -1,6 +1,7 @@
 //! The form that adds or edits an export target. It shows only the settings of the target's protocol.
 
 use elpis_console_core::resource::FormContent;
+use elpis_console_core::ui::form::selector_count;
 use elpis_console_core::ui::form::{self, FormState, Picker};
 use elpis_monitor::export::Protocol;
 use elpis_store::EXPORT_SETTINGS;
@@ -55,6 +56,11 @@ fn fields(form: &FormState, target: &ExportTarget, example: &'static str, names:
             "prefix" => (form.setting_with(setting, &current, |field| field.hint(prefix_hint).text())),
             "database" | "organization" => (form.setting_with(setting, &current, |field| field.required().text())),
             "groups" => (form.setting_with(setting, &current, |field| field.list_picker(Picker::Group))),
+            "agents" => (form.setting_with(setting, &current, |field| field.placeholder("All agents").selector(Picker::Agent))),
+            "modules" => {
+                (form.setting_with(setting, &current, |field| field.placeholder("All modules").selector(Picker::ModuleName)))
+                (selector_count("agents", "modules", "groups"))
+            },
             _ => (form.setting(setting, target)),
         }
     } }

@@ -10,6 +10,7 @@ use elpis_api::policies::{PolicyMember, PolicyPreview, PolicyTemplate, SavePolic
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::form::SELECTOR_HINT;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
@@ -154,10 +155,12 @@ fn template_inputs(form: &FormState, row: &TemplateRow, credentials: &[String]) 
 }
 
 fn agent_inputs(form: &FormState, stored: Option<&PolicySpec>) -> Markup {
-    let patterns_hint = "Patterns such as web-*, db-*. Enter * for all agents. If you also enter groups, an agent must match both.";
+    let patterns_hint = format!(
+        "{SELECTOR_HINT} Enter * for all agents. If you also enter groups, an agent must match both."
+    );
     html! {
         (form.field("agent_groups", "Agent groups").hint("Includes subgroups, and agents that are added later.").list_picker(Picker::Group))
-        (form.field("agent_patterns", "Agent names").hint(patterns_hint).text())
+        (form.field("agent_patterns", "Agent names or tags").hint(&patterns_hint).pattern_picker(Picker::Agent))
         @match stored.map(|spec| spec.members.len()).filter(|count| *count > MAX_LISTED_AGENTS) {
             Some(count) => p.muted {
                 "The policy also has " (count) " individual agents. Change them with " code { "elpis policy set --add-agent" } " and " code { "--remove-agent" } "."

@@ -16,10 +16,12 @@
 //! ```
 
 mod field;
+mod selector;
 mod settings;
 mod time;
 
 pub use field::{Field, Picker};
+pub use selector::{SELECTOR_HINT, selector_count};
 pub(crate) use settings::ORIGINAL_PREFIX;
 pub use settings::{SECRET_DISCARDED, changed_values, default_input};
 

@@ -7,10 +7,10 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use elpis_api::agents::{
-    AddAgentRequest, AddedAgent, Agent, AgentDetail, BulkSetRequest, CopiedChecks, CopyChecksRequest,
-    ReportIssue,
+    AddAgentRequest, AddedAgent, Agent, AgentDetail, AgentListQuery, BulkSetRequest, CopiedChecks,
+    CopyChecksRequest, ReportIssue,
 };
-use elpis_api::common::{BulkChanges, Deleted, PageQuery};
+use elpis_api::common::{BulkChanges, Deleted};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
@@ -20,6 +20,7 @@ use elpis_console_core::http::json::{
 use elpis_console_core::http::paging::with_total;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::lookup::{find_agent, find_agent_for_change};
+use elpis_console_core::ui::tags;
 use elpis_monitor::AgentId;
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_store::{AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, SetAgents, SettingsUpdate};
@@ -28,12 +29,20 @@ use std::sync::Arc;
 pub(crate) async fn list(
     caller: Caller,
     State(app): State<Arc<App>>,
-    Query(page): Query<PageQuery>,
+    Query(query): Query<AgentListQuery>,
 ) -> ApiResult {
     let (store, all) = (caller.store(&app)?, AgentFilter::default());
-    let filter =
-        AgentFilter { limit: page.limit.unwrap_or(all.limit), offset: page.offset.unwrap_or(0), ..all };
-    let (rows, total) = tokio::try_join!(store.agents(&filter, app.now()), store.count_agents())?;
+    let (limit, offset) = (query.limit.unwrap_or(all.limit), query.offset.unwrap_or(0));
+    let tags = tags::parse_filter(&query.tag.unwrap_or_default())?;
+    let (rows, total) = if tags.is_empty() {
+        let page = AgentFilter { limit, offset, ..all };
+        tokio::try_join!(store.agents(&page, app.now()), store.count_agents())?
+    } else {
+        let mut rows = store.agents(&all, app.now()).await?;
+        rows.retain(|row| tags.matches_agent(&row.agent.tags));
+        let total = rows.len() as u64;
+        (rows.into_iter().skip(offset as usize).take(limit as usize).collect(), total)
+    };
     Ok(with_total(json_response(&rows.iter().map(to_agent).collect::<Vec<_>>()), total))
 }
 
@@ -48,6 +57,7 @@ fn to_agent(row: &AgentRow) -> Agent {
         severity: row.severity.as_str().to_owned(),
         last_contact: agent.last_contact,
         modules: row.counts.total(),
+        tags: agent.tags.to_vec(),
     }
 }
 

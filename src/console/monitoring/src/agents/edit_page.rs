@@ -22,13 +22,13 @@ use std::sync::Arc;
 
 /// The settings that are not folded away.
 const BASIC_SETTINGS: &[&str] =
-    &["alias", "group", "parent", "description", "address", "os", "interval", "disabled"];
+    &["alias", "group", "tags", "parent", "description", "address", "os", "interval", "disabled"];
 
 static BULK_EDIT: BulkEdit<AgentSettings> = BulkEdit {
     noun: "agent",
     list: ("/agents", "Agents"),
     settings: AGENT_SETTINGS,
-    basic: &["group", "parent", "interval", "disabled", "quiet"],
+    basic: &["group", "tags", "parent", "interval", "disabled", "quiet"],
 };
 
 async fn render_page(view: &View, app: &App, key: &str, form: FormState) -> Result<Response, ErrorPage> {

@@ -13,6 +13,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, search_words};
+use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, url_encode};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{GroupId, RollupStatus};
@@ -87,12 +88,13 @@ impl<'a> AgentList<'a> {
     pub(crate) fn matching(&self) -> Result<Vec<&AgentSummary>, ApiError> {
         let query = self.query;
         let (group, parent) = (id_filter(query, "group")?, id_filter(query, "parent")?);
-        let state = query.get("state");
+        let (state, tags) = (query.get("state"), tags::parse_filter(query.get("tag"))?);
         let is_match = |row: &&AgentSummary| {
             self.found.get(&row.agent.id).map_or(0, |bits| bits.count_ones() as usize) == self.word_count
                 && group.is_none_or(|group| self.groups.is_within(row.agent.group, GroupId(group)))
                 && parent.is_none_or(|parent| row.agent.parent.0 == parent)
                 && has_state(row, state)
+                && tags.matches_agent(&row.agent.tags)
         };
         Ok(self.agents.iter().filter(is_match).collect())
     }
@@ -162,9 +164,10 @@ fn describe_problems(row: &AgentSummary) -> String {
     if has_no_data { "no data".to_owned() } else { parts.join(", ") }
 }
 
-fn columns<'a>(view: &'a View, groups: &'a GroupTree) -> Vec<Column<'a, AgentSummary>> {
+fn columns<'a>(view: &'a View, all: &'a AgentList<'_>) -> Vec<Column<'a, AgentSummary>> {
     type Row = AgentSummary;
-    vec![
+    let groups = &all.groups;
+    let mut columns = vec![
         Column::new("worst", "State", |row: &Row| AgentState::of(row).label().to_owned()).markup(|row| state::cell(view, row)),
         Column::new("name", "Agent", |row: &Row| row.agent.alias.clone())
             .primary()
@@ -177,7 +180,12 @@ fn columns<'a>(view: &'a View, groups: &'a GroupTree) -> Vec<Column<'a, AgentSum
             .markup(|row| view.relative_time(row.agent.last_contact))
             .hide_on_phone()
             .numeric(),
-    ]
+    ];
+    if all.agents.iter().any(|row| !row.agent.tags.is_empty()) {
+        let column = Column::new("", "Tags", |row: &Row| row.agent.tags.as_str().to_owned());
+        columns.push(column.markup(|row| tags::links(&row.agent.tags, "/agents")).hide_when_narrow());
+    }
+    columns
 }
 
 pub(crate) async fn list(
@@ -205,8 +213,9 @@ pub(crate) async fn list(
         true => row.agent.id.to_string(),
         false => String::new(),
     };
-    let list = List::new("agent", columns(&view, &all.groups))
+    let list = List::new("agent", columns(&view, &all))
         .filters(html! {
+            (tags::filter_input(&query))
             (query.select("state", "State", "Any state", states)) (query.select("group", "Group", "All groups", groups)) (query.hidden("parent"))
         })
         .empty(html! {

@@ -12,6 +12,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::sparkline::Sparklines;
+use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize, format};
 use elpis_monitor::custom_field::{DisplayedField, display_all};
 use elpis_monitor::time::format_duration;
@@ -150,6 +151,7 @@ fn details(
             dt { "Address" } dd.mono { @if agent.address.is_empty() { "–" } @else { (agent.address) } }
             @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (ellipsize(&other_addresses.join(", "), 500)) } }
             dt { "Group" } dd { (group_label(&row.group)) }
+            @if !agent.tags.is_empty() { dt { "Tags" } dd { (tags::links(&agent.tags, "/agents")) } }
             (pin)
             (policies)
             dt { "Operating system" } dd { (system) " " (agent.os_version) }

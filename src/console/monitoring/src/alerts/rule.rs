@@ -13,6 +13,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::form::SELECTOR_HINT;
 use elpis_console_core::ui::form::{
     ACTION_FIELD, FormState, Picker, advanced, preview_button, preview_region, shown_when,
 };
@@ -216,7 +217,7 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
                 (condition::fields(form))
                 span.phrase { "for" (form.field("values_in_a_row", "Consecutive samples").inline().number()) "or more samples in a row" }
             }
-            p.muted.small { "Choose several modules or agents, or use * as a wildcard. A group includes its subgroups." }
+            p.muted.small { (SELECTOR_HINT) " A group includes its subgroups." }
             div.coverage-inline { (preview_region("coverage-inline", &preview.coverage())) }
         }
         section.pad #steps { h2 { "Then notify" } (steps::fields(form, channels)) }

@@ -6,6 +6,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::count_of;
 use elpis_monitor::alert::{Condition, Scope};
+use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{Group, NotificationChannel, OnCallShift, ScopeCoverage, ScopedStore, SetUpAlerts};
@@ -83,7 +84,7 @@ pub(crate) async fn rule_coverage(
         groups,
         policy_agents: stored.rule.scope.policy_agents.clone().filter(|_| is_same_selection),
     };
-    Ok(store.scope_coverage(&scope).await?)
+    Ok(store.scope_coverage(&scope, ReportedTags::Always).await?)
 }
 
 /// Returns the counts of a rule's coverage, such as `24 modules on 9 agents`.

@@ -13,6 +13,7 @@ use elpis_api::availability::{
 use elpis_api::time::TimeInput;
 use elpis_console_core::app::App;
 use elpis_console_core::http::time_input::ClusterClock;
+use elpis_console_core::ui::form::selector_count;
 use elpis_console_core::ui::form::{FormState, Picker, advanced};
 use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
@@ -127,12 +128,13 @@ fn render_form(form: &FormState) -> Markup {
     html! {
         section.panel.availability-form { form.pad method="get" action="/availability" {
             div.fields {
-                (form.field("agent", "Agents").placeholder("All").hint("Use * as a wildcard.").pattern_picker(Picker::Agent))
+                (form.field("agent", "Agents").placeholder("All").selector(Picker::Agent))
                 (form.field("module", "Modules").placeholder("All").pattern_picker(Picker::ModuleName))
                 (form.field("group", "Group").placeholder("All").picker(Picker::Group))
                 (period_field(form))
                 (form.field("target", "Target (%)").hint("Such as 99.9").text())
             }
+            (selector_count("agent", "module", "group"))
             (time_fields(form))
             // Rules that are in use must be visible, because they change the metrics.
             @if ADVANCED_FIELDS.iter().any(|name| !form.get(name).is_empty()) { div.fields { (rules) } }

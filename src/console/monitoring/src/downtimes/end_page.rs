@@ -11,6 +11,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_monitor::tags::ReportedTags;
 use elpis_store::{EndDowntime, EndOccurrence};
 use maud::html;
 use std::sync::Arc;
@@ -22,8 +23,11 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let downtime = find(&store, id).await?;
-    let (groups, zone, coverage) =
-        tokio::try_join!(store.groups(), store.time_zone(), store.scope_coverage(&downtime.scope))?;
+    let (groups, zone, coverage) = tokio::try_join!(
+        store.groups(),
+        store.time_zone(),
+        store.scope_coverage(&downtime.scope, ReportedTags::OnRequest)
+    )?;
     let (status, period) = schedule::status(&downtime, view.now, &zone);
     let (is_active, is_series) = (status == Status::Active, !downtime.cron.is_empty());
     let next = schedule::occurrences(&downtime, period.end, &zone, 1).pop();

@@ -15,6 +15,7 @@ use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::alert::{Downtime, Scope};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::setting::parse_line;
+use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::time::{format_time, zone_name};
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_reports::labels::group_label;
@@ -155,7 +156,10 @@ impl<'a> Editor<'a> {
                 self.view
                     .caller
                     .store(self.app)?
-                    .scope_coverage(&Scope { modules, agents, groups, policy_agents: None })
+                    .scope_coverage(
+                        &Scope { modules, agents, groups, policy_agents: None },
+                        ReportedTags::OnRequest,
+                    )
                     .await?,
             ),
             _ => None,
@@ -309,7 +313,7 @@ impl<'a> Editor<'a> {
         let zone_hint =
             format!("Repeats in the cluster's time zone, {}, from the start onwards.", zone_name(&self.zone));
         let fields = html! {
-            (form.field("agent", "Agents").placeholder("All agents").hint("Separate several names with commas. * matches any text.").pattern_picker(Picker::Agent))
+            (form.field("agent", "Agents").placeholder("All agents").selector(Picker::Agent))
             div.field-pair {
                 (form.field("module", "Modules").placeholder("All modules").pattern_picker(Picker::ModuleName))
                 (form.field("group", "Group, with its subgroups").select([("", any_group)].into_iter().chain(groups)))

@@ -14,7 +14,7 @@ const MAX_NOTICES: usize = 3;
 pub(crate) async fn for_module(view: &View, app: &App, module: &Module) -> Result<Markup, ApiError> {
     let (store, key) = (view.caller.store(app)?, format!("id:{}", module.agent.0));
     let Some(row) = store.agent(&key, view.now).await? else { return Ok(html! {}) };
-    render(view, app, &row.agent, Some(&module.name)).await
+    render(view, app, &row.agent, Some(module)).await
 }
 
 /// Renders a notice for each active downtime of a module, or of any module of the agent if `module` is `None`.
@@ -22,7 +22,7 @@ pub(crate) async fn render(
     view: &View,
     app: &App,
     agent: &Agent,
-    module: Option<&str>,
+    module: Option<&Module>,
 ) -> Result<Markup, ApiError> {
     let store = view.caller.store(app)?;
     let (downtimes, zone) = tokio::try_join!(store.downtimes_of(agent, module), store.time_zone())?;

@@ -24,12 +24,14 @@ use elpis_console_core::lookup;
 use elpis_console_core::lookup::{find_module, parse_module_id};
 use elpis_console_core::node_status::Status;
 use elpis_console_core::ui::delay::is_delayed;
+use elpis_console_core::ui::tags;
 use elpis_monitor::setting::{FieldType, module_settings};
-use elpis_monitor::{ModuleId, SettingValues};
+use elpis_monitor::tags::{ReportedTags, TagCondition};
+use elpis_monitor::{Agent, ModuleId, SettingValues};
 use elpis_store::credentials::is_only_references;
 use elpis_store::{
-    DeleteModule, ModuleFilter, ModulePattern, ModuleRow, RunCheck, ScopedStore, ServerKind, SetModules,
-    SettingsUpdate, displayed_value,
+    DeleteModule, ModuleFilter, ModuleOrder, ModulePattern, ModuleRow, ModuleSearch, RunCheck, ScopedStore,
+    ServerKind, SetModules, SettingsUpdate, displayed_value,
 };
 use std::sync::Arc;
 
@@ -40,17 +42,42 @@ pub(crate) async fn list(
 ) -> ApiResult {
     let store = caller.store(&app)?;
     let agent =
-        lookup::find_optional_agent(&store, query.agent.as_deref(), app.now()).await?.map(|row| row.agent.id);
-    let all = ModuleFilter { agent, ..ModuleFilter::default() };
+        lookup::find_optional_agent(&store, query.agent.as_deref(), app.now()).await?.map(|row| row.agent);
+    let all = ModuleFilter { agent: agent.as_ref().map(|agent| agent.id), ..ModuleFilter::default() };
     let filter =
         ModuleFilter { limit: query.limit.unwrap_or(all.limit), offset: query.offset.unwrap_or(0), ..all };
-    let (rows, total) = tokio::try_join!(store.modules(&filter), store.count_modules(agent))?;
+    let (rows, total) = match tags::parse_filter(&query.tag.unwrap_or_default())? {
+        tags if tags.is_empty() => {
+            tokio::try_join!(store.modules(&filter), store.count_modules(filter.agent))?
+        }
+        tags => Box::pin(list_by_tags(&store, agent, tags, &filter)).await?,
+    };
     let cluster = app.node.get().await.ok();
     let modules: Vec<Module> = rows.iter().map(|row| to_module(row, cluster.as_deref(), app.now())).collect();
     Ok(with_total(json_response(&modules), total))
 }
 
+/// Returns one page of the modules that have some tags, and their total number.
+async fn list_by_tags(
+    store: &ScopedStore,
+    agent: Option<Agent>,
+    tags: TagCondition,
+    &ModuleFilter { limit, offset, .. }: &ModuleFilter,
+) -> Result<(Vec<ModuleRow>, u64), ApiError> {
+    let Some(agent) = agent else {
+        let search =
+            ModuleSearch { tags, order: ModuleOrder::Agent, offset, limit, ..ModuleSearch::default() };
+        let (ids, total) = store.search_modules(&search).await?;
+        return Ok((store.modules_by_id(&ids).await?, total));
+    };
+    let mut rows = store.modules(&ModuleFilter { agent: Some(agent.id), ..ModuleFilter::default() }).await?;
+    rows.retain(|row| tags.matches_module(&agent.tags, &row.module.tags(), ReportedTags::Always));
+    let total = rows.len() as u64;
+    Ok((rows.into_iter().skip(offset as usize).take(limit as usize).collect(), total))
+}
+
 fn to_module(row: &ModuleRow, cluster: Option<&Status>, now: i64) -> Module {
+    let tags = row.module.tags();
     Module {
         id: row.module.id.0,
         agent: row.agent.clone(),
@@ -63,6 +90,8 @@ fn to_module(row: &ModuleRow, cluster: Option<&Status>, now: i64) -> Module {
         remark: row.state.last_error.clone(),
         alert_fired: row.fired,
         delayed: is_delayed(row, cluster, now),
+        tags: tags.assigned.to_vec(),
+        reported_tags: tags.reported.to_vec(),
     }
 }
 

@@ -27,6 +27,7 @@ const BASIC_SETTINGS: &[&str] = &[
     "name",
     "description",
     "module_group",
+    "tags",
     "unit",
     "interval",
     "warning",
@@ -48,7 +49,16 @@ static BULK_EDIT: LazyLock<BulkEdit<Module>> = LazyLock::new(|| BulkEdit {
     noun: "module",
     list: ("/modules", "Modules"),
     settings: module_settings(),
-    basic: &["module_group", "interval", "warning", "critical", "values_in_a_row", "disabled", "quiet"],
+    basic: &[
+        "module_group",
+        "tags",
+        "interval",
+        "warning",
+        "critical",
+        "values_in_a_row",
+        "disabled",
+        "quiet",
+    ],
 });
 
 async fn render_page(view: &View, app: &App, id: ModuleId, form: FormState) -> Result<Response, ErrorPage> {
@@ -137,7 +147,7 @@ async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Resul
             super::agent_list::matching(&query, modules).iter().map(|row| row.module.id.0).collect()
         }
         Selector::Filters(query) => {
-            let search = ModuleSearch { limit: MAX_SELECTED + 1, ..list_page::search(&query) };
+            let search = ModuleSearch { limit: MAX_SELECTED + 1, ..list_page::search(&query)? };
             store.search_modules(&search).await?.0.iter().map(|id| id.0).collect()
         }
         Selector::Patterns if name.is_empty() && agent.is_empty() => {

@@ -5,20 +5,23 @@ use axum::extract::State;
 use axum::response::Response;
 use elpis_console_collection::checks;
 use elpis_console_core::app::App;
+use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, ListPage, ListQuery, search_words};
+use elpis_console_core::ui::tags;
 use elpis_store::{ModuleOrder, ModulePattern, ModuleRow, ModuleSearch, ServerKind};
 use maud::html;
 use std::sync::Arc;
 
 /// Converts the list's parameters. A `name` or `agent` without `*` matches anywhere in a name.
-pub(super) fn search(query: &ListQuery) -> ModuleSearch {
+pub(super) fn search(query: &ListQuery) -> Result<ModuleSearch, ApiError> {
     let pattern = |name: &str| match query.get(name) {
         text if text.is_empty() || text.contains('*') => text.to_owned(),
         text => format!("*{text}*"),
     };
-    ModuleSearch {
+    Ok(ModuleSearch {
+        tags: tags::parse_filter(query.get("tag"))?,
         words: search_words(query.search()),
         pattern: ModulePattern {
             name: pattern("name"),
@@ -34,7 +37,7 @@ pub(super) fn search(query: &ListQuery) -> ModuleSearch {
         is_descending: query.is_descending(),
         offset: query.offset(),
         limit: query.limit(),
-    }
+    })
 }
 
 pub(crate) async fn list(
@@ -43,7 +46,7 @@ pub(crate) async fn list(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let (ids, total) = store.search_modules(&search(&query)).await?;
+    let (ids, total) = store.search_modules(&search(&query)?).await?;
     let page = ListPage { rows: store.modules_by_id(&ids).await?, total };
     let agent = Column::new("agent", "Agent", |row: &ModuleRow| row.agent_alias.clone())
         .markup(
@@ -59,6 +62,7 @@ pub(crate) async fn list(
             @for (name, label) in [("name", "Module name pattern"), ("agent", "Agent name pattern")] {
                 input.less[query.get(name).is_empty()] type="search" name=(name) value=(query.get(name)) placeholder=(label) aria-label=(label) maxlength="200";
             }
+            (tags::filter_input(&query))
             (columns::state_filter(&query))
             (query.select("kind", "Type", "All types", [("checks", "Network checks")]))
         })

@@ -17,8 +17,10 @@ use elpis_console_core::lookup;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, format, url_encode};
 use elpis_monitor::setting::may_contain_secret;
+use elpis_monitor::tags::is_tag_line;
 use elpis_monitor::{ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
 use elpis_reports::value::{first_counter_sample, format_value};
 use elpis_store::pinning::Pin;
@@ -309,7 +311,12 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, 
                 number => { (format_with_precision(number, STORED_DECIMALS)) " " (ellipsize(&module.unit, 20)) }
             } }
             @if !module.description.is_empty() { dt { "Description" } dd { (ellipsize(&module.description, 500)) } }
-            @if !module.extended_info.is_empty() { dt { "Additional information" } dd { @for line in module.extended_info.lines().take(20) { (ellipsize(line, 200)) br; } } }
+            @let own = module.tags();
+            @for (label, list) in [("Tags", &own.assigned), ("Reported tags", &own.reported)] {
+                @if !list.is_empty() { dt { (label) } dd { (tags::links(list, "/modules")) } }
+            }
+            @let info: Vec<&str> = module.extended_info.lines().filter(|line| !is_tag_line(line)).take(20).collect();
+            @if !info.is_empty() { dt { "Additional information" } dd { @for line in info { (ellipsize(line, 200)) br; } } }
             dt { "ID" } dd { (module.id) }
         }
     }

@@ -101,13 +101,14 @@ pub(crate) async fn list(
             "limit: {limit} is not between 1 and {MAX_LIMIT}; use offset to read further problems"
         )));
     }
-    let [search, severity, group, state] =
-        [query.search, query.severity, query.group, query.state].map(Option::unwrap_or_default);
-    let params = [("search", &search), ("severity", &severity), ("group", &group), ("state", &state)];
+    let [search, severity, group, state, tag] =
+        [query.search, query.severity, query.group, query.state, query.tag].map(Option::unwrap_or_default);
+    let params =
+        [("search", &search), ("severity", &severity), ("group", &group), ("state", &state), ("tag", &tag)];
     let params = params.iter().filter(|(_, value)| !value.is_empty());
     let params =
         params.map(|(name, value)| format!("&{name}={}", url_encode(value))).collect::<Vec<_>>().concat();
-    let filter = ProblemFilter { search, severity, group, state };
+    let filter = ProblemFilter { search, severity, group, state, tag };
     let range = ProblemQuery { offset, limit, ..ProblemQuery::default() };
     let page = caller.store(&app)?.matching_problems(app.now(), &filter, range).await?;
     if page.total() == 0 {

@@ -6,6 +6,7 @@ use crate::{downtimes, traps};
 use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
+use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{badge, ellipsize, labelled_badge, url_encode};
 use elpis_monitor::alert::name_list::entry_for;
 use elpis_monitor::format::natural_cmp;
@@ -22,9 +23,9 @@ const SNOOZE_OPTIONS: [(&str, &str); 3] =
     [("30 min", "For 30 minutes"), ("2 h", "For 2 hours"), ("8 h", "For 8 hours")];
 
 pub(super) fn filter(query: &ListQuery) -> ProblemFilter {
-    let [search, severity, group, state] =
-        ["q", "severity", "group", "state"].map(|name| query.get(name).to_owned());
-    ProblemFilter { search, severity, group, state }
+    let [search, severity, group, state, tag] =
+        ["q", "severity", "group", "state", "tag"].map(|name| query.get(name).to_owned());
+    ProblemFilter { search, severity, group, state, tag }
 }
 
 fn attention_label(attention: Attention) -> &'static str {
@@ -41,6 +42,7 @@ pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> L
         groups.iter().map(|one| (&*one.name, group_label(&one.name))).collect();
     groups.sort_by(|a, b| natural_cmp(a.1, b.1));
     let filters = html! {
+        (tags::filter_input(query))
         (query.select("severity", "Severity", "Any severity", PROBLEM_SEVERITIES.map(|name| (name, state_label(name)))))
         (query.select("group", "Group", "All groups", groups))
         (query.select("state", "State", "Any state", Attention::ALL.map(|one| (one.as_str(), attention_label(one)))))

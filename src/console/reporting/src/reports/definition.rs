@@ -53,8 +53,16 @@ pub(super) static TYPES: [ItemType; 8] = [
 pub(super) const SETTINGS: [(&str, FieldType, &str); 21] = [
     ("type", FieldType::Text, "sla, graph, statistics, top, events, notifications, inventory or text"),
     ("title", FieldType::Text, "The heading"),
-    ("agent", FieldType::Text, "Names or aliases of agents, separated by commas; * matches any text"),
-    ("module", FieldType::Text, "Names of modules, separated by commas; * matches any text"),
+    (
+        "agent",
+        FieldType::Text,
+        "Names or aliases of agents, separated by commas; * matches any text, and tag:env:prod selects by tag",
+    ),
+    (
+        "module",
+        FieldType::Text,
+        "Names of modules, separated by commas; * matches any text, and tag:env:prod selects by tag",
+    ),
     ("group", FieldType::Text, "Only agents in this group and its subgroups"),
     ("graph", FieldType::Text, "The name of a saved graph, or id:ID"),
     ("limit", FieldType::Number, "The maximum number of rows in each table"),

@@ -20,6 +20,7 @@ use elpis_reports::labels::group_label;
 use elpis_reports::widgets::data::Content;
 use elpis_reports::widgets::definition as widget;
 use elpis_reports::widgets::definition::Rank;
+use elpis_reports::widgets::select::needs_module_tags;
 use elpis_reports::widgets::select::{Inventory, MAX_MODULES, Selection};
 use elpis_reports::widgets::summarize::common_subject;
 use elpis_store::availability::SelectedModules;
@@ -418,7 +419,9 @@ pub(super) async fn load(
         false => ModuleNames::default(),
     };
     let summaries = store.agent_summaries(None, now).await?;
-    let inventory = Inventory::of_agents(store.groups().await?, summaries, module_names);
+    let tagged =
+        store.tagged_modules(report.items.iter().any(|item| needs_module_tags(&item.source))).await?;
+    let inventory = Inventory::of_agents(store.groups().await?, summaries, (module_names, tagged));
     let agents = store.agents(&AgentFilter::default(), now).await?;
     let agents = agents.into_iter().map(|row| (row.agent.id, row)).collect();
     let is_monitoring = app.health.fault().is_none();

@@ -1,6 +1,7 @@
 //! The form fields for a widget's settings.
 
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::form::selector_count;
 use elpis_console_core::ui::form::{FormState, Picker, shown_when};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
@@ -47,12 +48,12 @@ pub(crate) async fn source_fields(
         (key, format!("{} ({})", graph.name, group_label(&graph.group)))
     });
     let graphs = options("None: select modules below", graphs.collect(), form.get("graph"));
-    let pattern_hint = "Separate names with commas, and use * as a wildcard.";
     Ok(html! {
         (for_setting("graph", &form.field("graph", "Saved graph").select(graphs)))
         (for_setting("group", &form.field("group", "Group").hint("Includes its subgroups.").select(options("All groups", groups, form.get("group")))))
-        (for_setting("agent", &form.field("agent", "Agents").placeholder("All agents").hint(pattern_hint).pattern_picker(Picker::Agent)))
-        (for_setting("module", &form.field("module", "Modules").hint(pattern_hint).pattern_picker(Picker::ModuleName)))
+        (for_setting("agent", &form.field("agent", "Agents").placeholder("All agents").selector(Picker::Agent)))
+        (for_setting("module", &form.field("module", "Modules").selector(Picker::ModuleName)))
+        (selector_count("agent", "module", "group"))
     })
 }
 

@@ -8,7 +8,7 @@ use elpis_monitor::ModuleId;
 use elpis_reports::availability::summary::AvailabilitySummary;
 use elpis_reports::widgets::data::LoadedWidget;
 use elpis_reports::widgets::definition::{Definition, Kind};
-use elpis_reports::widgets::select::{Inventory, Reads, matches_modules};
+use elpis_reports::widgets::select::{Inventory, Reads, matches_modules, needs_module_tags};
 use elpis_reports::widgets::summarize::Details;
 use elpis_store::widgets::WidgetSource;
 use elpis_store::{ModuleRow, ProblemFilter, ScopedStore};
@@ -67,7 +67,9 @@ async fn read_inventory(
         read_if(has_names, Box::pin(store.module_names())),
         read_if(has_problems, Box::pin(store.problem_outlines(now, &filter))),
     );
-    Ok(Inventory { groups, agents: agents?, module_names, saved_graphs, problems })
+    let has_tags = widgets.iter().any(|one| needs_module_tags(one.source));
+    let tagged_modules = read_if(has_tags, Box::pin(store.tagged_modules(has_tags))).await;
+    Ok(Inventory { groups, agents: agents?, module_names, tagged_modules, saved_graphs, problems })
 }
 
 /// Loads the widgets for the time range `span`, in the same order. Each shows only what `store` may read.

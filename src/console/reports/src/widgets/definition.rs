@@ -50,8 +50,16 @@ pub static TYPES: [WidgetType; 9] = [
 pub const SETTINGS: [(&str, FieldType, &str); 13] = [
     ("type", FieldType::Text, "graph, value, gauge, status_grid, status_summary, problems, top, sla or text"),
     ("title", FieldType::Text, "The heading"),
-    ("agent", FieldType::Text, "Names or aliases of agents, separated by commas; * matches any text"),
-    ("module", FieldType::Text, "Names of modules, separated by commas; * matches any text"),
+    (
+        "agent",
+        FieldType::Text,
+        "Names or aliases of agents, separated by commas; * matches any text, and tag:env:prod selects by tag",
+    ),
+    (
+        "module",
+        FieldType::Text,
+        "Names of modules, separated by commas; * matches any text, and tag:env:prod selects by tag",
+    ),
     ("group", FieldType::Text, "Only agents in this group and its subgroups"),
     ("graph", FieldType::Text, "The name of a saved graph, or id:ID"),
     ("min", FieldType::Number, "The start of a gauge's scale"),

@@ -1,12 +1,14 @@
 //! Decides which agents, modules and problems each widget shows.
 
 use super::definition::{Kind, Tiles};
-use elpis_monitor::alert::{Scope, name_list};
+use elpis_monitor::alert::name_list::{self, Entry};
+use elpis_monitor::alert::{ModuleMatcher, Scope};
 use elpis_monitor::format::{count_of, natural_cmp};
-use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
+use elpis_monitor::tags::ReportedTags;
+use elpis_monitor::{AgentId, GroupId, ModuleId};
 use elpis_store::saved_graphs::{self, SavedGraph};
 use elpis_store::widgets::{ModuleNames, WidgetSource};
-use elpis_store::{AgentSummary, Attention, Group, Problem};
+use elpis_store::{AgentSummary, Attention, Group, Problem, TaggedModules};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
@@ -23,6 +25,7 @@ pub struct Inventory {
     pub groups: Vec<Group>,
     pub agents: Vec<AgentSummary>,
     pub module_names: Result<ModuleNames, String>,
+    pub tagged_modules: Result<TaggedModules, String>,
     pub saved_graphs: Result<Vec<SavedGraph>, String>,
     pub problems: Result<Vec<Problem>, String>,
 }
@@ -64,20 +67,28 @@ pub(crate) fn is_monitored(row: &AgentSummary) -> bool {
     !row.agent.disabled && row.counts.total() > 0
 }
 
-/// Returns a note for each pattern in `list` that matches none of the names.
-fn unmatched_notes(noun: &str, list: &str, names: &[&str]) -> Vec<String> {
-    let unmatched =
-        name_list::unmatched(list, |entry| names.iter().any(|name| entry.matches(name, ""))).into_iter();
-    unmatched.map(|pattern| format!("No {noun} matches “{pattern}”.")).collect()
+/// Returns whether a widget may select modules by their tags.
+pub fn needs_module_tags(source: &WidgetSource) -> bool {
+    name_list::has_tags(&source.module)
+}
+
+/// Returns a note for each entry that matches nothing.
+fn unmatched_notes(noun: &str, entries: &[&str]) -> Vec<String> {
+    entries.iter().map(|entry| format!("No {noun} matches “{entry}”.")).collect()
 }
 
 impl Inventory {
     /// Returns an inventory from which agents and modules can be selected.
-    pub fn of_agents(groups: Vec<Group>, agents: Vec<AgentSummary>, module_names: ModuleNames) -> Inventory {
+    pub fn of_agents(
+        groups: Vec<Group>,
+        agents: Vec<AgentSummary>,
+        (module_names, tagged_modules): (ModuleNames, TaggedModules),
+    ) -> Inventory {
         Inventory {
             groups,
             agents,
             module_names: Ok(module_names),
+            tagged_modules: Ok(tagged_modules),
             saved_graphs: Ok(Vec::new()),
             problems: Ok(Vec::new()),
         }
@@ -156,9 +167,10 @@ impl Inventory {
     ) -> Result<Selection<'_>, String> {
         let mut selection = self.select_agents(source)?;
         if !source.agent.is_empty() && !is_restricted {
-            let names =
-                selection.agents.iter().flat_map(|row| [row.agent.name.as_str(), row.agent.alias.as_str()]);
-            selection.notes = unmatched_notes("agent", &source.agent, &names.collect::<Vec<_>>());
+            let has_match = |entry: &Entry<'_>| {
+                selection.agents.iter().any(|row| entry.selects_agent(&row.agent, &row.agent.alias))
+            };
+            selection.notes = unmatched_notes("agent", &name_list::unmatched(&source.agent, has_match));
         }
         Ok(selection)
     }
@@ -171,7 +183,7 @@ impl Inventory {
         is_restricted: bool,
         max: usize,
     ) -> Result<(), String> {
-        let (modules, names) = self.match_modules(&selection.agents, &source.module)?;
+        let (modules, notes) = self.match_modules(&selection.agents, source)?;
         if modules.len() > max {
             return Err(format!(
                 "{} modules match, but at most {max} can be used here. Select fewer.",
@@ -179,7 +191,7 @@ impl Inventory {
             ));
         }
         if !is_restricted && !modules.is_empty() {
-            selection.notes.extend(unmatched_notes("module", &source.module, &names));
+            selection.notes.extend(notes);
         }
         selection.modules = modules;
         Ok(())
@@ -214,7 +226,7 @@ impl Inventory {
             scope.groups = parents.keys().copied().filter(is_within).collect();
         }
         let agents: Vec<&AgentSummary> =
-            self.agents.iter().filter(|row| scope.covers(&row.agent, "")).collect();
+            self.agents.iter().filter(|row| scope.covers_agent(&row.agent)).collect();
         if agents.is_empty() {
             let is_filtered = !source.agent.is_empty() || source.group_id.is_some();
             return Err(if is_filtered {
@@ -227,22 +239,21 @@ impl Inventory {
         Ok(Selection { name, group: source.group_id.map(GroupId), agents, ..Selection::default() })
     }
 
-    /// Returns the matching modules, and their distinct names.
+    /// Returns the matching modules, and a note for each entry that matches none.
     fn match_modules(
         &self,
         agents: &[&AgentSummary],
-        patterns: &str,
-    ) -> Result<(Vec<ModuleId>, Vec<&str>), String> {
-        let names = self.module_names.as_ref()?;
-        let (scope, any_agent) =
-            (Scope { modules: patterns.to_owned(), ..Scope::default() }, Agent::default());
-        // Most agents have the same module names, so each name is matched only once.
-        let mut matched: HashMap<&str, bool> = HashMap::new();
-        let modules = agents.iter().flat_map(|row| names.of_agent(row.agent.id));
-        let selected = modules
-            .filter(|(_, name)| *matched.entry(name).or_insert_with(|| scope.covers(&any_agent, name)));
-        let ids = selected.map(|(id, _)| id).collect();
-        Ok((ids, matched.into_iter().filter_map(|(name, is_match)| is_match.then_some(name)).collect()))
+        source: &WidgetSource,
+    ) -> Result<(Vec<ModuleId>, Vec<String>), String> {
+        let (names, untagged) = (self.module_names.as_ref()?, TaggedModules::default());
+        let tagged = if needs_module_tags(source) { self.tagged_modules.as_ref()? } else { &untagged };
+        let (mut matcher, mut ids) = (ModuleMatcher::new(&source.module, ReportedTags::Always), Vec::new());
+        for AgentSummary { agent, .. } in agents {
+            let selected =
+                names.of_agent(agent.id).filter(|(id, name)| matcher.matches(agent, tagged.get(*id, name)));
+            ids.extend(selected.map(|(id, _)| id));
+        }
+        Ok((ids, unmatched_notes("module", &matcher.unmatched())))
     }
 
     fn select_problems<'a>(&'a self, selection: &mut Selection<'a>, limit: usize) -> Result<(), String> {

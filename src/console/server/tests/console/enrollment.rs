@@ -78,6 +78,23 @@ pub(crate) async fn add_identities(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_adds_its_tags_to_new_and_existing_agents() {
+    let world = World::start().await;
+    let add = async |name| {
+        ok(&world, "POST", "agents", json!({ "name": name, "settings": { "tags": "+db" } })).await
+    };
+    add("before").await;
+    let token = create_token(&world, json!({ "uses": 2, "tags": "env:prod" })).await;
+    assert_eq!(ok(&world, "GET", "enrollment/tokens", Value::Null).await[0]["tags"], json!(["env:prod"]));
+    for name in ["before", "after"] {
+        assert_response(&Agent::new().enroll(&world, &token, name).await, 200, name);
+    }
+    world.db.execute("DELETE FROM tenrollment_token").await.unwrap();
+    add("after").await;
+    assert_eq!(ok(&world, "GET", "agents?tag=db,env:prod", Value::Null).await.as_array().unwrap().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_identity_lasts_until_it_is_revoked() {
     let world = World::start().await;
     let (token, other) =

@@ -87,6 +87,7 @@ mod sql;
 mod sso;
 mod support;
 mod sync;
+mod tags;
 mod traps;
 mod url_secrets;
 mod user_management;

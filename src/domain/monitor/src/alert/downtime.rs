@@ -1,6 +1,8 @@
 //! Scheduled downtimes, which suppress the alerts of the modules in their scope.
 
 use super::Scope;
+use crate::Agent;
+use crate::tags::{ModuleRef, ReportedTags};
 use crate::time::{Crontab, format_duration, format_time_range};
 use jiff::tz::TimeZone;
 
@@ -26,6 +28,11 @@ pub struct Downtime {
 }
 
 impl Downtime {
+    /// Returns whether the downtime applies to this module of the agent.
+    pub fn covers(&self, agent: &Agent, module: ModuleRef<'_>) -> bool {
+        self.scope.covers_agent(agent) && self.scope.covers_module(agent, module, ReportedTags::OnRequest)
+    }
+
     /// Returns the end of the downtime if it is active at the Unix time `now`. Durations are elapsed time and
     /// ignore clock changes.
     pub fn active_until(&self, now: i64, zone: &TimeZone) -> Option<i64> {

@@ -1,7 +1,11 @@
-//! The syntax of the lists that select agents and modules (docs/how-to/alerts.md, "Select agents and modules").
+//! The syntax of the lists that select agents and modules (docs/how-to/tags.md, "Select agents and modules").
 //!
 //! An entry is either plain, such as `disk*`, or quoted, such as `exact:"Disk, C" on "web-1"`. Quotes are ordinary
-//! characters in a plain entry, which is why a quoted one has a prefix.
+//! characters in a plain entry, which is why a quoted one has a prefix. A plain entry may also be a
+//! [condition on tags](TagCondition), such as `tag:env:prod`.
+
+use crate::Agent;
+use crate::tags::{ModuleRef, ReportedTags, TagCondition};
 
 const EXACT_PREFIX: &str = "exact:";
 /// The prefixes that have a meaning where a list is accepted.
@@ -30,6 +34,29 @@ impl<'a> Entry<'a> {
             && matches_parts(parts.iter().map(String::as_str), name)
     }
 
+    /// Returns the entry's condition on tags, if it is one.
+    pub fn tag_condition(&self) -> Option<TagCondition> {
+        TagCondition::parse_entry(self.text)
+    }
+
+    /// Returns whether the entry selects an agent that has this alias. An agent chooses its names, so they never meet
+    /// a condition on tags.
+    pub fn selects_agent(&self, agent: &Agent, alias: &str) -> bool {
+        match self.tag_condition() {
+            Some(condition) => condition.matches_agent(&agent.tags),
+            None => self.matches(&agent.name, "") || self.matches(alias, ""),
+        }
+    }
+
+    /// Returns whether the entry selects a module. A condition on tags also matches as a name, as it did in 0.3.0.
+    pub fn selects_module(&self, agent: &Agent, module: ModuleRef<'_>, reported: ReportedTags) -> bool {
+        let has_tags = |condition: TagCondition| match module.name {
+            "" => condition.matches_every_module(&agent.tags),
+            _ => condition.matches_module(&agent.tags, &module.tags(), reported),
+        };
+        self.matches(module.name, &agent.name) || self.tag_condition().is_some_and(has_tags)
+    }
+
     /// Returns the texts between the wildcards.
     pub fn parts(&self) -> Vec<&str> {
         match &self.parts {
@@ -38,8 +65,9 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Returns whether the entry can select objects of different names.
     pub(super) fn has_wildcard(&self) -> bool {
-        self.parts().len() > 1
+        self.parts().len() > 1 || self.tag_condition().is_some()
     }
 
     pub(super) fn is_quoted(&self) -> bool {
@@ -98,12 +126,22 @@ pub fn unsplit(list: &str) -> Option<Entry<'_>> {
         .map(|(at, _)| at)
         .find(|at| read_exact(list[at + 1..].trim_start()).is_some());
     let text = &list[..end.unwrap_or(list.len())];
-    (text.contains(',') && read_exact(list).is_none()).then(|| Entry::plain(text))
+    (text.contains(',') && read_exact(list).is_none() && !has_tags(text)).then(|| Entry::plain(text))
+}
+
+/// Returns whether a list has a condition on tags.
+pub fn has_tags(list: &str) -> bool {
+    list.contains("tag:") && entries(list).any(|entry| entry.tag_condition().is_some())
+}
+
+/// Returns whether a list is empty or has an entry that passes a test.
+pub fn any(list: &str, test: impl Fn(&Entry<'_>) -> bool) -> bool {
+    list.is_empty() || entries(list).chain(unsplit(list)).any(|entry| test(&entry))
 }
 
 /// Returns whether a list is empty or [matches](Entry::matches) a name.
 pub fn matches(list: &str, name: &str, agent: &str) -> bool {
-    list.is_empty() || entries(list).chain(unsplit(list)).any(|entry| entry.matches(name, agent))
+    any(list, |entry| entry.matches(name, agent))
 }
 
 /// Returns the entries that match nothing, except for the parts of a name with commas.
@@ -121,6 +159,7 @@ pub fn entry_for(name: &str) -> String {
 pub fn pattern_for(parts: &[&str]) -> String {
     let plain = parts.join("*");
     let is_ambiguous = plain.trim() != plain
+        || has_tags(&plain)
         || parts.iter().any(|part| part.contains([',', '*']))
         || RESERVED_PREFIXES.iter().any(|prefix| plain.starts_with(prefix));
     if is_ambiguous { quoted_entry(parts, None) } else { plain }

@@ -1,6 +1,7 @@
 //! The payload of a notification: a snapshot taken when the alert fired.
 
 use super::{AlertFields, Rule, Subject, expand, resolve_fields};
+use crate::tags::Tags;
 use crate::{Status, format_with_precision};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -47,6 +48,9 @@ pub struct AlertPayload {
     /// The rule's description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// The tags of the module and its agent.
+    #[serde(skip_serializing_if = "Tags::is_empty")]
+    pub tags: Tags,
     /// In a resolve: why the problem ended if the module did not recover, such as `the module was deleted`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolution: String,
@@ -88,6 +92,8 @@ impl AlertPayload {
             .filter(|value| value.len() > MAX_MACRO_CHARS)
             .for_each(|value| *value = truncate_to(value, MAX_MACRO_CHARS));
         macros.insert("_alert_description_".to_owned(), rule.description.clone());
+        let tags = module.tags().with_agent(&agent.tags);
+        macros.insert("_moduletags_".to_owned(), tags.as_str().to_owned());
         let fields =
             resolve_fields(&AlertFields::default(), &rule.template.fields, is_resolve).into_iter().zip(1..=3);
         let fields = fields
@@ -113,6 +119,7 @@ impl AlertPayload {
             condition: if condition.tests_status() { String::new() } else { condition.format() },
             priority: rule.priority_name().to_owned(),
             description: rule.description.clone(),
+            tags,
             ..AlertPayload::default()
         };
         for (name, _) in payload.field_macros() {
@@ -143,11 +150,12 @@ impl AlertPayload {
         }
     }
 
-    fn field_macros(&self) -> [(&'static str, String); 8] {
+    fn field_macros(&self) -> [(&'static str, String); 9] {
         [
             ("_agent_", self.agent.clone()),
             ("_agentalias_", self.agent.clone()),
             ("_module_", self.module.clone()),
+            ("_moduletags_", self.tags.as_str().to_owned()),
             ("_modulestatus_", self.status.as_str().to_owned()),
             ("_data_", format_with_precision(&self.data, DECIMALS)),
             ("_alert_name_", self.rule.clone()),

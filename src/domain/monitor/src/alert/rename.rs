@@ -2,6 +2,7 @@
 
 use super::Scope;
 use super::name_list::{self, Entry, entries, entry_for, quoted_entry};
+use crate::tags::ModuleRef;
 use crate::{Agent, AgentId};
 use std::collections::HashSet;
 
@@ -30,7 +31,11 @@ impl Rename {
     }
 
     fn is_selected_as(&self, scope: &Scope, name: &str) -> bool {
-        if self.is_module { scope.covers(&self.agent, name) } else { scope.covers_agent(&self.agent, name) }
+        match self.is_module {
+            // A module keeps its tags, so only the entries that select it by name matter.
+            true => scope.covers(&self.agent, ModuleRef::untagged(name)),
+            false => scope.covers_alias(&self.agent, name),
+        }
     }
 
     fn is_matched_as(&self, entry: &Entry<'_>, name: &str) -> bool {
@@ -67,7 +72,7 @@ pub fn follow_renames(scope: &Scope, renames: &[Rename], agents: &[Agent], limit
         .iter()
         .filter(|agent| scope.groups.is_empty() || scope.groups.contains(&agent.group))
         .filter(|agent| !renamed.contains(&agent.id))
-        .partition(|agent| !aliased.contains(&agent.id) && scope.covers_agent(agent, &agent.alias));
+        .partition(|agent| !aliased.contains(&agent.id) && scope.covers_agent(agent));
     let rewriter = Rewriter { scope, renames, renamed, selected, others };
     let with_list = |list: &str| match is_module {
         true => Scope { modules: list.to_owned(), ..scope.clone() },
@@ -76,7 +81,7 @@ pub fn follow_renames(scope: &Scope, renames: &[Rename], agents: &[Agent], limit
     let original = if is_module { &scope.modules } else { &scope.agents };
     let replaced = rewriter.replace_names(original).filter(|list| {
         let new = with_list(list);
-        (limits.accepts)(&new) && rewriter.selected.iter().all(|agent| new.covers_agent(agent, &agent.alias))
+        (limits.accepts)(&new) && rewriter.selected.iter().all(|agent| new.covers_agent(agent))
     });
     let mut list = replaced.unwrap_or_else(|| original.clone());
     for rename in renames.iter().filter(|_| limits.may_add) {

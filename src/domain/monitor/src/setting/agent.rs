@@ -1,6 +1,7 @@
 //! Agent settings.
 
 use super::{FieldType, Setting, check_length, format_bool, parse_bool, parse_line};
+use crate::tags::Tags;
 use crate::time::{Unit, parse_duration_in};
 use crate::{Agent, AgentMode, ModuleId, custom_field};
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,9 @@ pub struct AgentOverrides {
     /// Whether other nodes run the checks that the pinned nodes cannot.
     #[serde(rename = "pin_fallback", skip_serializing_if = "std::ops::Not::not")]
     pub has_pin_fallback: bool,
+    /// The agent's tags.
+    #[serde(skip_serializing_if = "Tags::is_empty")]
+    pub tags: Tags,
 }
 
 impl AgentOverrides {
@@ -123,6 +127,19 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         get: |a| a.group.clone(),
         set: |a, input| {
             a.group = parse_line(input, 100)?;
+            Ok(())
+        },
+    },
+    Setting {
+        name: "tags",
+        label: "Tags",
+        help: super::TAGS_HELP,
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |a| a.overrides.tags.as_str().to_owned(),
+        set: |a, input| {
+            a.overrides.tags = a.overrides.tags.edited(input)?;
+            a.agent.tags = a.overrides.tags.clone();
             Ok(())
         },
     },

@@ -77,6 +77,18 @@ static COMMON: &[Setting<Module>] = &[
         },
     },
     Setting {
+        name: "tags",
+        label: "Tags",
+        help: super::TAGS_HELP,
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |m| m.tags().assigned.as_str().to_owned(),
+        set: |m, input| {
+            m.assign_tags(&m.tags().assigned.edited(input)?);
+            Ok(())
+        },
+    },
+    Setting {
         name: "unit",
         label: "Unit",
         help: "Unit displayed after each value, such as % or ms",

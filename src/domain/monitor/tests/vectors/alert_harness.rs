@@ -132,7 +132,7 @@ impl Alerts {
             ),
         };
         let (mut alerts, mut output) = (AgentAlerts::new(stored, ctx.now), Output::default());
-        let rules = evaluator.rules_for(subject.agent, &subject.module.name);
+        let rules = evaluator.rules_for(subject.agent, subject.module);
         evaluator.evaluate(&mut alerts, (&subject, &rules), cause, ctx, &mut output);
 
         for (_, (_, rule), state) in output.states {

@@ -28,6 +28,7 @@ fn invalid_documents_are_refused_with_the_reason() {
         ),
         ("checks: [{name: a, check: tcp {{address}}:80}]", "put quotes around"),
         ("modules: [{name: a, port: 1}]", "does not apply"),
+        ("modules: [{name: a, tags: +db}]", "without + or -"),
         ("variables: [{name: address}]", "built-in placeholder"),
         ("variables: [{name: n, type: number, default: many}]", "enter a number"),
         ("variables: [{name: n, type: NUMBER, default: many}]", "enter a number"),

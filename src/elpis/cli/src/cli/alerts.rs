@@ -179,6 +179,9 @@ pub(crate) enum Problem {
         /// Only problems in this agent group or its subgroups
         #[arg(long)]
         group: Option<String>,
+        /// Only problems of modules or agents with these tags, such as env:prod,db; * is a wildcard, and !db excludes
+        #[arg(long, value_name = "TAGS")]
+        tag: Option<String>,
         /// Only problems in this state
         #[arg(long, value_parser = ["unacknowledged", "acknowledged", "suppressed"])]
         state: Option<String>,
@@ -214,10 +217,10 @@ pub(crate) enum Downtime {
     ///
     /// Example: `elpis downtime add --agent web-1 --for 2h`
     Add {
-        /// Agent names; * is a wildcard
+        /// Agent names; * is a wildcard, and tag:env:prod selects by tag
         #[arg(long, default_value = "")]
         agent: String,
-        /// Limit the downtime to these modules; * is a wildcard
+        /// Limit the downtime to these modules; * is a wildcard, and tag:db selects by tag
         #[arg(long, default_value = "")]
         module: String,
         /// Agent group, including its subgroups
@@ -246,10 +249,10 @@ pub(crate) enum Downtime {
     Set {
         /// Downtime ID, from `elpis downtime list`
         id: u32,
-        /// Agent names; * is a wildcard, and "" selects all agents
+        /// Agent names; * is a wildcard, tag:env:prod selects by tag, and "" selects all agents
         #[arg(long)]
         agent: Option<String>,
-        /// Module names; * is a wildcard, and "" selects all modules
+        /// Module names; * is a wildcard, tag:env:prod selects by tag, and "" selects all modules
         #[arg(long)]
         module: Option<String>,
         /// Agent group, including its subgroups; "" selects all groups

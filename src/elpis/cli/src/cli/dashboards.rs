@@ -83,10 +83,10 @@ pub(crate) struct WidgetOptions {
     /// The heading. The default describes what the widget shows
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
-    /// Names or aliases of agents, separated by commas; * matches any text
+    /// Names or aliases of agents, separated by commas; * matches any text, and tag:env:prod selects by tag
     #[arg(long, value_name = "NAMES")]
     pub(crate) agent: Option<String>,
-    /// Names of modules, separated by commas; * matches any text
+    /// Names of modules, separated by commas; * matches any text, and tag:env:prod selects by tag
     #[arg(long, value_name = "NAMES")]
     pub(crate) module: Option<String>,
     /// Only agents in this group and its subgroups

@@ -40,6 +40,9 @@ pub(crate) enum TokenCommand {
         /// Enroll only agent names that match this pattern, such as "web-*"
         #[arg(long, value_name = "PATTERN")]
         names: Option<String>,
+        /// Tags for the agents that the token enrolls, such as env:prod,customer-a
+        #[arg(long)]
+        tags: Option<String>,
         /// Number of agents that the token can enroll. Defaults to 1
         #[arg(long, value_name = "N")]
         uses: Option<u32>,

@@ -37,9 +37,15 @@ impl Parameters {
         let at = |location| fields.iter().copied().filter(move |field| field.location == location);
         let in_body =
             cli.arguments.iter().filter_map(|name| at(ParamLocation::Body).find(|one| one.name == *name));
+        let options = match operation.method {
+            "GET" => {
+                at(ParamLocation::Query).filter(|field| !["limit", "offset"].contains(&field.name)).collect()
+            }
+            _ => at(ParamLocation::Body).filter(|field| !cli.arguments.contains(&field.name)).collect(),
+        };
         Parameters {
             arguments: at(ParamLocation::Path).chain(in_body).collect(),
-            options: at(ParamLocation::Body).filter(|field| !cli.arguments.contains(&field.name)).collect(),
+            options,
             is_paged: at(ParamLocation::Query).any(|field| field.name == "limit"),
         }
     }

@@ -75,6 +75,9 @@ pub(crate) enum Module {
         /// Only modules of this agent: its name, or id:12
         #[arg(long)]
         agent: Option<String>,
+        /// Only modules or agents with these tags, such as env:prod,db; * is a wildcard, and !db excludes
+        #[arg(long, value_name = "TAGS")]
+        tag: Option<String>,
         #[command(flatten)]
         page: PageOptions,
     },

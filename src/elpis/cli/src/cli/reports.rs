@@ -61,10 +61,10 @@ pub(crate) enum ReportCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct SlaOptions {
-    /// Agent names, separated by commas and with * as a wildcard, or an ID such as id:12
+    /// Agent names, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:12
     #[arg(long)]
     pub(crate) agent: Option<String>,
-    /// Module names, separated by commas and with * as a wildcard, or an ID such as id:34
+    /// Module names, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:34
     #[arg(long)]
     pub(crate) module: Option<String>,
     /// A group, including its subgroups
@@ -194,10 +194,10 @@ pub(crate) struct ReportItemOptions {
     /// The heading. The default describes what the item shows
     #[arg(long, value_name = "TEXT")]
     title: Option<String>,
-    /// Names or aliases of agents, separated by commas; * matches any text
+    /// Names or aliases of agents, separated by commas; * matches any text, and tag:env:prod selects by tag
     #[arg(long, value_name = "NAMES")]
     agent: Option<String>,
-    /// Names of modules, separated by commas; * matches any text
+    /// Names of modules, separated by commas; * matches any text, and tag:env:prod selects by tag
     #[arg(long, value_name = "NAMES")]
     module: Option<String>,
     /// Only agents in this group and its subgroups

@@ -45,11 +45,12 @@ fn print_notes(created: &CreatedEnrollmentToken) {
 
 async fn token(cluster: &ClusterClient, scope: &GlobalOptions, command: TokenCommand) -> Result<()> {
     match command {
-        TokenCommand::Create { group, names, uses, expires, server, description } => {
+        TokenCommand::Create { group, names, tags, uses, expires, server, description } => {
             let request = NewEnrollmentToken {
                 description: description.unwrap_or_default(),
                 group: group.unwrap_or_default(),
                 names: names.unwrap_or_default(),
+                tags: tags.unwrap_or_default(),
                 uses,
                 expires: expires.into(),
                 server: server.unwrap_or_default(),

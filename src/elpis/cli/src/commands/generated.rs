@@ -1,5 +1,6 @@
 //! Runs a command that is generated from an API operation.
 
+use super::api::with_query;
 use super::edit::{print_changes, required_setting_values, setting_values};
 use super::table::{print_list, print_outcome};
 use crate::cli::GlobalOptions;
@@ -29,11 +30,12 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, call: Ca
         body[field.name] = value.as_str().into();
     }
     let response = match method {
-        Method::GET => page.fetch(cluster, &path).await?,
+        Method::GET => page.fetch(cluster, &with_query(&path, &body)).await?,
         _ => cluster.call_api(method, &path, Some(&body).filter(|body| **body != json!({}))).await?,
     };
     match output {
         CliOutput::Table { columns, if_empty } => {
+            let if_empty = if body == json!({}) { if_empty } else { "nothing matches" };
             print_list(scope, &response, columns, page.empty_message(if_empty));
         }
         CliOutput::Changes => print_changes(scope, &response, false)?,

@@ -15,14 +15,15 @@ use serde_json::{Value, json};
 
 pub(super) async fn module(cluster: &ClusterClient, scope: &GlobalOptions, command: Module) -> Result<()> {
     match command {
-        Module::List { agent, page } => {
+        Module::List { agent, tag, page } => {
+            let if_empty = if tag.is_some() { "no matching modules" } else { "no modules yet" };
             let path = with_query(
                 "/api/v1/modules",
-                &AgentQuery { agent: agent_filter(cluster, agent).await?, ..AgentQuery::default() },
+                &AgentQuery { agent: agent_filter(cluster, agent).await?, tag, ..AgentQuery::default() },
             );
             let modules = page.fetch(cluster, &path).await?;
             let columns = ["id", "agent", "name", "type", "status", "value", "timestamp", "running_by"];
-            print_list(scope, &modules, &columns, page.empty_message("no modules yet"));
+            print_list(scope, &modules, &columns, page.empty_message(if_empty));
         }
         Module::Show { id } => {
             show_module(

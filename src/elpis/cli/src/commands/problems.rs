@@ -16,8 +16,9 @@ use std::collections::HashSet;
 pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, command: Problem) -> Result<()> {
     let path = |id: u64| format!("/api/v1/problems/{id}/ack");
     match command {
-        Problem::List { search, severity, group, state, page } => {
-            let filter = ProblemListQuery { search, severity, group, state, ..ProblemListQuery::default() };
+        Problem::List { search, severity, group, tag, state, page } => {
+            let filter =
+                ProblemListQuery { search, severity, group, state, tag, ..ProblemListQuery::default() };
             let if_empty =
                 if filter == ProblemListQuery::default() { "no problems" } else { "no matching problems" };
             let mut problems = fetch_all_problems(cluster, filter).await?;

@@ -83,7 +83,7 @@ fn format_field(row: &Value, field: &str) -> String {
             display_status(status, row["severity"].as_str().unwrap_or_default())
         }
         (Value::String(_), "status") if row["delayed"] == true => delayed_status(&cell(row, field)),
-        (Value::Array(names), "policies" | "template_names") => truncate_cell(output::sanitize(
+        (Value::Array(names), "policies" | "tags" | "template_names") => truncate_cell(output::sanitize(
             &names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", "),
         )),
         (Value::String(_), "remark") => ellipsize(&cell(row, field), 2 * MAX_CELL_CHARS),

@@ -14,6 +14,9 @@ pub(super) fn encode(measurement: &str, points: &[Point]) -> Vec<u8> {
         push_tag(&mut lines, "agent", &series.agent);
         push_tag(&mut lines, "alias", agent_alias(series));
         push_tag(&mut lines, "module", &series.module);
+        for (name, value) in &series.labels {
+            push_tag(&mut lines, name, value);
+        }
         let field = match &sample.value {
             Value::Number(number) => format!("value={number}"),
             Value::Text(text) => format!("text=\"{}\"", escape_text(text)),
@@ -55,8 +58,10 @@ mod tests {
             point("a", "m", 6, Value::Text("\"x\r\ny\\".into())),
         ];
         std::sync::Arc::make_mut(&mut points[0].series).alias = "web 1".into();
+        std::sync::Arc::make_mut(&mut points[1].series).labels =
+            [("tag_role".into(), "db,web".into())].into();
         let expected = r#"elpis,agent=a\ b\,c\=d\ ,alias=web\ 1,module=C:/ value=-0.5 5
-elpis,agent=a,alias=a,module=m text="\"x\\ny\\" 6
+elpis,agent=a,alias=a,module=m,tag_role=db\,web text="\"x\\ny\\" 6
 "#;
         assert_eq!(String::from_utf8(encode("elpis", &points)).unwrap(), expected);
     }

@@ -43,20 +43,22 @@ struct Sample {
 
 /// Returns the request body for numeric points that are sorted by time.
 pub(super) fn encode(prefix: &str, points: &[Point]) -> Result<Vec<u8>, String> {
-    let mut by_series: BTreeMap<(&str, &str, &str), Vec<Sample>> = BTreeMap::new();
+    let mut by_series: BTreeMap<_, Vec<Sample>> = BTreeMap::new();
     for Point { series, sample } in points {
         if let Value::Number(value) = sample.value {
             let time_ms = sample.time.saturating_mul(1000);
-            let names = (series.agent.as_str(), agent_alias(series), series.module.as_str());
+            let names = (series.agent.as_str(), agent_alias(series), series.module.as_str(), &series.labels);
             by_series.entry(names).or_default().push(Sample { value, time_ms });
         }
     }
     let metric = format!("{prefix}_module_value");
-    let series = by_series.into_iter().map(|((agent, alias, module), samples)| {
+    let series = by_series.into_iter().map(|((agent, alias, module, tags), samples)| {
         // The protocol requires labels to be sorted by name.
         let labels = [("__name__", metric.as_str()), ("agent", agent), ("alias", alias), ("module", module)];
+        let labels =
+            labels.into_iter().chain(tags.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let labels = labels.map(|(name, value)| Label { name: name.to_owned(), value: value.to_owned() });
-        TimeSeries { labels: labels.into(), samples }
+        TimeSeries { labels: labels.collect(), samples }
     });
     let request = WriteRequest { series: series.collect() }.encode_to_vec();
     // This is Snappy's block format. The protocol forbids the framed one.

@@ -252,7 +252,7 @@ impl Alerts {
         let CachedAgent { agent, modules, alerts, .. } = agent;
         let Some(cached) = modules.get_mut(index) else { return };
         if cached.applicable_rules.generation != Some(self.generation) {
-            let rules = self.evaluator.rules_for(agent, &cached.settings.name);
+            let rules = self.evaluator.rules_for(agent, &cached.settings);
             cached.applicable_rules = ApplicableRules { generation: Some(self.generation), rules };
         }
         let Some(cached) = modules.get(index) else { return };

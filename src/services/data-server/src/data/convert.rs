@@ -1,6 +1,7 @@
 //! Converts a report's agent header, module settings and values to the monitoring types. No I/O.
 
 use elpis_agentxml::{PackedModule, PackedReport, TimestampParser, XmlError};
+use elpis_monitor::tags::is_assigned_line;
 use elpis_monitor::{
     Agent, AgentInfo, AgentMode, AgentOverrides, Module, ModuleType, RangeBound, Reading, Remark,
     is_legacy_parsable, parse_number, parse_status_tag, parse_threshold_bound,
@@ -286,7 +287,12 @@ pub(super) fn parse_module(
 fn extended_info(report: PackedModule<'_>) -> String {
     let rest = report.tags().filter(|(name, text)| !text.trim().is_empty() && !KNOWN_TAGS.contains(name));
     let lines: Vec<String> = rest.map(|(name, text)| format!("{name}: {}", text.trim())).collect();
-    truncated(&lines.join("\n")).to_owned()
+    // A text of several lines must not pass for tags that an operator has assigned.
+    truncated(&without_assigned_tags(&lines.join("\n"))).to_owned()
+}
+
+fn without_assigned_tags(extended_info: &str) -> String {
+    extended_info.split('\n').filter(|line| !is_assigned_line(line)).collect::<Vec<_>>().join("\n")
 }
 
 /// Truncates a descriptive text to the length that the database stores. This also bounds the cost of copying
@@ -325,14 +331,17 @@ pub(super) fn updated_module(
         update.description = Some(new.to_owned());
     }
     let extended = extended_info(report);
-    if !extended.is_empty() && extended != existing.extended_info {
+    if extended.is_empty() {
+        module.clear_reported_tags();
+    } else if extended != existing.extended_info {
         module.extended_info = extended;
         if is_overridden("module_group") || module.group_name().is_empty() {
             module.set_group_name(existing.group_name());
         }
-        update.extended_info =
-            Some(module.extended_info.clone()).filter(|new| *new != existing.extended_info);
+        module.assign_tags(&existing.tags().assigned);
     }
+    update.extended_info = (module.extended_info != existing.extended_info)
+        .then(|| without_assigned_tags(&module.extended_info));
     let interval_s = module_interval(report, agent_interval_s);
     if interval_s != existing.interval_s && !is_overridden("interval") {
         module.interval_s = interval_s;
@@ -469,6 +478,27 @@ mod tests {
             (values[0].reading.time, values[0].uses_report_time, remarks.len()),
             (1_700_000_000, true, 1)
         );
+    }
+
+    #[test]
+    fn a_report_changes_only_the_reported_tags() {
+        let update = |module: &Module, elements: &str| {
+            let xml = format!(
+                "<agent_data agent_name='a'><module><name>m</name>{elements}<data>1</data></module></agent_data>"
+            );
+            updated_module(report(&xml).modules().next().unwrap(), module, &AgentOverrides::default(), 60)
+        };
+        let mut module = Module::with_defaults(elpis_monitor::AgentId(1), "m", ModuleType::GENERIC_DATA);
+        module.assign_tags(&elpis_monitor::tags::Tags::parse("db").unwrap());
+        for (elements, reported) in
+            [("<tags>B,a</tags><x>1\nassigned tags: forged</x>", "a, b"), ("<tags>c</tags>", "c"), ("", "")]
+        {
+            let stored;
+            (module, stored) = update(&module, elements).unwrap();
+            assert!(!stored.extended_info.unwrap().contains("assigned"));
+            assert_eq!((module.tags().assigned.as_str(), module.tags().reported.as_str()), ("db", reported));
+            assert_eq!(update(&module, elements), None);
+        }
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl Exporter {
             let targets = || self.targets.iter().zip(0..u16::BITS);
             if cached.export_targets.generation != self.generation {
                 let selecting =
-                    targets().filter(|((_, scope), _)| scope.covers(&agent.agent, &cached.settings.name));
+                    targets().filter(|((_, scope), _)| scope.covers(&agent.agent, cached.settings.to_ref()));
                 let bits = selecting.map(|(_, index)| 1_u16 << index).sum();
                 cached.export_targets = SelectingTargets { generation: self.generation, bits };
             }

@@ -112,6 +112,7 @@ async fn prepare<'a>(
         let agent = Agent {
             address: host.summary.address(),
             group: task.group,
+            tags: task.settings.tags.clone(),
             os: proposal.os,
             os_version: proposal.os_version.clone(),
             comments: proposal.description.clone(),

@@ -5,6 +5,7 @@ use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::setting::{
     FieldType, Setting, check_length, format_bool, parse_bool, parse_line, parse_u32,
 };
+use elpis_monitor::tags::Tags;
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -73,6 +74,9 @@ pub struct TaskSettings {
     pub accept_templates: Vec<String>,
     /// Patterns of host names for [`Acceptance::Matching`].
     pub accept_names: Vec<String>,
+    /// The tags of the agents that the task creates.
+    #[serde(skip_serializing_if = "Tags::is_empty")]
+    pub tags: Tags,
 }
 
 impl Default for TaskSettings {
@@ -92,6 +96,7 @@ impl Default for TaskSettings {
             accept_types: Vec::new(),
             accept_templates: Vec::new(),
             accept_names: Vec::new(),
+            tags: Tags::default(),
         }
     }
 }
@@ -235,6 +240,12 @@ pub static TASK_SETTINGS: &[Setting<TaskSettings>] = &[
         FieldType::Text,
         |task| task.group.clone(),
         |task, input| parse_line(input, 100).map(|name| task.group = name),
+    ),
+    setting(
+        ["tags", "Tags", "Tags for new agents, such as site:berlin"],
+        FieldType::Text,
+        |task| task.tags.as_str().to_owned(),
+        |task, input| task.tags.edited(input).map(|tags| task.tags = tags),
     ),
     setting(
         [

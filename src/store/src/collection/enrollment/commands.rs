@@ -3,26 +3,29 @@
 use super::authority;
 use super::identities::{Identity, read_by_key, read_identity};
 use super::tokens::{self, Token, TokenState};
+use crate::SettingsUpdate;
 use crate::collection::agent_config::identity_changed;
 use crate::db::bulk::truncate;
 use crate::db::command::{CommandScope, GroupTargets, agent_scope};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
+use crate::monitoring::agents::commands::update_agents;
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer, boxed,
 };
 use async_trait::async_trait;
 use elpis_agent_protocol::messages::{AgentInfo, CheckInRequest};
 use elpis_agent_protocol::{EncryptionKey, PublicKey};
-use elpis_monitor::GroupId;
 use elpis_monitor::alert::matches_wildcard;
+use elpis_monitor::{AgentId, GroupId};
 use sqlx::mysql::MySqlConnection;
 
 const KIND: &str = "agent identity";
 
 statements! {
-    AGENT_GROUP = "SELECT id_group FROM tagent WHERE name=?";
+    AGENT = "SELECT id_agent, id_group FROM tagent WHERE name=?";
+    SET_TAGS = "UPDATE tagent_identity SET tags=? WHERE agent_name=?";
     /// Finds a pending name that a group-limited token may not take, because it was not approved for the token's group.
     RESERVED_NAME = "SELECT 1 FROM tagent_pending p JOIN tenrollment_token t ON t.group_limited=1 \
         WHERE p.name=? AND t.id=? AND NOT (p.state=1 AND p.id_group=t.id_group)";
@@ -131,13 +134,18 @@ impl Command for EnrollAgent {
         if token.state(now) != TokenState::Active {
             return unchanged(Err(Some(token.state(now))));
         }
-        let group: Option<u32> =
-            sqlx::query_scalar(AGENT_GROUP).bind(&self.name).fetch_optional(&mut *c).await?;
+        let agent: Option<(u32, u32)> =
+            sqlx::query_as(AGENT).bind(&self.name).fetch_optional(&mut *c).await?;
         let with_name = read_identity(c, &self.name).await?;
         let reserved =
             sqlx::query(RESERVED_NAME).bind(&self.name).bind(token.id).fetch_optional(&mut *c).await;
         let is_reserved = or_default_before_migration(reserved)?.is_some();
-        let existing = Existing { with_name, with_key, agent_group: group.map(GroupId), is_reserved };
+        let existing = Existing {
+            with_name,
+            with_key,
+            agent_group: agent.map(|(_, group)| GroupId(group)),
+            is_reserved,
+        };
         if let Some(text) = conflict(&token, &self.name, &existing) {
             return Err(StoreError::Conflict(text).into());
         }
@@ -159,8 +167,29 @@ impl Command for EnrollAgent {
         sqlx::query(tokens::COUNT_USE).bind(token.id).execute(&mut *c).await?;
         let summary = format!("token {}, key {}", token.id, self.public_key);
         let change = AuditChange::new(AuditAction::Added, KIND, 0, &self.name).with_summary(summary);
-        Ok(Applied::single(Ok(identity), change))
+        let mut affected = vec![change];
+        affected.extend(
+            Box::pin(pass_on_tags(c, &token, (&self.name, agent.map(|(id, _)| AgentId(id))), now)).await?,
+        );
+        Ok(Applied { output: Ok(identity), affected })
     }
+}
+
+/// Adds a token's tags to an agent. One that does not exist yet gets them from its identity when it is created.
+async fn pass_on_tags(
+    c: &mut MySqlConnection,
+    token: &Token,
+    (name, agent): (&str, Option<AgentId>),
+    now: i64,
+) -> Result<Vec<AuditChange>, TxAbort> {
+    if token.tags.is_empty() {
+        return Ok(Vec::new());
+    }
+    sqlx::query(SET_TAGS).bind(token.tags.as_str()).bind(name).execute(&mut *c).await?;
+    let Some(agent) = agent else { return Ok(Vec::new()) };
+    let additions: Vec<String> = token.tags.iter().map(|tag| format!("+{tag}")).collect();
+    let update = SettingsUpdate::new(agent, [("tags".to_owned(), additions.join(","))].into());
+    update_agents(c, &[update], now).await
 }
 
 async fn replace(c: &mut MySqlConnection, new: &Identity) -> Result<(), TxAbort> {

@@ -3,6 +3,7 @@
 use super::authority::{self, Authority};
 use crate::db::columns::Reader;
 use crate::db::command::{CommandScope, GroupTargets, top_group};
+use crate::db::named_object::require_table;
 use crate::db::pool::read;
 use crate::db::reference::parse_id_reference;
 use crate::db::schema_state::or_default_before_migration;
@@ -12,6 +13,7 @@ use crate::{Applied, AuditAction, AuditChange, Command, Secret, Store, StoreErro
 use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
 use elpis_monitor::setting::parse_line;
+use elpis_monitor::tags::Tags;
 use elpis_monitor::{GroupId, normalize_name};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 
@@ -39,6 +41,9 @@ statements! {
     INSERT = "INSERT INTO tenrollment_token (token_hash, description, id_group, name_pattern, max_uses, created_by, \
         created_at, expires_at) VALUES (?,?,?,?,?,?,?,?)";
     MARK_GROUP_LIMITED = "UPDATE tenrollment_token SET group_limited=1 WHERE id=?";
+    /// The column is missing until the schema is migrated, so it has statements of its own.
+    TAGS = "SELECT id, tags FROM tenrollment_token WHERE tags<>''";
+    SET_TAGS = "UPDATE tenrollment_token SET tags=? WHERE id=?";
     COUNT_USE = "UPDATE tenrollment_token SET uses=uses+1 WHERE id=?";
     REVOKE = "UPDATE tenrollment_token SET revoked=1 WHERE id=?";
     PURGE = "DELETE FROM tenrollment_token WHERE expires_at<? OR id=?";
@@ -69,6 +74,8 @@ pub struct Token {
     pub expires_at: i64,
     /// Whether an operator has revoked it.
     pub is_revoked: bool,
+    /// The tags of the agents that it enrolls.
+    pub tags: Tags,
 }
 
 /// Whether a token can enroll agents.
@@ -113,7 +120,21 @@ fn token(row: &MySqlRow) -> Result<Token, sqlx::Error> {
         created_at: r.take()?,
         expires_at: r.take()?,
         is_revoked: r.flag()?,
+        tags: Tags::default(),
     })
+}
+
+/// Converts rows to tokens, and adds their tags.
+async fn with_tags(c: &mut MySqlConnection, rows: Vec<MySqlRow>) -> Result<Vec<Token>, sqlx::Error> {
+    let mut tokens: Vec<Token> = rows.iter().map(token).collect::<Result<_, _>>()?;
+    if !tokens.is_empty() {
+        let tags: Vec<(u32, String)> = or_default_before_migration(sqlx::query_as(TAGS).fetch_all(c).await)?;
+        let mut tags: std::collections::HashMap<u32, String> = tags.into_iter().collect();
+        for token in &mut tokens {
+            token.tags = Tags::from_stored(tags.remove(&token.id).unwrap_or_default());
+        }
+    }
+    Ok(tokens)
 }
 
 fn hash(secret: &Secret) -> String {
@@ -121,15 +142,16 @@ fn hash(secret: &Secret) -> String {
 }
 
 async fn read_all(c: &mut MySqlConnection) -> Result<Vec<Token>, sqlx::Error> {
-    or_default_before_migration(sqlx::query(ALL).fetch_all(c).await)?.iter().map(token).collect()
+    let rows = or_default_before_migration(sqlx::query(ALL).fetch_all(&mut *c).await)?;
+    with_tags(c, rows).await
 }
 
 pub(super) async fn read_by_secret(
     c: &mut MySqlConnection,
     secret: &Secret,
 ) -> Result<Option<Token>, sqlx::Error> {
-    let row = or_default_before_migration(sqlx::query(BY_HASH).bind(hash(secret)).fetch_optional(c).await)?;
-    row.as_ref().map(token).transpose()
+    let rows = or_default_before_migration(sqlx::query(BY_HASH).bind(hash(secret)).fetch_all(&mut *c).await)?;
+    Ok(with_tags(c, rows).await?.pop())
 }
 
 impl Store {
@@ -158,6 +180,8 @@ pub struct CreateToken {
     pub group: String,
     /// The agent names that it may enroll; empty = any.
     pub name_pattern: String,
+    /// The tags of the agents that it enrolls.
+    pub tags: Tags,
     /// The number of agents that it may enroll.
     pub max_uses: u32,
     /// Seconds until it expires.
@@ -231,6 +255,7 @@ impl Command for CreateToken {
             group: GroupId(group),
             group_name: Some(group_name.clone()),
             name_pattern: self.name_pattern.trim().to_owned(),
+            tags: self.tags.clone(),
             max_uses: self.max_uses,
             created_by: self.created_by.clone(),
             created_at: now,
@@ -245,10 +270,16 @@ impl Command for CreateToken {
             sqlx::query(MARK_GROUP_LIMITED).bind(token.id).execute(&mut *c).await?;
         }
         let names = if token.name_pattern.is_empty() { "*" } else { &token.name_pattern };
-        let scope = format!(
+        let mut scope = format!(
             "group {group_name}, names {names}, uses {}, valid for {} s",
             self.max_uses, self.lifetime_s
         );
+        if !self.tags.is_empty() {
+            require_table(
+                sqlx::query(SET_TAGS).bind(self.tags.as_str()).bind(token.id).execute(&mut *c).await,
+            )?;
+            scope = format!("{scope}, tags {}", self.tags.as_str());
+        }
         let change = AuditChange::new(AuditAction::Added, KIND, token.id, &token.id.to_string());
         Ok(Applied::single((token, authority), change.with_summary(scope)))
     }

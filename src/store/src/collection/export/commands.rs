@@ -114,14 +114,14 @@ pub static EXPORT_SETTINGS: &[Setting<ExportTarget>] = &[
         "agents",
         "Agents",
         ..=2000,
-        "Export only agents with these names or aliases, separated by commas; * is a wildcard; empty = all",
+        "Export only agents with these names or aliases, separated by commas; * is a wildcard; tag:env:prod selects by tag; empty = all",
         |t| t.agents
     ),
     setting!(
         "modules",
         "Modules",
         ..=2000,
-        "Export only modules with these names, separated by commas; * is a wildcard; empty = all",
+        "Export only modules with these names, separated by commas; * is a wildcard; tag:env:prod selects by tag; empty = all",
         |t| t.modules
     ),
     Setting {

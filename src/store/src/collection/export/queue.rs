@@ -5,6 +5,7 @@
 
 use super::limits::{delete_rows, oldest_rows};
 use super::pack::unpack;
+use crate::db::agent_overrides;
 use crate::db::bulk::truncate;
 use crate::db::command::json_ids;
 use crate::db::pool::{read, run};
@@ -12,7 +13,8 @@ use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
 use elpis_monitor::export::{EXPORTED_AGENT_VERSION, QueueEntry, Series, Tally};
-use elpis_monitor::{ModuleId, ModuleType};
+use elpis_monitor::tags::ModuleRef;
+use elpis_monitor::{AgentId, ModuleId, ModuleType};
 
 /// One read takes no further rows once it has this many rows, samples or bytes.
 const READ_ROWS: usize = 1000;
@@ -25,7 +27,7 @@ statements! {
     ROWS = "SELECT q.id, q.queued_at, q.samples, q.packed FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN texport_queue q ON q.id=v.id";
     SERIES = "SELECT m.id_agent_module, a.name, a.alias, a.`interval`, a.agent_version, m.name, m.id_type_module, m.unit, \
-        m.module_interval FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        m.module_interval, a.id_agent, m.extended_info FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id AND m.delete_pending=0 \
         STRAIGHT_JOIN tagent a ON a.id_agent=m.id_agent";
     COUNT_RESULTS = "UPDATE texport_state SET sent=sent+?, refused=refused+?, skipped=skipped+?, \
@@ -98,30 +100,48 @@ impl Store {
     /// Returns the names and types of those of these modules that still exist.
     #[boxed]
     pub async fn export_series(&self, modules: &[ModuleId]) -> Result<Vec<(ModuleId, Series)>, StoreError> {
-        type Row = (u32, String, String, u32, String, String, u16, String, u32);
+        type Row = (u32, String, String, u32, String, String, u16, String, u32, u32, String);
         let (mut conn, ids) = (self.acquire().await?, json_ids(modules.iter().map(|id| id.0)));
         let rows: Vec<Row> = run!(conn, "reading exported modules", |c| Ok(sqlx::query_as(SERIES)
             .bind(ids)
             .fetch_all(&mut *c)
             .await?))?;
-        let series =
-            |(id, agent, alias, agent_interval_s, version, module, type_id, unit, interval_s): Row| {
-                let module_type = ModuleType::from_id(type_id).unwrap_or(ModuleType::GENERIC_DATA);
-                let is_imported = version == EXPORTED_AGENT_VERSION;
-                (
-                    ModuleId(id),
-                    Series {
-                        agent,
-                        alias,
-                        agent_interval_s,
-                        is_imported,
-                        module,
-                        module_type,
-                        unit,
-                        interval_s,
-                    },
-                )
-            };
+        let agents = json_ids(rows.iter().map(|(.., agent, _)| *agent));
+        let overrides =
+            run!(conn, "reading exported agents", |c| Ok(agent_overrides::load_by_ids(c, &agents).await?))?;
+        let series = |(
+            id,
+            agent,
+            alias,
+            agent_interval_s,
+            version,
+            module,
+            type_id,
+            unit,
+            interval_s,
+            agent_id,
+            info,
+        ): Row| {
+            let agent_tags =
+                overrides.get(&AgentId(agent_id)).map(|one| one.tags.clone()).unwrap_or_default();
+            let labels = ModuleRef { name: &module, extended_info: &info }.tags().labels(&agent_tags);
+            let module_type = ModuleType::from_id(type_id).unwrap_or(ModuleType::GENERIC_DATA);
+            let is_imported = version == EXPORTED_AGENT_VERSION;
+            (
+                ModuleId(id),
+                Series {
+                    agent,
+                    alias,
+                    agent_interval_s,
+                    is_imported,
+                    module,
+                    module_type,
+                    unit,
+                    interval_s,
+                    labels,
+                },
+            )
+        };
         Ok(rows.into_iter().map(series).collect())
     }
 

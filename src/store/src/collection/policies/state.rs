@@ -43,10 +43,13 @@ statements! {
         WHERE m.id_agent_module=? AND m.delete_pending=0 AND ", in_scope!("a.id_group"));
 }
 
-/// Agents with only their names, address, group, mode and `disabled`.
+/// Agents with only their names, address, tags, group, mode and `disabled`.
 pub(super) type AgentDirectory = BTreeMap<AgentId, Agent>;
 
-fn to_directory(rows: Vec<(u32, String, String, String, u32, u8, u8)>) -> AgentDirectory {
+async fn to_directory(
+    c: &mut MySqlConnection,
+    rows: Vec<(u32, String, String, String, u32, u8, u8)>,
+) -> Result<AgentDirectory, sqlx::Error> {
     let entry =
         |(id, name, alias, address, group, disabled, mode): (u32, String, String, String, u32, u8, u8)| {
             let (id, group, disabled) = (AgentId(id), GroupId(group), disabled != 0);
@@ -64,11 +67,14 @@ fn to_directory(rows: Vec<(u32, String, String, String, u32, u8, u8)>) -> AgentD
                 },
             )
         };
-    rows.into_iter().map(entry).collect()
+    let mut agents: AgentDirectory = rows.into_iter().map(entry).collect();
+    crate::db::tags::add_to_agents(c, agents.values_mut().collect()).await?;
+    Ok(agents)
 }
 
 pub(super) async fn read_agents(c: &mut MySqlConnection) -> Result<AgentDirectory, sqlx::Error> {
-    Ok(to_directory(sqlx::query_as(ALL_AGENTS).fetch_all(c).await?))
+    let rows = sqlx::query_as(ALL_AGENTS).fetch_all(&mut *c).await?;
+    to_directory(c, rows).await
 }
 
 /// Returns a module within the scope with its item, if a policy manages it.
@@ -143,7 +149,8 @@ async fn read_batch(
     rules: &PolicySet,
 ) -> Result<Batch, StoreError> {
     let list = json_ids(ids.iter().map(|id| id.0));
-    let mut directory = to_directory(sqlx::query_as(AGENTS).bind(&list).fetch_all(&mut *c).await?);
+    let rows = sqlx::query_as(AGENTS).bind(&list).fetch_all(&mut *c).await?;
+    let mut directory = to_directory(c, rows).await?;
     let mut agents = BTreeMap::new();
     for &id in ids {
         let agent = directory.remove(&id);

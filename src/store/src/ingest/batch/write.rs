@@ -42,7 +42,8 @@ statements! {
         ex TEXT PATH '$.e', iv INT UNSIGNED PATH '$.n', wl DOUBLE PATH '$.wl', wu DOUBLE PATH '$.wu', \
         cl DOUBLE PATH '$.cl', cu DOUBLE PATH '$.cu')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
-        SET m.description=COALESCE(v.de, m.description), m.extended_info=COALESCE(v.ex, m.extended_info), \
+        SET m.description=COALESCE(v.de, m.description), m.extended_info=IF(v.ex IS NULL, m.extended_info, \
+        CONCAT_WS('\n', NULLIF(REGEXP_SUBSTR(m.extended_info, '(?m-i)^assigned tags: .*'), ''), NULLIF(v.ex, ''))), \
         m.module_interval=COALESCE(v.iv, m.module_interval), m.min_warning=COALESCE(v.wl, m.min_warning), \
         m.max_warning=COALESCE(v.wu, m.max_warning), m.min_critical=COALESCE(v.cl, m.min_critical), \
         m.max_critical=COALESCE(v.cu, m.max_critical)";

@@ -284,9 +284,13 @@ pub(crate) async fn insert_agents(
             }
         }
     }
+    let tags =
+        new.iter().filter_map(|agent| Some((existing.get(name_key(&agent.name))?.id.0, agent.tags.clone())));
+    let tags = tags.collect();
     let new: Vec<&Agent> = new.into_iter().filter_map(|agent| existing.get(name_key(&agent.name))).collect();
     if !new.is_empty() {
         COUNT_ROWS.run(c, &new, |_| 8, |q, agent| q.add(agent.id.0)).await?;
+        crate::db::tags::store_for_new_agents(c, tags).await?;
         record_change(c, new.iter().copied()).await?;
         let events: Vec<Event> = new.iter().map(|agent| new_agent_event(agent, by, now)).collect();
         crate::db::events::insert(c, &events).await?;

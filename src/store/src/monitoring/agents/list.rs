@@ -7,8 +7,10 @@ use crate::db::packed::{Packed, packed, unpack};
 use crate::db::pool::read;
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
 use crate::db::statements::statements;
+use crate::db::tags;
 use crate::monitoring::queries::{FIRED_BY_AGENT_IDS, rows};
 use crate::{Store, StoreError, boxed};
+use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::{Agent, AgentId, RollupStatus, StatusCounts};
 use std::collections::{BTreeMap, HashSet};
 
@@ -64,13 +66,14 @@ statements! {
         " UNION ALL ", matching_words!("tconfig_os s STRAIGHT_JOIN tagent a ON a.id_os=s.id_os", "s.id_os<>10 AND s.name"),
         " UNION ALL ", matching_words!("tagent_info i STRAIGHT_JOIN tagent a ON a.id_agent=i.id_agent",
             "i.info NOT LIKE '{\"addresses\":[]%' COLLATE utf8mb4_bin AND JSON_EXTRACT(i.info, '$.addresses')"),
-        " UNION ALL ", matching_words!("tagent_own o STRAIGHT_JOIN tagent a ON a.id_agent=o.id_agent", "JSON_EXTRACT(o.own, '$.addresses')"));
+        " UNION ALL ", matching_words!("tagent_own o STRAIGHT_JOIN tagent a ON a.id_agent=o.id_agent",
+            "JSON_EXTRACT(o.own, '$.addresses', '$.tags')"));
 }
 
 /// An agent in a list.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgentSummary {
-    /// The agent. Only its ID, names, address, group, parent, interval, last contact, `disabled` and `quiet` are set.
+    /// The agent. Only its ID, names, address, tags, group, parent, interval, last contact, `disabled` and `quiet` are set.
     pub agent: Agent,
     /// The number of enabled modules in each status.
     pub counts: StatusCounts,
@@ -92,11 +95,8 @@ impl Store {
         now: i64,
     ) -> Result<Vec<AgentSummary>, StoreError> {
         let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
-        let active: Vec<_> = alerting
-            .downtimes
-            .iter()
-            .filter_map(|one| Some((&one.scope, one.active_until(now, &zone)?)))
-            .collect();
+        let active: Vec<_> =
+            alerting.downtimes.iter().filter_map(|one| Some((one, one.active_until(now, &zone)?))).collect();
         let ids = only.map(|ids| serde_json::Value::from_iter(ids.iter().map(|id| id.0)).to_string());
         let agents = async {
             read!(self, "reading agents", |c| {
@@ -133,13 +133,18 @@ impl Store {
                 };
                 let counts = stored.of(agent.id, fired.get(&agent.id).copied().unwrap_or(0));
                 let severity = rows::severity(&counts, &agent, state.is_awaited, now);
-                // Only a scope that includes every module matches the empty name.
-                let covering = active.iter().filter(|(scope, _)| scope.covers(&agent, ""));
-                let downtime_until = covering.map(|(_, until)| *until).max();
-                agents.push(AgentSummary { agent, counts, severity, downtime_until });
+                agents.push(AgentSummary { agent, counts, severity, downtime_until: None });
             }
             Some(())
         })?;
+        read!(self, "reading the tags of agents", |c| {
+            Ok(tags::add_to_agents(c, agents.iter_mut().map(|row| &mut row.agent).collect()).await?)
+        })?;
+        for row in &mut agents {
+            let covering =
+                active.iter().filter(|(downtime, _)| downtime.covers(&row.agent, ModuleRef::default()));
+            row.downtime_until = covering.map(|(_, until)| *until).max();
+        }
         Ok(agents)
     }
 
@@ -193,7 +198,7 @@ impl Store {
         })
     }
 
-    /// Finds words in the names, addresses, descriptions, custom IDs and operating systems of agents, ignoring case.
+    /// Finds words in the names, addresses, tags, descriptions, custom IDs and operating systems of agents, ignoring case.
     #[boxed]
     pub async fn match_agents(&self, words: &[String]) -> Result<WordMatches, StoreError> {
         if words.len() > MAX_SEARCH_WORDS {

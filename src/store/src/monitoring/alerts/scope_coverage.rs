@@ -1,13 +1,15 @@
-//! Counts the agents and modules that a downtime or an alert rule applies to, with the matching rules of the data server.
+//! Counts the agents and modules that a selector applies to, with the matching rules of the data server.
 
 use crate::db::pool::read;
 use crate::db::statements::statements;
+use crate::db::tags::{self, TaggedModules};
 use crate::monitoring::modules::list::{deleted_ids, unpack_names};
 use crate::{Store, StoreError, boxed};
-use elpis_monitor::alert::Scope;
 use elpis_monitor::alert::name_list::{self, Entry};
+use elpis_monitor::alert::{ModuleMatcher, Scope};
 use elpis_monitor::format::natural_cmp;
-use elpis_monitor::{Agent, GroupId};
+use elpis_monitor::tags::ReportedTags;
+use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
 
@@ -69,37 +71,41 @@ impl ScopeCoverage {
 /// Counts what `scope` matches among the agents of the groups in `view`.
 pub(crate) async fn read(
     c: &mut MySqlConnection,
-    scope: &Scope,
+    (scope, reported): (&Scope, ReportedTags),
     view: &crate::Scope,
 ) -> Result<ScopeCoverage, sqlx::Error> {
     let rows: Vec<(u32, String, String, u32)> = sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
-    let (selection, mut agents) = (Scope { modules: String::new(), ..scope.clone() }, Vec::new());
-    for (id, name, alias, group) in rows {
-        let agent = Agent { name, alias, group: GroupId(group), ..Agent::default() };
-        if view.contains(group) && selection.covers(&agent, "") {
-            agents.push((id, agent));
-        }
-    }
+    let agent = |(id, name, alias, group)| Agent {
+        id: AgentId(id),
+        name,
+        alias,
+        group: GroupId(group),
+        ..Agent::default()
+    };
+    let mut agents: Vec<Agent> =
+        rows.into_iter().map(agent).filter(|agent| view.contains(agent.group.0)).collect();
+    tags::add_to_agents(c, agents.iter_mut().collect()).await?;
+    agents.retain(|agent| scope.covers_agent(agent));
     let matches_agent = |entry: &Entry<'_>| {
-        let mut names = agents.iter().flat_map(|(_, agent)| [&agent.name, &agent.alias]);
-        names.any(|name| scope.policy_agents.is_some() || entry.matches(name, ""))
+        agents.iter().any(|agent| scope.policy_agents.is_some() || entry.selects_agent(agent, &agent.alias))
     };
     let mut unmatched: Vec<String> =
         name_list::unmatched(&scope.agents, matches_agent).into_iter().map(str::to_owned).collect();
 
-    let ids = serde_json::Value::from(agents.iter().map(|(id, _)| *id).collect::<Vec<_>>()).to_string();
+    let ids = serde_json::Value::from(agents.iter().map(|agent| agent.id.0).collect::<Vec<_>>()).to_string();
     let modules = if scope.modules.is_empty() || agents.is_empty() {
         let count: i64 = sqlx::query_scalar(COUNT_MODULES).bind(&ids).fetch_one(&mut *c).await?;
         usize::try_from(count).unwrap_or(0)
     } else {
-        let matches = match_modules(c, (&ids, &agents), &scope.modules).await?;
-        agents.retain(|(id, _)| matches.agents.contains(id));
+        let tagged = TaggedModules::read_if(scope.needs_module_tags(), c, view).await?;
+        let matches = match_modules(c, (&ids, &agents), (scope, reported), &tagged).await?;
+        agents.retain(|agent| matches.agents.contains(&agent.id.0));
         unmatched.extend(matches.unmatched);
         matches.count
     };
     let mut names: Vec<&str> = agents
         .iter()
-        .map(|(_, agent)| if agent.alias.is_empty() { agent.name.as_str() } else { agent.alias.as_str() })
+        .map(|agent| if agent.alias.is_empty() { agent.name.as_str() } else { agent.alias.as_str() })
         .collect();
     if names.len() > MAX_EXAMPLES {
         names.select_nth_unstable_by(MAX_EXAMPLES, |a, b| natural_cmp(a, b));
@@ -123,47 +129,48 @@ struct ModuleMatches {
     unmatched: Vec<String>,
 }
 
-/// Matches the modules of agents, whose IDs are also given as a JSON list. Each distinct name is matched once.
+/// Matches the modules of agents, whose IDs are also given as a JSON list. Modules that are alike are matched once.
 async fn match_modules(
     c: &mut MySqlConnection,
-    (agent_ids, agents): (&str, &[(u32, Agent)]),
-    list: &str,
+    (agent_ids, agents): (&str, &[Agent]),
+    (scope, reported): (&Scope, ReportedTags),
+    tagged: &TaggedModules,
 ) -> Result<ModuleMatches, sqlx::Error> {
     let rows: Vec<(u32, String)> = sqlx::query_as(MODULE_NAMES).bind(agent_ids).fetch_all(&mut *c).await?;
     let deleted = deleted_ids(c).await?;
-    // The agent makes a difference only if an entry is limited to it.
-    let named: HashSet<String> = name_list::entries(list).filter_map(|entry| entry.agent).collect();
-    let named: HashMap<u32, &str> = agents
-        .iter()
-        .filter(|(_, agent)| named.contains(&agent.name))
-        .map(|(id, agent)| (*id, agent.name.as_str()))
-        .collect();
-    let mut known = HashMap::<(&str, &str), bool>::new();
-    let (mut count, mut agents) = (0, HashSet::new());
-    for (agent, names) in &rows {
-        let owner = named.get(agent).copied().unwrap_or_default();
+    let agents: HashMap<u32, &Agent> = agents.iter().map(|agent| (agent.id.0, agent)).collect();
+    let mut matcher = ModuleMatcher::new(&scope.modules, reported);
+    let (mut count, mut matched) = (0, HashSet::new());
+    for (agent, names) in rows.iter().filter_map(|(id, names)| Some((*agents.get(id)?, names))) {
         let matches = unpack_names(names)
             .filter(|(id, name)| {
-                !deleted.contains(id)
-                    && *known.entry((*name, owner)).or_insert_with(|| name_list::matches(list, name, owner))
+                !deleted.contains(id) && matcher.matches(agent, tagged.get(ModuleId(*id), name))
             })
             .count();
         count += matches;
-        agents.extend((matches > 0).then_some(*agent));
+        matched.extend((matches > 0).then_some(agent.id.0));
     }
-    known.retain(|_, is_selected| *is_selected);
-    let has_match = |entry: &Entry<'_>| known.keys().any(|(name, owner)| entry.matches(name, owner));
-    let unmatched = name_list::unmatched(list, has_match).into_iter().map(str::to_owned).collect();
-    Ok(ModuleMatches { count, agents, unmatched })
+    let unmatched = matcher.unmatched().into_iter().map(str::to_owned).collect();
+    Ok(ModuleMatches { count, agents: matched, unmatched })
 }
 
 impl Store {
-    /// Counts the agents and modules in a downtime's scope. The subgroups of its first group are included.
+    /// Counts the agents and modules in a scope. The subgroups of its groups are included.
     #[boxed]
-    pub async fn scope_coverage(&self, scope: &Scope) -> Result<ScopeCoverage, StoreError> {
-        read!(self, "counting the modules of a downtime", |c| {
-            let groups = super::rules::subtree(c, scope.groups.first().map_or(0, |group| group.0)).await?;
-            Ok(read(c, &Scope { groups, ..scope.clone() }, self.scope()).await?)
+    pub async fn scope_coverage(
+        &self,
+        scope: &Scope,
+        reported: ReportedTags,
+    ) -> Result<ScopeCoverage, StoreError> {
+        read!(self, "counting the selected modules", |c| {
+            let tree: Vec<(u32, u32, u8)> = sqlx::query_as(super::GROUP_TREE).fetch_all(&mut *c).await?;
+            let mut groups = Vec::new();
+            for root in &scope.groups {
+                if !groups.contains(root) {
+                    groups.extend(super::with_descendants(&tree, root.0));
+                }
+            }
+            Ok(read(c, (&Scope { groups, ..scope.clone() }, reported), self.scope()).await?)
         })
     }
 }

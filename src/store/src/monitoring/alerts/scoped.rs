@@ -7,8 +7,9 @@ use crate::{
     NotificationLogQuery, NotificationRow, RuleSettings, Scope, ScopeCoverage, ScopedStore, StoreError,
     UndeliveredSummary, boxed,
 };
-use elpis_monitor::Agent;
 use elpis_monitor::alert::{self, AlertFields, Downtime, SpecialDay};
+use elpis_monitor::tags::ReportedTags;
+use elpis_monitor::{Agent, Module};
 use std::collections::BTreeSet;
 
 type Result<T> = std::result::Result<T, StoreError>;
@@ -19,7 +20,7 @@ impl ScopedStore {
         latest_test(channel: u32, with_command_output: bool) -> Result<Option<NotificationRow>>;
         notification_log(query: &NotificationLogQuery) -> Result<(Vec<NotificationRow>, u64)>;
         notifications(filter: &NotificationFilter) -> Result<Vec<NotificationRow>>;
-        scope_coverage(scope: &alert::Scope) -> Result<ScopeCoverage>;
+        scope_coverage(scope: &alert::Scope, reported: ReportedTags) -> Result<ScopeCoverage>;
         undelivered(now: i64) -> Result<Vec<UndeliveredSummary>>;
     }
 
@@ -91,12 +92,12 @@ impl ScopedStore {
     /// Returns the downtimes of a module, or of any module of the agent if `module` is `None`. A downtime that also
     /// applies outside the scope has only its schedule and the ID 0.
     #[boxed]
-    pub async fn downtimes_of(&self, agent: &Agent, module: Option<&str>) -> Result<Vec<Downtime>> {
+    pub async fn downtimes_of(&self, agent: &Agent, module: Option<&Module>) -> Result<Vec<Downtime>> {
         let select = |downtime: Downtime| {
-            let applies = downtime.scope.covers(agent, module.unwrap_or_default());
+            let applies = downtime.covers(agent, module.map(Module::to_ref).unwrap_or_default());
             if self.is_visible(&downtime.scope) {
-                let any_module = alert::Scope { modules: String::new(), ..downtime.scope.clone() };
-                return (applies || module.is_none() && any_module.covers(agent, "")).then_some(downtime);
+                return (applies || module.is_none() && downtime.scope.covers_agent(agent))
+                    .then_some(downtime);
             }
             let (name, user, scope) = (String::new(), String::new(), alert::Scope::default());
             (applies && self.scope.contains(agent.group.0)).then_some(Downtime {

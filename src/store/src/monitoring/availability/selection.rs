@@ -3,8 +3,8 @@
 use crate::db::pool::run;
 use crate::db::scoped::scoped_reads;
 use crate::monitoring::alerts::subtree;
-use crate::{AgentFilter, ModuleRow, ScopedStore, Store, StoreError, boxed};
-use elpis_monitor::alert::Scope;
+use crate::{AgentFilter, ModuleRow, ScopedStore, Store, StoreError, TaggedModules, boxed};
+use elpis_monitor::alert::{Scope, name_list};
 use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
 use futures_util::TryStreamExt;
 use std::collections::HashMap;
@@ -55,7 +55,8 @@ impl Store {
             },
             (key, _) => key.to_owned(),
         };
-        let named = if agent_key.is_empty() { None } else { self.resolve_agent(&agent_key, now).await? };
+        let is_list = agent_key.is_empty() || name_list::has_tags(&agent_key);
+        let named = if is_list { None } else { self.resolve_agent(&agent_key, now).await? };
         let candidates = match named {
             Some(row) => vec![row],
             None => {
@@ -70,15 +71,17 @@ impl Store {
             if let Some(group) = selection.group {
                 scope.groups = subtree(c, group.0).await?;
             }
-            let any_module = Scope { modules: String::new(), ..scope.clone() };
-            agents.retain(|_, agent| any_module.covers(agent, ""));
+            agents.retain(|_, agent| scope.covers_agent(agent));
+            let tagged = TaggedModules::read_if(scope.needs_module_tags(), c, self.scope()).await?;
             let list = serde_json::Value::from_iter(agents.keys().map(|agent| agent.0)).to_string();
             let mut rows = sqlx::query_as::<_, (u32, u32, String)>(MODULE_NAMES).bind(list).fetch(c);
             let mut ids = Vec::new();
             while let Some((module, agent, name)) = rows.try_next().await? {
                 let is_selected = match id {
                     Some(id) => id.0 == module,
-                    None => agents.get(&AgentId(agent)).is_some_and(|agent| scope.covers(agent, &name)),
+                    None => agents
+                        .get(&AgentId(agent))
+                        .is_some_and(|agent| scope.covers(agent, tagged.get(ModuleId(module), &name))),
                 };
                 ids.extend(is_selected.then_some(ModuleId(module)));
             }

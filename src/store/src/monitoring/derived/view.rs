@@ -2,14 +2,18 @@
 //! scope are replaced.
 
 use super::{inputs, names};
+use crate::db::command::json_ids;
 use crate::db::named_object::Audited;
 use crate::db::pool::read;
 use crate::db::scoped::scoped_reads;
+use crate::db::tags::{self, TaggedModules};
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_derived::{
     Definition, Definitions, Evaluation, Formula, InputName, Kind, MAX_DEPTH, Member, ModuleInfo, Snapshot,
     evaluate,
 };
+use elpis_monitor::AgentId;
+use elpis_monitor::tags::{ModuleRef, Tags};
 use elpis_monitor::{Agent, GroupId, ModuleId, alert};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
@@ -109,8 +113,10 @@ struct TreeBuilder<'a> {
     results: &'a HashMap<ModuleId, Evaluation>,
     scope: &'a Scope,
     snapshot: &'a Snapshot,
-    /// The scopes of the active downtimes.
-    downtimes: &'a [alert::Scope],
+    /// The active downtimes, and the tags on which they may depend.
+    downtimes: &'a [alert::Downtime],
+    agent_tags: HashMap<AgentId, Tags>,
+    tagged: TaggedModules,
     /// The services whose members are listed already, and whether as causes. A repeated service is expanded again only
     /// if that differs.
     expanded: HashSet<(ModuleId, bool)>,
@@ -119,17 +125,19 @@ struct TreeBuilder<'a> {
 
 impl TreeBuilder<'_> {
     fn is_in_downtime(&self, member: &Member) -> bool {
-        let module = member.module.and_then(|id| self.snapshot.modules.get(&id));
-        let (name, alias, module) = match (module, member.agent.and_then(|id| self.snapshot.agents.get(&id)))
-        {
-            (Some(module), _) => (&module.agent_name, &module.agent_alias, module.name.as_str()),
-            // Only a downtime of all modules matches the empty name.
-            (None, Some(agent)) => (&agent.name, &agent.alias, ""),
+        let module = member.module.and_then(|id| Some((id, self.snapshot.modules.get(&id)?)));
+        let agent = member.agent.and_then(|id| Some((id, self.snapshot.agents.get(&id)?)));
+        let (id, name, alias, module) = match (module, agent) {
+            (Some((id, one)), _) => {
+                (one.agent, &one.agent_name, &one.agent_alias, self.tagged.get(id, &one.name))
+            }
+            (None, Some((id, one))) => (id, &one.name, &one.alias, ModuleRef::default()),
             (None, None) => return false,
         };
         let (name, alias, group) = (name.clone(), alias.clone(), GroupId(member.group));
-        let agent = Agent { name, alias, group, ..Agent::default() };
-        self.downtimes.iter().any(|scope| scope.covers(&agent, module))
+        let tags = self.agent_tags.get(&id).cloned().unwrap_or_default();
+        let agent = Agent { name, alias, group, tags, ..Agent::default() };
+        self.downtimes.iter().any(|downtime| downtime.covers(&agent, module))
     }
 
     fn expand(&mut self, service: ModuleId, depth: usize, is_cause: bool) {
@@ -182,7 +190,7 @@ async fn read_tree(
     c: &mut MySqlConnection,
     scope: &Scope,
     id: ModuleId,
-    downtimes: &[alert::Scope],
+    downtimes: &[alert::Downtime],
     now: i64,
 ) -> Result<ServiceTree, sqlx::Error> {
     let definitions = nested_services(inputs::definitions(c).await?, id);
@@ -192,7 +200,12 @@ async fn read_tree(
     }
     let results =
         evaluate(&definitions, &inputs::graph(c, &definitions, &snapshot).await?.levels(), &snapshot);
+    let agent_tags =
+        if downtimes.is_empty() { HashMap::new() } else { tags::of_all_agents(c, &Scope::All).await? };
+    let ids = json_ids(snapshot.modules.keys().map(|id| id.0));
     let mut builder = TreeBuilder {
+        agent_tags,
+        tagged: TaggedModules::read_by_ids(c, &ids).await?,
         definitions: &definitions,
         results: &results,
         scope,
@@ -242,7 +255,7 @@ impl Store {
     pub async fn service_tree(&self, id: ModuleId, now: i64) -> Result<ServiceTree, StoreError> {
         let (alerting, zone) = (self.complete_alerting().await?, self.time_zone().await?);
         let active = alerting.downtimes.into_iter().filter(|one| one.active_until(now, &zone).is_some());
-        let downtimes: Vec<alert::Scope> = active.map(|downtime| downtime.scope).collect();
+        let downtimes: Vec<alert::Downtime> = active.collect();
         read!(self, "reading the members of a service", |c| Ok(read_tree(
             c,
             self.scope(),

@@ -1,10 +1,9 @@
 //! Commands for one rule on one module: standby, disable and forced firing.
 
-use crate::db::columns::{self, Reader};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::monitoring::agents::create::LOCK;
+use crate::monitoring::agents::commands::lock_agent;
 use crate::monitoring::agents::delete::{existing_module, touch_agent};
 use crate::monitoring::alerts::{self, NewNotification};
 use crate::monitoring::queries::module_row;
@@ -84,21 +83,19 @@ struct Target {
 impl Target {
     async fn find(c: &mut MySqlConnection, module: ModuleId, rule: &str) -> Result<Target, TxAbort> {
         let agent = existing_module(c, module).await?.agent;
-        let row = sqlx::query(LOCK).bind(agent.0).fetch_optional(&mut *c).await?;
-        let (agent, _) = columns::agent(&mut Reader::new(
-            &row.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?,
-        ))?;
+        let mut agent = lock_agent(c, agent).await?;
+        crate::db::tags::add_to_agents(c, vec![&mut agent]).await?;
         let row =
             module_row(c, module).await?.ok_or_else(|| StoreError::NotFound(format!("module {module}")))?;
         let rule = crate::monitoring::alerts::rules::commands::find_rule(c, rule, |rule| {
-            rule.scope.covers(&agent, &row.module.name)
+            rule.scope.covers(&agent, row.module.to_ref())
         })
         .await?;
         let stored = sqlx::query_as(ALERT_MODE).bind(module.0).bind(rule.id).fetch_optional(&mut *c).await?;
         let (disabled, standby, times_fired): (u8, u8, u32) = stored.unwrap_or_default();
         let mode = AlertMode::from_flags(disabled != 0, standby != 0);
         // A mode that was set while the rule applied can still be reset.
-        if mode == AlertMode::Enabled && !rule.scope.covers(&agent, &row.module.name) {
+        if mode == AlertMode::Enabled && !rule.scope.covers(&agent, row.module.to_ref()) {
             return Err(StoreError::invalid(format!(
                 "the rule {} does not apply to {} on {}; `elpis alert status {module}` lists the rules that do",
                 rule.template.name, row.module.name, agent.alias

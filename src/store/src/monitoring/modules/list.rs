@@ -8,12 +8,14 @@ use crate::db::packed::index_scan;
 use crate::db::pool::read;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
+use crate::db::tags::{self, TaggedModules};
 use crate::monitoring::agents::list::WordMatches;
 use crate::monitoring::queries::rows::{self, ModuleFilter, ModulePattern, ModuleRow};
 use crate::monitoring::queries::{MAX_ROWS, module_select};
 use crate::{Scope, ServerKind, Store, StoreError, boxed};
 use elpis_monitor::alert::name_list::matches_parts;
 use elpis_monitor::format::natural_cmp;
+use elpis_monitor::tags::{ReportedTags, TagCondition, Tags};
 use elpis_monitor::{AgentId, ModuleId, Status};
 use sqlx::mysql::MySqlConnection;
 use std::cmp::Ordering;
@@ -65,6 +67,8 @@ pub struct ModuleSearch {
     pub words: Vec<String>,
     /// Patterns for the names of the module and its agent.
     pub pattern: ModulePattern,
+    /// A condition on the tags of the module and its agent.
+    pub tags: TagCondition,
     /// Only modules with this status.
     pub status: Option<Status>,
     /// The sort order.
@@ -119,6 +123,9 @@ struct Catalog {
     deleted: foldhash::HashSet<u32>,
     /// The modules of the requested kind, if there is one.
     of_kind: Option<foldhash::HashSet<u32>>,
+    /// The tags of agents and modules, if the search depends on them.
+    agent_tags: HashMap<AgentId, Tags>,
+    tagged: TaggedModules,
 }
 
 /// Unpacks the IDs and names of modules from the format of `PACKED_NAMES`.
@@ -167,6 +174,11 @@ impl Catalog {
         self.agents.iter().filter(|(agent, ..)| word_count(agent) == search.words.len()).cloned().collect()
     }
 
+    fn has_tags(&self, agent: AgentId, module: ModuleId, condition: &TagCondition) -> bool {
+        let (none, module) = (Tags::default(), self.tagged.get(module, "").tags());
+        condition.matches_module(self.agent_tags.get(&agent).unwrap_or(&none), &module, ReportedTags::Always)
+    }
+
     fn for_each_match<'a>(&'a self, search: &ModuleSearch, mut visit: impl FnMut(Entry<'a>)) {
         let (pattern, names) = (&search.pattern, self.names.distinct());
         let (matches_agent, matches_name) = (pattern_test(&pattern.agent), pattern_test(&pattern.name));
@@ -199,6 +211,7 @@ impl Catalog {
                 if search.status.is_none_or(|wanted| wanted == status)
                     && !self.deleted.contains(&id)
                     && self.of_kind.as_ref().is_none_or(|ids| ids.contains(&id))
+                    && (search.tags.is_empty() || self.has_tags(*agent, ModuleId(id), &search.tags))
                 {
                     visit(Entry { id, name, agent_rank, severity_rank: severity_rank(status) });
                 }
@@ -247,13 +260,21 @@ impl Catalog {
 }
 
 /// Reads the parts of the catalog that concern modules, except for their names.
-async fn read_attributes(c: &mut MySqlConnection, kind: Option<ServerKind>) -> Result<Catalog, StoreError> {
+async fn read_attributes(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    search: &ModuleSearch,
+) -> Result<Catalog, StoreError> {
     let mut catalog = Catalog { deleted: deleted_ids(c).await?.into_iter().collect(), ..Catalog::default() };
     for (number, ids) in index_scan::<(u8, String)>(PACKED_STATUSES).fetch_all(&mut *c).await? {
         let status = Status::from_number(number).unwrap_or_default();
         catalog.statuses.extend(unpack_ids(&ids).map(|id| (id, status)));
     }
-    catalog.of_kind = ids_of_kind(c, kind).await?;
+    catalog.of_kind = ids_of_kind(c, search.pattern.kind).await?;
+    if !search.tags.is_empty() {
+        catalog.agent_tags = tags::of_all_agents(c, scope).await?;
+    }
+    catalog.tagged = TaggedModules::read_if(!search.tags.is_empty(), c, scope).await?;
     Ok(catalog)
 }
 
@@ -289,7 +310,7 @@ impl Store {
 
     async fn module_catalog(&self, search: &ModuleSearch) -> Result<Catalog, StoreError> {
         let attributes = async {
-            read!(self, "reading module statuses", |c| read_attributes(c, search.pattern.kind).await)
+            read!(self, "reading module statuses", |c| read_attributes(c, self.scope(), search).await)
         };
         let ((names, agents), agent_words, catalog) = tokio::try_join!(
             Box::pin(self.module_and_agent_names()),

@@ -7,6 +7,7 @@ use crate::db::statements::statements;
 use crate::monitoring::notifications::scope::NotificationScope;
 use crate::{Store, StoreError};
 use elpis_monitor::alert::{AlertingConfig, Condition, Rule, Sample};
+use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::{Agent, AgentId, ModuleId, Status};
 use std::collections::{HashMap, HashSet};
 
@@ -23,7 +24,7 @@ statements! {
         AND w.internal_counter>0 AND w.standby=0 AND w.disabled=0 AND w.begin=m.reference \
         WHERE m.later=0 OR m.tries>0 OR w.id_agent_module IS NOT NULL ORDER BY m.id DESC LIMIT 200000";
     /// The name of each module, whether it is muted, and the rules that are disabled for it.
-    MODULE_RULES = "SELECT m.id_agent_module, m.name, m.quiet, w.id_alert_template \
+    MODULE_RULES = "SELECT m.id_agent_module, m.name, m.extended_info, m.quiet, w.id_alert_template \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (problem INT UNSIGNED PATH '$[0]', id INT UNSIGNED PATH '$[1]')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
         LEFT JOIN talert_template_modules w ON w.id_agent_module=v.id AND w.disabled=1";
@@ -199,7 +200,7 @@ impl Store {
                 )?;
                 let channels: Vec<(u32, String)> =
                     or_default_before_migration(sqlx::query_as(CHANNEL_NAMES).fetch_all(&mut *c).await)?;
-                let modules: Vec<(u32, String, u8, Option<u32>)> = or_default_before_migration(
+                let modules: Vec<(u32, String, String, u8, Option<u32>)> = or_default_before_migration(
                     sqlx::query_as(MODULE_RULES).bind(&keys).fetch_all(&mut *c).await,
                 )?;
                 Ok((triggers, channels, modules, NotificationScope::read(c, self.scope()).await?))
@@ -207,18 +208,20 @@ impl Store {
         add_triggers(problems, triggers, &channels.into_iter().collect(), &scope);
 
         let disabled: HashSet<(ModuleId, u32)> =
-            modules.iter().filter_map(|(id, _, _, rule)| Some((ModuleId(*id), (*rule)?))).collect();
-        let modules: HashMap<ModuleId, (String, bool)> =
-            modules.into_iter().map(|(id, name, quiet, _)| (ModuleId(id), (name, quiet != 0))).collect();
+            modules.iter().filter_map(|(id, .., rule)| Some((ModuleId(*id), (*rule)?))).collect();
+        let modules: HashMap<ModuleId, (String, String, bool)> = modules
+            .into_iter()
+            .map(|(id, name, info, quiet, _)| (ModuleId(id), (name, info, quiet != 0)))
+            .collect();
         for problem in problems {
             let Some(agent) = agents.get(&problem.agent) else { continue };
             let is_agent_muted = agent.quiet || alerting.muted_groups.contains(&agent.group);
             let of_module = |id: &ModuleId| {
-                let (name, is_muted) = modules.get(id)?;
+                let (name, extended_info, is_muted) = modules.get(id)?;
                 let applies = |rule: &&Rule| {
                     !rule.disabled
                         && !disabled.contains(&(*id, rule.id))
-                        && rule.scope.covers(agent, name)
+                        && rule.scope.covers(agent, ModuleRef { name, extended_info })
                         && would_fire(rule, problem)
                 };
                 Some(coverage(alerting.rules.iter().filter(applies), is_agent_muted || *is_muted))

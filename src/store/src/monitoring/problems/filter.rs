@@ -1,8 +1,9 @@
-//! Selects problems by text, severity, group and acknowledgement.
+//! Selects problems by text, severity, group, tags and acknowledgement.
 
 use super::{Attention, Problem};
-use crate::{Group, StoreError};
-use elpis_monitor::{Agent, GroupId};
+use crate::{Group, StoreError, TaggedModules};
+use elpis_monitor::tags::{ReportedTags, TagCondition};
+use elpis_monitor::{Agent, GroupId, ModuleId};
 use std::collections::HashSet;
 
 /// The severities of problems, most severe first, as [`Problem::status_name`] returns them.
@@ -19,6 +20,8 @@ pub struct ProblemFilter {
     pub group: String,
     /// The name of an [`Attention`] state.
     pub state: String,
+    /// A [condition](TagCondition::parse_filter) on the tags of the module and its agent.
+    pub tag: String,
 }
 
 /// A validated [`ProblemFilter`].
@@ -26,6 +29,7 @@ pub(super) struct Matcher<'a> {
     filter: &'a ProblemFilter,
     words: Vec<String>,
     groups: Option<HashSet<GroupId>>,
+    tags: TagCondition,
 }
 
 fn check_choice(field: &str, input: &str, valid: &[&str]) -> Result<(), StoreError> {
@@ -56,14 +60,20 @@ impl<'a> Matcher<'a> {
         words.sort_unstable();
         words.dedup();
         let groups = (!filter.group.is_empty()).then(|| subtree(groups, &filter.group)).transpose()?;
-        Ok(Matcher { filter, words, groups })
+        let tags = TagCondition::parse_filter(&filter.tag)
+            .map_err(|why| StoreError::invalid(format!("tag: {why}")))?;
+        Ok(Matcher { filter, words, groups, tags })
     }
 
-    pub(super) fn matches(&self, problem: &Problem, agent: &Agent) -> bool {
+    pub(super) fn matches(&self, problem: &Problem, agent: &Agent, tagged: &TaggedModules) -> bool {
         let ProblemFilter { severity, state, .. } = self.filter;
+        let has_tags = |id: &ModuleId| {
+            self.tags.matches_module(&agent.tags, &tagged.get(*id, "").tags(), ReportedTags::Always)
+        };
         (severity.is_empty() || severity == problem.status_name())
             && (state.is_empty() || state == problem.attention().as_str())
             && self.groups.as_ref().is_none_or(|groups| groups.contains(&agent.group))
+            && (self.tags.is_empty() || problem.modules.iter().any(has_tags))
             && (self.words.is_empty() || self.contains_words(problem, agent))
     }
 

@@ -167,7 +167,10 @@ pub(crate) async fn agents(
     let ids: Vec<u32> = rows.iter().map(|row| Reader::new(row).take()).collect::<Result<_, _>>()?;
     let ids = serde_json::Value::from(ids).to_string();
     let fired = by_agent(sqlx::query_as(FIRED_BY_AGENT_IDS).bind(ids).fetch_all(&mut *c).await)?;
-    rows.iter().map(|row| agent(row, now, &fired)).collect()
+    let mut agents: Vec<AgentRow> =
+        rows.iter().map(|row| agent(row, now, &fired)).collect::<Result<_, _>>()?;
+    crate::db::tags::add_to_agents(c, agents.iter_mut().map(|row| &mut row.agent).collect()).await?;
+    Ok(agents)
 }
 
 pub(crate) fn agent(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<AgentRow, StoreError> {

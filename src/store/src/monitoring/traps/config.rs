@@ -10,6 +10,7 @@ use crate::monitoring::alerts::rules::commands::RuleSettings;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::alert::{Condition, Sample, Scope, format_rule_channels};
 use elpis_monitor::setting::Setting;
+use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::trap::{
     TRAP_FILTER_SETTINGS, TRAP_RECEIVER_SETTINGS, TRAP_RULE_SETTINGS, TRAP_USER_SETTINGS, TrapFilter,
     TrapReceiverSettings, TrapRule, TrapUser,
@@ -182,7 +183,9 @@ impl TrapRuleRow {
         rule.notify = notified_channels(&rule, alert_rules);
         let sample = Sample { value: "", previous: None, status: rule.severity.status(), aggregate: None };
         let modules = [rule.module_name(), format!("{} [1]", rule.module_name())];
-        let covers = |scope: &Scope| modules.iter().all(|module| scope.covers(&Agent::default(), module));
+        let covers = |scope: &Scope| {
+            modules.iter().all(|module| scope.covers(&Agent::default(), ModuleRef::untagged(module)))
+        };
         let fires = |condition: &Condition| {
             matches!(
                 condition,

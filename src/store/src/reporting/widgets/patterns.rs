@@ -5,19 +5,30 @@ use crate::Scope;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::named_object::invalid;
 use crate::db::scoped::BindScope;
+use crate::db::tags::{self, TaggedModules};
 use crate::db::transaction::TxAbort;
 use elpis_monitor::AgentId;
 use elpis_monitor::alert::name_list::{self, Entry, matches_parts};
+use elpis_monitor::tags::{ModuleTags, ReportedTags, Tags};
 use sqlx::mysql::MySqlConnection;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// The groups in which each name occurs. The names are in lower case.
+/// The groups in which names and tags occur.
 #[derive(Default)]
-struct NameIndex(HashMap<String, BTreeSet<u32>>);
+struct NameIndex {
+    /// The names are in lower case.
+    names: HashMap<String, BTreeSet<u32>>,
+    /// The tags of an agent, and those of one of its modules.
+    tags: BTreeMap<(Tags, ModuleTags), BTreeSet<u32>>,
+}
 
 impl NameIndex {
     fn add(&mut self, name: &str, group: u32) {
-        self.0.entry(name.to_lowercase()).or_default().insert(group);
+        self.names.entry(name.to_lowercase()).or_default().insert(group);
+    }
+
+    fn add_tags(&mut self, agent: &Tags, module: ModuleTags, group: u32) {
+        self.tags.entry((agent.clone(), module)).or_default().insert(group);
     }
 }
 
@@ -33,12 +44,20 @@ impl Matcher<'_> {
         index: &NameIndex,
         entry: &Entry<'_>,
     ) -> Result<BTreeSet<u32>, sqlx::Error> {
+        let mut found = BTreeSet::new();
+        if let Some(condition) = entry.tag_condition() {
+            let tagged = index
+                .tags
+                .iter()
+                .filter(|((agent, module), _)| condition.matches_module(agent, module, ReportedTags::Always));
+            found.extend(tagged.flat_map(|(_, groups)| groups));
+        }
         let parts: Vec<String> = entry.parts().into_iter().map(str::to_lowercase).collect();
         if let [name] = &parts[..] {
-            return Ok(index.0.get(name).cloned().unwrap_or_default());
+            found.extend(index.names.get(name).into_iter().flatten());
+            return Ok(found);
         }
-        let mut found = BTreeSet::new();
-        for (name, groups) in &index.0 {
+        for (name, groups) in &index.names {
             if matches_parts(parts.iter().map(String::as_str), name) {
                 found.extend(groups);
             }
@@ -93,13 +112,21 @@ pub(crate) async fn record_groups(
         rows = sqlx::query_as(AGENTS).bind_scope(scope).fetch_all(&mut *c).await?;
     }
     let names = if has_modules { ModuleNames::read(c, scope).await? } else { ModuleNames::default() };
+    let has_module_tags = sources.iter().any(|source| name_list::has_tags(&source.module));
+    let tagged = TaggedModules::read_if(has_module_tags, c, scope).await?;
+    let mut agent_tags = if rows.is_empty() { HashMap::new() } else { tags::of_all_agents(c, scope).await? };
     let (mut agents, mut modules) = (NameIndex::default(), NameIndex::default());
     let mut keep_alive = KeepAlive::start();
     for (id, group, name, alias) in &rows {
         agents.add(name, *group);
         agents.add(alias, *group);
-        for (_, module) in names.of_agent(AgentId(*id)) {
-            modules.add(module, *group);
+        let tags = agent_tags.remove(&AgentId(*id)).unwrap_or_default();
+        agents.add_tags(&tags, ModuleTags::default(), *group);
+        for (module, name) in names.of_agent(AgentId(*id)) {
+            modules.add(name, *group);
+            if has_module_tags {
+                modules.add_tags(&tags, tagged.get(module, name).tags(), *group);
+            }
         }
         keep_alive.tick(c).await?;
     }

@@ -41,6 +41,8 @@ const SELECTORS: &[(&str, &str, &str)] = &[
 /// URLs that show data only with certain parameters.
 const FURTHER_URLS: &[&str] = &[
     "/suggestions?picker=agent",
+    "/suggestions?picker=module_name&q=tag:&quote=true",
+    "/selection?agents=*&modules=tag:*",
     "/suggestions?picker=module",
     "/suggestions?picker=module_name",
     "/suggestions?picker=group",

@@ -145,8 +145,8 @@ impl Evaluator {
 
     /// Returns the indexes of the enabled rules that apply to a module. They are valid until the
     /// configuration changes.
-    pub fn rules_for(&self, agent: &Agent, module: &str) -> Box<[u32]> {
-        let applies = |(_, rule): &(u32, &Rule)| !rule.disabled && rule.scope.covers(agent, module);
+    pub fn rules_for(&self, agent: &Agent, module: &crate::Module) -> Box<[u32]> {
+        let applies = |(_, rule): &(u32, &Rule)| !rule.disabled && rule.scope.covers(agent, module.to_ref());
         (0..).zip(&self.alerting.rules).filter(applies).map(|(index, _)| index).collect()
     }
 

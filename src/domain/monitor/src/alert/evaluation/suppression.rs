@@ -167,7 +167,7 @@ impl Suppressions {
             return Some(Suppression::OutsideHours);
         }
         let mut active = self.downtimes.iter().filter_map(|index| alerting.downtimes.get(*index));
-        if let Some(downtime) = active.find(|one| one.scope.covers(subject.agent, &subject.module.name)) {
+        if let Some(downtime) = active.find(|one| one.covers(subject.agent, subject.module.to_ref())) {
             return Some(Suppression::Downtime(downtime.name.clone()));
         }
         if let Some(outage) = subject.outage {

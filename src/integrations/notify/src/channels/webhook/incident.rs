@@ -59,6 +59,7 @@ fn details(notification: &Notification) -> Map<String, Value> {
         ("rule", &alert.rule),
         ("priority", &alert.priority),
         ("description", &alert.description),
+        ("tags", &alert.tags.as_str().to_owned()),
     ];
     let field = |(name, value): (&str, &String)| {
         (name.to_owned(), truncate(&single_line(value), DETAIL_LENGTH, char::len_utf16).into())

@@ -83,14 +83,14 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "modules",
         "Modules",
         ..=600,
-        "Module names, separated by commas; * is a wildcard, exact:\"NAME\" = a name with any characters, empty = all modules",
+        "Module names, separated by commas; * is a wildcard, tag:env:prod = those with this tag, exact:\"NAME\" = a name with any characters, empty = all modules",
         |r| r.rule.scope.modules
     ),
     setting!(
         "agents",
         "Agents",
         ..=255,
-        "Agent names, separated by commas; * is a wildcard, exact:\"NAME\" = a name with any characters, \
+        "Agent names, separated by commas; * is a wildcard, tag:env:prod = those with this tag, exact:\"NAME\" = a name with any characters, \
          policy:NAME = the agents of a policy, empty = all agents",
         |r| r.rule.scope.agents
     ),

@@ -157,12 +157,12 @@ impl Invariants {
         let alert = db.alerts.get(&key).cloned().unwrap_or_default();
         let is_muted = agent.quiet || module.quiet || db.alerting.muted_groups.contains(&agent.group);
         let is_disabled = agent.disabled || module.disabled || rule.disabled || alert.disabled;
-        let applies = !is_muted && !is_disabled && rule.scope.covers(agent, &module.name);
+        let applies = !is_muted && !is_disabled && rule.scope.covers(agent, module.to_ref());
         let is_in_downtime = db
             .alerting
             .downtimes
             .iter()
-            .any(|one| (one.from..one.to).contains(&now) && one.scope.covers(agent, &module.name));
+            .any(|one| (one.from..one.to).contains(&now) && one.covers(agent, module.to_ref()));
         let is_suppressed = is_in_downtime
             || alert.standby
             || !rule.template.window.is_open(WeekTime::at(now), Default::default());

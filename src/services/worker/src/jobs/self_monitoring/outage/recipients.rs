@@ -78,11 +78,11 @@ impl Configuration<'_> {
                 .alerting
                 .downtimes
                 .iter()
-                .filter(|downtime| downtime.scope.covers(self.agent, &module.name));
+                .filter(|downtime| downtime.covers(self.agent, module.to_ref()));
             covering.filter_map(|downtime| downtime.active_until(now, &zone)).max().unwrap_or(0)
         };
         let is_covered = |module: &&Module| {
-            !module.disabled && !module.quiet && rule.scope.covers(self.agent, &module.name)
+            !module.disabled && !module.quiet && rule.scope.covers(self.agent, module.to_ref())
         };
         let unsuppressed = self.modules.iter().filter(is_covered).map(downtime_end).min()?;
         let is_open = |time: i64| {

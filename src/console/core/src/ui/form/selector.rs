@@ -1,0 +1,20 @@
+//! The fields that select agents and modules by names, patterns and tags, and the live count of what they match.
+
+use super::{Field, Picker};
+use maud::{Markup, html};
+
+/// Explains the lists that [`Field::selector`] accepts.
+pub const SELECTOR_HINT: &str =
+    "Names, patterns such as web-* or tags such as tag:env:prod, separated by commas.";
+
+impl Field<'_> {
+    /// Renders the input for a list of agents or modules, with its hint and suggestions.
+    pub fn selector(self, picker: Picker) -> Markup {
+        self.hint(SELECTOR_HINT).pattern_picker(picker)
+    }
+}
+
+/// Renders the place where a script counts what the form's fields with these names select. A field may be absent.
+pub fn selector_count(agents: &str, modules: &str, groups: &str) -> Markup {
+    html! { p.muted.small role="status" data-selector-count data-agents=(agents) data-modules=(modules) data-groups=(groups) {} }
+}

@@ -1,0 +1,129 @@
+//! Conditions on tags, as entries of a [selector](crate::alert::Scope) and as filters of lists.
+
+use super::{MAX_TAGS, ModuleTags, Tags, parse_tag, words};
+use crate::alert::name_list::matches_parts;
+
+const PREFIX: &str = "tag:";
+const REPORTED_PREFIX: &str = "reported-tag:";
+
+/// When the tags that an agent has reported are matched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportedTags {
+    /// By `tag:` and `reported-tag:`.
+    Always,
+    /// Only by `reported-tag:`, because the agent must not decide what applies to it.
+    OnRequest,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Term {
+    /// A tag, in which `*` stands for any text.
+    pattern: String,
+    is_negated: bool,
+    is_reported: bool,
+}
+
+/// Tags that an object must all have, or lack. The default matches everything.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TagCondition(Vec<Term>);
+
+impl TagCondition {
+    /// Parses the filter of a list, such as `env:prod, !legacy`.
+    ///
+    /// # Errors
+    /// If a tag is invalid, or there are too many.
+    pub fn parse_filter(input: &str) -> Result<TagCondition, String> {
+        if words(input).nth(MAX_TAGS).is_some() {
+            return Err(format!("too many tags; the maximum is {MAX_TAGS}"));
+        }
+        let term = |word: &str| {
+            let negated = word.strip_prefix('!');
+            let pattern = parse_tag(negated.unwrap_or(word), true)?;
+            Ok(Term { pattern, is_negated: negated.is_some(), is_reported: false })
+        };
+        words(input).map(term).collect::<Result<_, _>>().map(TagCondition)
+    }
+
+    /// Parses an entry of a selector, such as `tag:env:prod and not tag:legacy`. `None` = the entry is a name.
+    pub fn parse_entry(entry: &str) -> Option<TagCondition> {
+        let (mut words, mut terms) = (entry.split_whitespace(), Vec::new());
+        loop {
+            let first = words.next()?;
+            let is_negated = first.eq_ignore_ascii_case("not");
+            let word = if is_negated { words.next()? } else { first };
+            let reported = word.strip_prefix(REPORTED_PREFIX);
+            let pattern = parse_tag(reported.or_else(|| word.strip_prefix(PREFIX))?, true).ok()?;
+            terms.push(Term { pattern, is_negated, is_reported: reported.is_some() });
+            match words.next() {
+                None => return Some(TagCondition(terms)),
+                Some(word) if word.eq_ignore_ascii_case("and") => {}
+                Some(_) => return None,
+            }
+        }
+    }
+
+    /// Returns the entry of a selector that matches a tag.
+    pub fn entry_for(tag: &str) -> String {
+        format!("{PREFIX}{tag}")
+    }
+
+    /// Returns whether the condition matches everything.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether an agent with these tags meets the condition.
+    pub fn matches_agent(&self, agent: &Tags) -> bool {
+        self.matches_module(agent, &ModuleTags::default(), ReportedTags::Always)
+    }
+
+    /// Returns whether the modules of an agent with these tags meet the condition, whatever tags they have themselves.
+    pub fn matches_every_module(&self, agent: &Tags) -> bool {
+        self.0.iter().all(|term| !term.is_negated) && self.matches_agent(agent)
+    }
+
+    /// Returns whether a module meets the condition. It also has the tags of its agent.
+    pub fn matches_module(&self, agent: &Tags, module: &ModuleTags, reported: ReportedTags) -> bool {
+        self.0.iter().all(|term| {
+            let is_in = |tags: &Tags| tags.iter().any(|tag| matches_parts(term.pattern.split('*'), tag));
+            let is_assigned = !term.is_reported && (is_in(agent) || is_in(&module.assigned));
+            let is_reported =
+                (term.is_reported || reported == ReportedTags::Always) && is_in(&module.reported);
+            (is_assigned || is_reported) != term.is_negated
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_requires_all_its_tags() {
+        let tags = Tags::parse("env:prod, db").unwrap();
+        for (filter, is_match) in [
+            ("", true),
+            ("ENV:prod db", true),
+            ("env:*, !legacy", true),
+            ("env:prod, web", false),
+            ("env", false),
+            ("!db", false),
+        ] {
+            assert_eq!(
+                TagCondition::parse_filter(filter).unwrap().matches_agent(&tags),
+                is_match,
+                "{filter}"
+            );
+        }
+        assert!(TagCondition::parse_filter("env=prod").is_err());
+        assert!(TagCondition::parse_filter(&"a ".repeat(21)).is_err());
+    }
+
+    #[test]
+    fn other_entries_are_names() {
+        for entry in ["", "tag:", "Tag:a", "tag: a", "tag:a b", "tag:a and", "tag:a or tag:b", "not", "not a"]
+        {
+            assert_eq!(TagCondition::parse_entry(entry), None, "{entry}");
+        }
+    }
+}
