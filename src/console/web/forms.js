@@ -76,13 +76,15 @@
     const query = params.toString();
     if (countedQueries.get(count) === query) return;
     countedQueries.set(count, query);
-    let text = "";
+    let result = { text: "", is_warning: false };
     try {
       const response = params.has("agents") ? await fetch(`/selection?${query}`, { redirect: "error" }) : undefined;
       if (response?.ok === false) throw new Error(String(response.status));
-      text = (await response?.json()) ?? "";
-    } catch { text = "The matches cannot be counted."; }
-    if (countedQueries.get(count) === query) count.textContent = text;
+      result = (await response?.json()) ?? result;
+    } catch { result = { text: "The matches cannot be counted.", is_warning: true }; }
+    if (countedQueries.get(count) !== query) return;
+    count.textContent = result.text;
+    count.className = result.is_warning ? "note" : "muted small";
   };
   let countTimer = 0;
   for (const type of ["input", "focusin"]) addEventListener(type, (e) => {

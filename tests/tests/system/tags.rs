@@ -37,7 +37,7 @@ fn tags_select_agents_and_modules_everywhere() {
     }
     dev.wait_until("the reports are stored", TIMEOUT, || modules(&dev, "storage").len() == 3);
     dev.run(&["agent", "set", "web-*", "--tags", "Env:Prod, old"]);
-    dev.run(&["agent", "set", "web-*", "--tags", "-old"]);
+    dev.run(&["agent", "set", "tag:old", "--tags", "-old"]);
     dev.run(&["agent", "set", "web-2", "--tags", "+patching"]);
     dev.run(&["module", "set", "Load", "--agent", "test-1", "--tags", "cpu"]);
 
@@ -57,6 +57,18 @@ fn lists_filter_by_tags(dev: &DevCluster) {
     assert_eq!((paths(&own, "name"), &own[0]["tags"]), (vec!["test-1/Load".to_owned()], &json!(["cpu"])));
     let (success, output) = dev.try_run(&["agent", "set", "web-1", "--tags", "env=prod"]);
     assert!(!success && output.contains("like env:prod"), "{output}");
+    let (success, output) = dev.try_run(&["check", "add", "tcp 127.0.0.1:1", "--agent", "tag:env:prod"]);
+    assert!(!success && output.contains("use a policy"), "{output}");
+    let preview = dev.run(&[
+        "downtime",
+        "add",
+        "--agent",
+        "tag:env:prod, not tag:patching",
+        "--for",
+        "1h",
+        "--dry-run",
+    ]);
+    assert!(preview.contains("tag:a and not tag:b"), "{preview}");
 }
 
 fn rules_and_downtimes_follow_tags(dev: &DevCluster) {

@@ -106,6 +106,12 @@ struct SelectionQuery {
     groups: String,
 }
 
+#[derive(Default, Serialize)]
+struct Count {
+    text: String,
+    is_warning: bool,
+}
+
 /// Describes what a selector matches now.
 async fn count(
     caller: Caller,
@@ -114,6 +120,10 @@ async fn count(
 ) -> ApiResult {
     let list = |text: &str| parse_line(text, MAX_LIST_LEN).map_err(ApiError::bad_request);
     let (agents, modules) = (list(&query.agents)?, list(query.modules.as_deref().unwrap_or_default())?);
+    // A policy without patterns and groups selects no agent, whereas a widget selects all.
+    if query.modules.is_none() && agents.is_empty() && query.groups.is_empty() {
+        return Ok(json_response(&Count::default()));
+    }
     let store = caller.store(&app)?;
     let all = store.groups().await?;
     let find = |name: &str| {
@@ -122,13 +132,13 @@ async fn count(
     let names = list(&query.groups)?;
     let each = || names.split(',').filter(|name| !name.trim().is_empty()).map(find).collect();
     let Some(groups) = find(&names).map(|group| vec![group]).or_else(each) else {
-        return Ok(json_response(&"There is no such group."));
+        return Ok(json_response(&Count { text: "There is no such group.".to_owned(), is_warning: true }));
     };
     let scope = Scope { modules, agents, groups, policy_agents: None };
     let coverage = store.scope_coverage(&scope, ReportedTags::Always).await?;
     let counts = if query.modules.is_some() { coverage.counts() } else { count_of(coverage.agents, "agent") };
     let warning = coverage.warning().map(|warning| format!(" Warning: {warning}.")).unwrap_or_default();
-    Ok(json_response(&format!("Matches {counts}.{warning}")))
+    Ok(json_response(&Count { text: format!("Matches {counts}.{warning}"), is_warning: !warning.is_empty() }))
 }
 
 /// Returns the objects that contain all `words`, which are in lower case.

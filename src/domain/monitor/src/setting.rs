@@ -16,8 +16,7 @@ use std::collections::BTreeMap;
 /// Requested changes: the value as entered, by setting name.
 pub type SettingValues = BTreeMap<String, String>;
 
-const TAGS_HELP: &str =
-    "Tags such as env:prod, customer-a. To keep the existing ones, list only changes: +env:prod, -env:test";
+const TAGS_HELP: &str = "Words such as env:prod, customer-a, separated by commas or spaces. To keep the existing tags, list only changes: +env:prod, -env:test";
 
 /// The input type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

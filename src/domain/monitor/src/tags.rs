@@ -40,7 +40,7 @@ fn parse_tag(word: &str, is_pattern: bool) -> Result<String, String> {
     if word.is_empty() || word.starts_with([':', '-']) || word.ends_with(':') || !word.chars().all(is_allowed)
     {
         return Err(format!(
-            "{word:?} is not a valid tag; write it like env:prod or customer-a, with letters, digits and _ - . / @"
+            "{word:?} is not a valid tag; write it like env:prod or customer-a, with letters, digits and _ - . : / @"
         ));
     }
     Ok(lower_case(word))

@@ -101,7 +101,7 @@ pub struct AddedAgent {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BulkSetRequest {
-    /// Agent name pattern; * is a wildcard.
+    /// Agent name pattern; * is a wildcard, and tag:env:prod selects by tag.
     pub name: String,
     /// Setting values by name.
     pub settings: Value,

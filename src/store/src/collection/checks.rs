@@ -119,6 +119,14 @@ impl Command for AddChecks<'_> {
         }
         let names: Vec<&str> = by_agent.keys().map(String::as_str).collect();
         let group = agent_scope::claim_names(c, &names, "").await?.unwrap_or(lookup::DEFAULT_GROUP);
+        if let Some(name) = names.iter().find(|name| elpis_monitor::alert::name_list::has_tags(name))
+            && lookup::exact_agent(c, name).await?.is_none()
+        {
+            let text = format!(
+                "agent: a check belongs to one agent; to add it to all that match {name:?}, use a policy"
+            );
+            return Err(StoreError::invalid(text).into());
+        }
         // Lock agents first, then counters and rows in ID order, like every other writer.
         let rows: Vec<Agent> = names.iter().map(|name| Agent { group, ..default_agent(name, now) }).collect();
         let ids = insert_agents(c, &rows, "the console", now).await?;

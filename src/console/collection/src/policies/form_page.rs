@@ -11,6 +11,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::SELECTOR_HINT;
+use elpis_console_core::ui::form::selector_count;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
@@ -161,6 +162,7 @@ fn agent_inputs(form: &FormState, stored: Option<&PolicySpec>) -> Markup {
     html! {
         (form.field("agent_groups", "Agent groups").hint("Includes subgroups, and agents that are added later.").list_picker(Picker::Group))
         (form.field("agent_patterns", "Agent names or tags").hint(&patterns_hint).pattern_picker(Picker::Agent))
+        (selector_count("agent_patterns", "", "agent_groups"))
         @match stored.map(|spec| spec.members.len()).filter(|count| *count > MAX_LISTED_AGENTS) {
             Some(count) => p.muted {
                 "The policy also has " (count) " individual agents. Change them with " code { "elpis policy set --add-agent" } " and " code { "--remove-agent" } "."

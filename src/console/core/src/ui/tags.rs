@@ -14,7 +14,8 @@ pub fn parse_filter(input: &str) -> Result<TagCondition, ApiError> {
 /// Renders the input for the parameter `tag` of a list.
 pub fn filter_input(query: &ListQuery) -> Markup {
     let value = query.get("tag");
-    html! { input.tag-filter.less[value.is_empty()] type="search" name="tag" value=(value) placeholder="Tags" aria-label="Tags" maxlength="200"; }
+    html! { input.tag-filter.less[value.is_empty()] type="search" name="tag" value=(value) placeholder="Tags" aria-label="Tags" maxlength="200"
+    pattern=r"[\p{L}\p{M}\p{N}\s_\-.:\/@*!,]*" title="Tags such as env:prod, separated by commas. ! excludes a tag."; }
 }
 
 /// Renders tags as links to the list at `path`, filtered by each.

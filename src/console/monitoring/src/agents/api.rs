@@ -22,6 +22,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::lookup::{find_agent, find_agent_for_change};
 use elpis_console_core::ui::tags;
 use elpis_monitor::AgentId;
+use elpis_monitor::alert::{Scope, name_list};
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_store::{AddAgent, AgentFilter, AgentRow, CopyChecks, DeleteAgent, SetAgents, SettingsUpdate};
 use std::sync::Arc;
@@ -106,8 +107,13 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
     let request: BulkSetRequest = parse_body(&body)?;
     let settings = parse_settings(&request.settings)?;
     let store = caller.store(&app)?;
-    // A name without a wildcard refers to a single agent.
+    // A name without a wildcard or tags refers to a single agent.
     let found: Vec<AgentId> = match request.name.contains('*') {
+        _ if name_list::has_tags(&request.name) => {
+            let scope = Scope { agents: request.name.clone(), ..Scope::default() };
+            let all = store.limited_to_write_scope().agent_summaries(None, app.now()).await?;
+            all.iter().filter(|row| scope.covers_agent(&row.agent)).map(|row| row.agent.id).collect()
+        }
         true => store
             .limited_to_write_scope()
             .find_agents(&request.name)

@@ -134,6 +134,28 @@ pub fn has_tags(list: &str) -> bool {
     list.contains("tag:") && entries(list).any(|entry| entry.tag_condition().is_some())
 }
 
+/// Returns advice if a list probably does not select the tags that its author means. `unmatched` are its entries that
+/// match nothing. Such a list is not refused, because a name may contain any text.
+pub fn advice(list: &str, unmatched: &[String]) -> Option<&'static str> {
+    let is_malformed = |entry: &Entry<'_>| {
+        entry.tag_condition().is_none()
+            && !entry.is_quoted()
+            && entry.text.to_lowercase().contains("tag:")
+            && unmatched.iter().any(|text| text == entry.text)
+    };
+    let excludes =
+        |entry: Entry<'_>| entry.tag_condition().is_some_and(|condition| condition.only_excludes());
+    if entries(list).any(|entry| is_malformed(&entry)) {
+        Some("write tags like \"tag:a and not tag:b\", and separate alternatives and names with commas")
+    } else if entries(list).nth(1).is_some() && entries(list).any(excludes) {
+        Some(
+            "an entry with only \"not tag:\" adds all objects without that tag; to exclude some, write \"tag:a and not tag:b\"",
+        )
+    } else {
+        None
+    }
+}
+
 /// Returns whether a list is empty or has an entry that passes a test.
 pub fn any(list: &str, test: impl Fn(&Entry<'_>) -> bool) -> bool {
     list.is_empty() || entries(list).chain(unsplit(list)).any(|entry| test(&entry))
@@ -220,6 +242,22 @@ mod tests {
                 let selected: Vec<&str> = names.into_iter().filter(|one| matches(&list, one, "")).collect();
                 assert_eq!(selected, [name], "{list}");
             }
+        }
+    }
+
+    #[test]
+    fn likely_mistakes_with_tags_get_advice() {
+        for (list, start) in [
+            ("tag:a or tag:b", "write tags"),
+            ("tag:a, !tag:b", "write tags"),
+            ("TAG:a", "write tags"),
+            ("tag:a, not tag:b", "an entry with only"),
+        ] {
+            let unmatched: Vec<String> = entries(list).map(|entry| entry.text.to_owned()).collect();
+            assert!(advice(list, &unmatched).unwrap().starts_with(start), "{list}");
+        }
+        for list in ["not tag:b", "web-1, tag:a and not tag:b", "Tag: Boiler"] {
+            assert_eq!(advice(list, &[]), None, "{list}");
         }
     }
 

@@ -28,7 +28,7 @@ struct Term {
 pub struct TagCondition(Vec<Term>);
 
 impl TagCondition {
-    /// Parses the filter of a list, such as `env:prod, !legacy`.
+    /// Parses the filter of a list, such as `env:prod, !legacy`. It may also be written like an entry.
     ///
     /// # Errors
     /// If a tag is invalid, or there are too many.
@@ -36,12 +36,19 @@ impl TagCondition {
         if words(input).nth(MAX_TAGS).is_some() {
             return Err(format!("too many tags; the maximum is {MAX_TAGS}"));
         }
-        let term = |word: &str| {
-            let negated = word.strip_prefix('!');
-            let pattern = parse_tag(negated.unwrap_or(word), true)?;
-            Ok(Term { pattern, is_negated: negated.is_some(), is_reported: false })
-        };
-        words(input).map(term).collect::<Result<_, _>>().map(TagCondition)
+        let (mut terms, mut follows_not) = (Vec::new(), false);
+        for word in words(input).filter(|word| !word.eq_ignore_ascii_case("and")) {
+            let is_negated = std::mem::replace(&mut follows_not, word.eq_ignore_ascii_case("not"))
+                || word.starts_with('!');
+            if !follows_not {
+                let word = word.strip_prefix('!').unwrap_or(word);
+                let reported = word.strip_prefix(REPORTED_PREFIX);
+                let pattern =
+                    parse_tag(reported.or_else(|| word.strip_prefix(PREFIX)).unwrap_or(word), true)?;
+                terms.push(Term { pattern, is_negated, is_reported: reported.is_some() });
+            }
+        }
+        if follows_not { Err("write a tag after \"not\"".to_owned()) } else { Ok(TagCondition(terms)) }
     }
 
     /// Parses an entry of a selector, such as `tag:env:prod and not tag:legacy`. `None` = the entry is a name.
@@ -70,6 +77,11 @@ impl TagCondition {
     /// Returns whether the condition matches everything.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns whether the condition requires no tag, and so matches most objects.
+    pub fn only_excludes(&self) -> bool {
+        self.0.iter().all(|term| term.is_negated)
     }
 
     /// Returns whether an agent with these tags meets the condition.
@@ -108,6 +120,8 @@ mod tests {
             ("env:prod, web", false),
             ("env", false),
             ("!db", false),
+            ("tag:env:prod and not tag:legacy", true),
+            ("env:prod and not db", false),
         ] {
             assert_eq!(
                 TagCondition::parse_filter(filter).unwrap().matches_agent(&tags),
@@ -115,7 +129,9 @@ mod tests {
                 "{filter}"
             );
         }
-        assert!(TagCondition::parse_filter("env=prod").is_err());
+        assert!(
+            TagCondition::parse_filter("env=prod").is_err() && TagCondition::parse_filter("db not").is_err()
+        );
         assert!(TagCondition::parse_filter(&"a ".repeat(21)).is_err());
     }
 

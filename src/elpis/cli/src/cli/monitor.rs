@@ -19,7 +19,7 @@ pub(crate) enum Agent {
     /// Change agent settings. They override the values in the agent's reports; `--interval file` removes the
     /// override
     Set {
-        /// Agent name, a pattern such as "web-*", or id:12
+        /// Agent name, a pattern such as "web-*", a tag such as tag:env:prod, or id:12
         agent: String,
         #[command(flatten)]
         settings: Settings<SetAgent>,

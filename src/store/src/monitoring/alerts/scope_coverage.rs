@@ -41,6 +41,8 @@ pub struct ScopeCoverage {
     pub unmatched: Vec<String>,
     /// Whether only the agents of a group were considered.
     pub has_group: bool,
+    /// How to correct a likely mistake in a condition on tags.
+    pub advice: Option<&'static str>,
 }
 
 impl ScopeCoverage {
@@ -50,16 +52,20 @@ impl ScopeCoverage {
         format!("{} and {}", count(self.agents, "agent"), count(self.modules, "module"))
     }
 
-    /// Returns a warning if the scope or one of its entries matches nothing.
+    /// Returns a warning if the scope or one of its entries matches nothing, or is a likely mistake.
     pub fn warning(&self) -> Option<String> {
         let entries: Vec<String> = self.unmatched.iter().map(|entry| format!("{entry:?}")).collect();
-        match entries.is_empty() {
+        let unmatched = match entries.is_empty() {
             true => (self.agents == 0).then(|| "nothing matches".to_owned()),
             false => {
                 let place = if self.has_group { " in this group" } else { "" };
                 Some(format!("nothing matches {}{place}", entries.join(", ")))
             }
-        }
+        };
+        unmatched
+            .into_iter()
+            .chain(self.advice.map(str::to_owned))
+            .reduce(|first, second| format!("{first}; {second}"))
     }
 
     /// Returns the counts, followed by the warning if there is one.
@@ -114,6 +120,9 @@ pub(crate) async fn read(
     names.sort_by(|a, b| natural_cmp(a, b));
     let examples = names.into_iter().map(str::to_owned).collect();
     Ok(ScopeCoverage {
+        advice: [&scope.agents, &scope.modules]
+            .into_iter()
+            .find_map(|list| name_list::advice(list, &unmatched)),
         agents: agents.len(),
         modules,
         examples,

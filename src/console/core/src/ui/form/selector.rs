@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 /// Explains the lists that [`Field::selector`] accepts.
 pub const SELECTOR_HINT: &str =
-    "Names, patterns such as web-* or tags such as tag:env:prod, separated by commas.";
+    "Separate names, patterns (web-*) and tags (tag:env:prod and not tag:old) with commas.";
 
 impl Field<'_> {
     /// Renders the input for a list of agents or modules, with its hint and suggestions.

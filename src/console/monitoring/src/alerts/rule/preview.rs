@@ -129,6 +129,7 @@ impl Preview {
                 p.muted.small { (coverage.examples.join(", ")) @if more > 0 { " and " (more) " more" } }
             }
             @for entry in &coverage.unmatched { p.note { "Nothing matches “" (entry) "”. Check the spelling." } }
+            @if let Some(advice) = coverage.advice { p.note { "Warning: " (advice) "." } }
         }
     }
 
