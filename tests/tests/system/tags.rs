@@ -117,7 +117,9 @@ fn rules_and_downtimes_follow_tags(dev: &DevCluster) {
         &["problem", "list", "--state", "suppressed"],
         |all| paths(all, "module") == ["web-1/Share"],
     );
-    dev.run(&["downtime", "end", "2"]);
+    let downtimes = dev.json(&["downtime", "list"]);
+    let downtime = downtimes.as_array().unwrap().iter().find(|one| one["module"] == "tag:storage").unwrap();
+    dev.run(&["downtime", "end", &downtime["id"].to_string()]);
     dev.wait_until("the check is notified", TIMEOUT, || notified(&webhook).to_string().contains("Share"));
 }
 

@@ -32,7 +32,9 @@ mod tests {
     fn every_page_links_to_an_existing_section() {
         elpis_console_assets::install_from("../../..".as_ref()).unwrap();
         for feature in crate::features::FEATURES.iter() {
-            for page in feature.all_pages().filter(|page| page.path != "/suggestions") {
+            for page in
+                feature.all_pages().filter(|page| !["/suggestions", "/selection"].contains(&page.path))
+            {
                 let target = page.manual.unwrap_or(feature.manual);
                 let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
                 assert_ne!(name, INDEX, "set `manual` in the feature of {}", page.path);

@@ -51,7 +51,10 @@ async fn adds_lists_runs_and_deletes_checks() {
     let (_, agents) = call(&socket, "GET", "/api/v1/agents", Value::Null).await;
     assert_eq!(agents.as_array().unwrap().len(), 2);
     let keys: Vec<&String> = agents[0].as_object().unwrap().keys().collect();
-    assert_eq!(keys, ["alias", "group", "id", "last_contact", "modules", "name", "severity", "status"]);
+    assert_eq!(
+        keys,
+        ["alias", "group", "id", "last_contact", "modules", "name", "severity", "status", "tags"]
+    );
     assert_eq!((&agents[0]["name"], &agents[0]["modules"]), (&json!("10.0.0.1"), &json!(3)));
     let (_, modules) = call(&socket, "GET", "/api/v1/modules?agent=sw", Value::Null).await;
     let keys: Vec<&String> = modules[0].as_object().unwrap().keys().collect();
@@ -64,8 +67,10 @@ async fn adds_lists_runs_and_deletes_checks() {
             "id",
             "name",
             "remark",
+            "reported_tags",
             "running_by",
             "status",
+            "tags",
             "timestamp",
             "type",
             "value"
