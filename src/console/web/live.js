@@ -65,7 +65,7 @@
   };
 
   // Captured before `done` is removed from the URL below, so that refreshes keep the confirmation message.
-  const refreshUrl = location.href;
+  let refreshUrl = location.href;
   const RETRY_MS = 3000;
   /** Ends a request on a hung connection, but leaves slow pages enough time. The server limits the time of shared pages. */
   const POLL_TIMEOUT_MS = isShared ? 25_000 : 120_000;
@@ -121,6 +121,7 @@
       clearTimeout(timer);
       request.abort();
       const current = (request = new AbortController());
+      if (!refreshMs()) return;
       let isErrorPage = false;
       if (isUserBusy()) setStatus(PAUSED, false);
       else if (!document.hidden) {
@@ -141,7 +142,37 @@
     };
     const openedWithError = query("[data-error]") !== null;
     timer = setTimeout(poll, refreshMs());
-    addEventListener("elpis-reconnected", poll);
+    addEventListener("elpis-reconnected", () => { if (!live?.ariaBusy) poll(); });
+
+    /** Shows the content for the browser's current URL. If that fails, loading the page shows why. */
+    const showLocation = async () => {
+      if (!live) return;
+      clearTimeout(timer);
+      request.abort();
+      const current = (request = new AbortController());
+      AbortSignal.timeout(POLL_TIMEOUT_MS).addEventListener("abort", () => current.abort());
+      refreshUrl = location.href;
+      shownQuery = location.search;
+      live.ariaBusy = "true";
+      const content = await fetchContent(current.signal).catch(() => null);
+      if (current !== request) return;
+      if (!content?.ok) { location.reload(); return; }
+      live.ariaBusy = null;
+      live.dataset.refresh = "0";
+      showUpdate(content.html);
+      query('form[action="/theme"] [name=back]')?.setAttribute("value", location.pathname + location.search);
+      if (refreshMs()) timer = setTimeout(poll, refreshMs()); else setStatus("", false);
+    };
+    let shownQuery = location.search;
+    // `live-navigate` asks for this page with another query. Cancelling the event tells its sender not to load the page.
+    addEventListener("live-navigate", (e) => {
+      if (!(e instanceof CustomEvent) || liveParts.length) return;
+      e.preventDefault();
+      history.replaceState({ isLive: true }, "");
+      history.pushState({ isLive: true }, "", e.detail);
+      showLocation();
+    });
+    addEventListener("popstate", (e) => { if (e.state?.isLive && location.search !== shownQuery) showLocation(); });
   };
   // This measures the age of the content itself, so it also detects a request that hangs and updates that are paused.
   const loadedAt = Date.now();
@@ -155,7 +186,7 @@
   const startLiveUpdates = () => {
     if (query("[data-stale-after]")) setInterval(markStaleContent, 1000);
     if (live?.dataset.stream) followStream(live.dataset.stream);
-    else if (refreshMs()) pollContent();
+    else if (live) pollContent();
   };
 
   // Remove `done` from the URL, so that a reload does not repeat the confirmation message.
@@ -199,7 +230,7 @@
     const typing = e.target instanceof Element && /^(INPUT|TEXTAREA|SELECT)$/.test(e.target.tagName) && !e.target.matches("[type=checkbox]");
     if (isShared || e.ctrlKey || e.metaKey || e.altKey || typing || query("dialog[open]")) return;
     const destination = destinations[e.key];
-    if (destination && query(`.bar nav a[href="${destination}"]`) && e.timeStamp - gPressedAt < 1500) { location.href = destination; return; }
+    if (destination && query(`#sidebar a[href^="${destination}"]`) && e.timeStamp - gPressedAt < 1500) { location.href = destination; return; }
     gPressedAt = e.key === "g" ? e.timeStamp : -Infinity;
     const rows = queryAll("main tbody tr:has(.name a)"), at = rows.findIndex((r) => r.classList.contains("here")), row = rows[at];
     if (e.key === "/") { const find = query(".find input"); if (find) { e.preventDefault(); find.focus(); } }

@@ -2,7 +2,7 @@
 
 pub(crate) mod api;
 pub(crate) mod config;
-pub mod index_page;
+mod index_page;
 pub(crate) mod page;
 pub(crate) mod service;
 

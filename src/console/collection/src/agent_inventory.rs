@@ -3,6 +3,7 @@
 mod api;
 mod inventory_page;
 mod log_page;
+mod search_page;
 
 use elpis_access::Permission::View;
 use elpis_api::agent_inventory::{
@@ -17,6 +18,8 @@ use elpis_console_core::ui::menu::{Menu, MenuEntry};
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[
+        page!("/inventory", &SECTIONS, get(search_page::inventory)),
+        page!("/logs", &LOGS, get(search_page::logs)),
         page!("/agents/{key}/inventory", &SECTIONS, get(inventory_page::show)),
         page!("/agents/{key}/logs", &LOGS, get(log_page::show)),
     ],

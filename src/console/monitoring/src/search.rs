@@ -1,5 +1,6 @@
 //! Global search and keyboard shortcuts.
 
+mod destinations;
 pub(crate) mod page;
 mod saved_objects;
 

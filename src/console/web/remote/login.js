@@ -34,6 +34,12 @@ export const showPrompt = ({ message, questions }, answer) => {
 /** Removes the questions, and with them anything that was typed. */
 export const clearPrompt = () => part("questions").replaceChildren();
 
+/** Unfolds the form for a private key. */
+export const openKeyForm = () => {
+  find("key-login", HTMLDetailsElement).open = true;
+  part("key-file").focus();
+};
+
 /** Returns why a text cannot be a private key, or an empty string. @param {string} key */
 const checkKey = (key) => {
   if (!key) return "Choose a key file, or paste the key.";

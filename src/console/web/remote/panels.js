@@ -1,7 +1,7 @@
 // The session page's status line, notices, and the panel that explains why a session has ended.
 import { create, part, sentence, showText } from "./dom.js";
 
-/** @typedef {"connecting" | "prompt" | "connected" | "closed" | "failed" | "lost"} State */
+/** @typedef {"connecting" | "prompt" | "key" | "connected" | "closed" | "failed" | "lost"} State */
 
 const READING_TIME_MS = 10000;
 

@@ -1,7 +1,7 @@
 // The session page: connects a terminal or a VNC display to a device.
 import { Connection } from "./connection.js";
 import { describeError, onClick, part, sentence, setUpWindow } from "./dom.js";
-import { clearPrompt, setUpKeyForm, showLogin, showPrompt } from "./login.js";
+import { clearPrompt, openKeyForm, setUpKeyForm, showLogin, showPrompt } from "./login.js";
 import { setState, showEnding, showNotice, showSessionNotice } from "./panels.js";
 
 /**
@@ -102,9 +102,13 @@ class Session {
     part("recorded").hidden = true;
     for (const topic of ["session", "warning"]) document.getElementById(`notice-${topic}`)?.remove();
     part("reconnect").textContent = this.failedNode && this.isConnected && document.getElementById("other-consoles") ? "Reconnect through another node" : "Reconnect";
-    // A server that accepts only keys fails without a prompt.
-    showLogin(kind === "authentication" && document.getElementById("key-form") !== null);
-    showEnding(ending, this.isConnected);
+    const offersKey = kind === "authentication" && document.getElementById("key-form") !== null;
+    showLogin(offersKey);
+    // A server that accepts only keys ends the first attempt without a prompt, which is no failure to the user.
+    if (offersKey && ending.type === "failed" && ending.message.includes("requires a private key")) {
+      setState("key", "The device requires a private key");
+      openKeyForm();
+    } else showEnding(ending, this.isConnected);
     this.isConnected = false;
   }
 }

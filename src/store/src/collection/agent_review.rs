@@ -3,9 +3,11 @@
 mod pending;
 mod records;
 mod refusals;
+mod search;
 
 pub use pending::{Decision, PendingAgentRow, ReviewAgents, ReviewState};
 pub use records::{AddressChangeRow, InventorySectionRow, LogFilter, LogLineRow, MAX_LOG_LINES_PER_READ};
+pub use search::{FoundRecord, MAX_FOUND_RECORDS, SEARCHED_LOG_LINES};
 
 use crate::db::entity::{Cascade, Entity};
 use crate::db::scoped::reads;
@@ -47,7 +49,7 @@ pub async fn hold_new_agents_by_default(admin: &Endpoint) -> Result<(), StoreErr
 pub(crate) const ENTITY: Entity = Entity {
     statements: by_role! {
         Worker: pending::COUNT_PENDING;
-        Console: pending::STATEMENTS, records::STATEMENTS, refusals::STATEMENTS;
+        Console: pending::STATEMENTS, records::STATEMENTS, refusals::STATEMENTS, search::STATEMENTS;
     },
     cascade: Some(|c, change| Box::pin(cascade(c, change))),
     ..Entity::EMPTY

@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::safe_redirect_path;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
 use elpis_console_core::ui::time::zone_options;
@@ -74,12 +75,14 @@ pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
 pub(crate) async fn submit(
     view: View,
     State(app): State<Arc<App>>,
-    CsrfForm(input): CsrfForm<SettingValues>,
+    CsrfForm(mut input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
+    // Other pages have buttons that change one setting.
+    let back = input.remove("back").unwrap_or_else(|| "/settings/general".to_owned());
     let (values, expected) = form::changed_values(&input);
     let change = SettingsUpdate { values: values.clone(), expected, ..SettingsUpdate::default() };
     Ok(match save(&view.caller, &app, change).await {
-        Ok(result) => flash::redirect_after_save("/settings/general", &result),
+        Ok(result) => flash::redirect_after_save(safe_redirect_path(Some(&back)), &result),
         Err(error) => {
             (error.status, render_page(&view, &app, &values, &error.message).await?).into_response()
         }

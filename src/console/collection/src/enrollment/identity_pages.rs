@@ -112,7 +112,6 @@ pub(super) async fn list(
         div.head {
             h1 { "Agent identities" } span.sub { "the keys of enrolled agents" }
             div.tools.end {
-                a.button href="/agents/tokens" { "Tokens" }
                 @if view.may(&super::CREATE_TOKEN) { a.button.main href="/agents/install" { "Install agent" } }
             }
         }

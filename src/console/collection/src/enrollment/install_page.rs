@@ -40,7 +40,6 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let body = html! {
         div.head {
             h1 { "Install an agent" } span.sub { "one command for a Linux machine" }
-            div.tools.end { a.button href="/agents/tokens" { "Tokens" } a.button href="/agents/identities" { "Identities" } }
         }
         section.panel { form.pad method="post" action="/agents/install" {
             (view.csrf())

@@ -84,7 +84,6 @@ pub(super) async fn list(
         div.head {
             h1 { "Enrollment tokens" } span.sub { "revoking a token does not affect enrolled agents" }
             div.tools.end {
-                a.button href="/agents/identities" { "Identities" }
                 @if view.may(&super::CREATE_TOKEN) { a.button.main href="/agents/install" { "Install agent" } }
             }
         }
@@ -95,7 +94,7 @@ pub(super) async fn list(
 
 fn commands(created: &CreatedEnrollmentToken, packages: &Markup) -> Markup {
     html! {
-        p { "Run this on a Linux machine. Click it to select it, and copy it now: it contains a secret, and is shown only to you and only for 15 minutes." }
+        p { "Run this on a Linux machine. Copy it now: it contains a secret, and is shown only to you and only for 15 minutes." }
         p { code.command #install-command { (created.command) } }
         @if !created.missing_packages.is_empty() {
             p.muted { "This node lacks " (created.missing_packages.join(", ")) ", so the command cannot install them." }
@@ -172,10 +171,10 @@ pub(super) async fn show(
         }
         None => html! { p { "This token cannot enroll any more agents." } },
     };
-    let title = format!("Enrollment token {id}");
+    let title = "Install an agent";
     let body = html! {
         div.head {
-            h1 { (title) } span.sub { (token.description) }
+            h1 { (title) } span.sub { "with token " (id) @if !token.description.is_empty() { ": " (token.description) } }
             div.tools.end {
                 (revoke_button(&view, &enrollable, &token))
                 a.button href="/agents/tokens" { "All tokens" }
@@ -194,7 +193,7 @@ pub(super) async fn show(
         }
         section.panel.follows { header { h2 { "Agents" } } div.pad { (progress(&view, &token, &agents, total)) } }
     };
-    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(title, "Agents", &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn revoke(

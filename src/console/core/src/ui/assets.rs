@@ -6,6 +6,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use elpis_browser_libraries::LIBRARIES;
 use std::sync::LazyLock;
 
 const WEB: &str = "src/console/web/";
@@ -37,61 +38,38 @@ struct Asset {
     text: &'static str,
 }
 
+/// Returns the chart library's file with this extension. A build without the browser libraries has static graphs.
+fn chart_library(extension: &str) -> &'static str {
+    let mut files = LIBRARIES.iter().flat_map(|libraries| libraries.files);
+    files
+        .find(|(path, _)| path.starts_with("uplot/") && path.ends_with(extension))
+        .map_or("", |(_, text)| *text)
+}
+
 fn asset(stem: &str, extension: &str, content_type: &'static str, files: &[&str]) -> Asset {
-    let text = concatenate(files).leak();
+    // The library comes last, so that an error in it cannot stop the console's own scripts.
+    let text = (concatenate(files) + chart_library(extension)).leak();
     let hash = digest::digest(&digest::SHA256, text.as_bytes());
     Asset { name: format!("{stem}.{}.{extension}", hex::encode(&hash.as_ref()[..8])), content_type, text }
 }
 
-/// The stylesheets, which are served as one file.
-const STYLES: &[&str] = &[
-    "style.css",
-    // Components and features.
-    "agents.css",
-    "forms.css",
-    "manual.css",
-    "alerts.css",
-    "availability.css",
-    "contacts.css",
-    "cluster.css",
-    "discovery.css",
-    "drills.css",
-    "graphs.css",
-    "dashboards.css",
-    "reports.css",
-    "lists.css",
-    "maps.css",
-    "news-links.css",
-    "schedules.css",
-    "config.css",
-    "templates.css",
-    "problems.css",
-    "incidents.css",
-    "remote-access.css",
-    "sign-in.css",
-];
+/// Returns `first`, and then the other files of its type in the order of their names. Remote sessions load their own.
+fn bundle(first: &'static str, extension: &str) -> Vec<&'static str> {
+    let others = files_in(WEB).map(|(path, _)| path).filter(|path| {
+        path.ends_with(extension)
+            && *path != first
+            && !path.contains('/')
+            && !GRAPH_FILE_STYLES.contains(path)
+    });
+    [first].into_iter().chain(others).collect()
+}
 
-/// The scripts, which are served as one file. Each has its own scope.
-const SCRIPTS: &[&str] = &[
-    "live.js",
-    // Components and features.
-    "forms.js",
-    "line-numbers.js",
-    "alerts.js",
-    "config.js",
-    "graphs.js",
-    "dashboards.js",
-    "maps.js",
-    "outage.js",
-    "checks.js",
-    "problems.js",
-    "passkeys.js",
-];
+static STYLE: LazyLock<Asset> =
+    LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", &bundle("style.css", ".css")));
 
-static STYLE: LazyLock<Asset> = LazyLock::new(|| asset("style", "css", "text/css; charset=utf-8", STYLES));
-
+/// Each script has its own scope.
 static SCRIPT: LazyLock<Asset> =
-    LazyLock::new(|| asset("live", "js", "text/javascript; charset=utf-8", SCRIPTS));
+    LazyLock::new(|| asset("live", "js", "text/javascript; charset=utf-8", &bundle("live.js", ".js")));
 
 static ICON: LazyLock<Asset> = LazyLock::new(|| asset("icon", "svg", "image/svg+xml", &[ICON_FILE]));
 
@@ -130,7 +108,9 @@ mod tests {
     #[test]
     fn every_listed_file_exists_and_every_file_is_listed() {
         elpis_console_assets::install_from("../../..".as_ref()).unwrap();
-        let listed = [STYLES, SCRIPTS, GRAPH_FILE_STYLES, REPORT_FILE_STYLES, &[ICON_FILE]].concat();
+        let (styles, scripts) = (bundle("style.css", ".css"), bundle("live.js", ".js"));
+        let listed =
+            [&styles[..], &scripts[..], GRAPH_FILE_STYLES, REPORT_FILE_STYLES, &[ICON_FILE]].concat();
         let existing = files_in(WEB).map(|(path, _)| path).filter(|path| !path.starts_with("remote/"));
         assert_eq!(BTreeSet::from_iter(listed), existing.collect());
     }

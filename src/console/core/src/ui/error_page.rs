@@ -36,9 +36,20 @@ pub fn without_driver_text(message: &str) -> String {
         .to_owned()
 }
 
+/// Replaces the command that lists objects, with which a "not found" message ends, by advice for a browser.
+fn without_command_hint(message: &str) -> String {
+    let hint_at = message.find("`elpis ").and_then(|at| message[..at].rfind([';', ':']));
+    match hint_at {
+        Some(at) => format!("{}. It may have been renamed or deleted; try the search.", &message[..at]),
+        None => message.to_owned(),
+    }
+}
+
 /// Returns the response that [`render_errors`] completes.
 pub(super) fn placeholder(error: &ApiError) -> Response {
-    let message = without_driver_text(&error.message);
+    let is_missing = error.status == StatusCode::NOT_FOUND;
+    let message =
+        if is_missing { without_command_hint(&error.message) } else { without_driver_text(&error.message) };
     let mut response = (error.status, html_response(html! { (message) })).into_response();
     response.extensions_mut().insert(ErrorMessage(message));
     error.annotate(response)
@@ -98,7 +109,7 @@ async fn render(app: &Arc<App>, mut request: Parts, status: StatusCode, message:
 fn explanation(message: &str, may_view_system: bool) -> Markup {
     html! {
         div.pad.error-text {
-            p { (message) }
+            p.sentence-case { (message) }
             p { a href="/" { "Problems" } @if may_view_system { " · " a href="/cluster" { "Cluster" } } }
         }
     }

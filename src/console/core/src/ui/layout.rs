@@ -1,6 +1,5 @@
 //! The layout shared by all pages, error pages and the theme switch.
 
-use super::menu::{self, Menu};
 use super::{assets, dismiss, error_page, flash, labelled_badge, outage, time};
 use crate::app::App;
 use crate::auth::read_only::IsReadOnly;
@@ -28,6 +27,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 const THEME_COOKIE: &str = "elpis-theme";
+const SIDEBAR_COOKIE: &str = "elpis-sidebar";
 
 /// The context for rendering a page: the user, the request and the state of this node.
 pub struct View {
@@ -50,13 +50,19 @@ pub struct View {
     pub(super) dismissed: Vec<u64>,
     /// Whether the request is a live update, which needs only the page's content.
     is_live_update: bool,
-    url: String,
+    pub(super) url: String,
+    /// The current route of the page or form, with parameter names in braces; empty if no route matched.
+    pub(super) route: &'static str,
+    /// How the user has arranged the sidebar. `navigation.js` describes the format.
+    pub(super) sidebar: Option<String>,
+    /// Whether this node has a local screen.
+    pub(super) has_screen: bool,
     notice: Option<String>,
     /// The URL of the part of the manual that explains this page.
-    manual_url: String,
+    pub(super) manual_url: String,
     pub features: &'static [&'static Feature],
     /// The links that administrators have added to the menu.
-    menu_links: Arc<[MenuLink]>,
+    pub(super) menu_links: Arc<[MenuLink]>,
     /// The confirmation of the action that redirected to this page.
     flash: Option<flash::Flash>,
 }
@@ -67,6 +73,7 @@ impl FromRequestParts<Arc<App>> for View {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<View, ErrorPage> {
         let person = parts.extensions.get::<SessionUser>().cloned();
         let person = person.ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, "sign in first"))?;
+        let (route, manual_url) = route_and_manual(app.features, parts.extensions.get::<MatchedPath>());
         Ok(View {
             zone: time::viewer_zone(&person.zones, &parts.headers),
             dismissed: dismiss::dismissed(&parts.headers),
@@ -83,7 +90,10 @@ impl FromRequestParts<Arc<App>> for View {
             features: app.features,
             menu_links: app.menu_links.get(),
             notice: app.config.notice.clone(),
-            manual_url: manual_url(app.features, parts.extensions.get::<MatchedPath>()),
+            route,
+            manual_url,
+            sidebar: cookie(&parts.headers, SIDEBAR_COOKIE).map(str::to_owned),
+            has_screen: app.config.has_screen,
             is_live_update: parts.headers.contains_key("x-live"),
             url: parts.uri.path_and_query().map_or_else(|| "/".to_owned(), |url| url.as_str().to_owned()),
             flash: flash::Flash::from_query(parts.uri.query().unwrap_or_default()),
@@ -91,16 +101,16 @@ impl FromRequestParts<Arc<App>> for View {
     }
 }
 
-/// Returns the URL of the manual for the page or form at `route`.
-fn manual_url(features: &[&Feature], route: Option<&MatchedPath>) -> String {
+/// Returns the current name of `route`, which may be deprecated, and the URL of its manual.
+fn route_and_manual(features: &[&Feature], route: Option<&MatchedPath>) -> (&'static str, String) {
     let is_current = |page: &&Page| {
         compat::all_paths(page.path).any(|path| route.is_some_and(|route| route.as_str() == path))
     };
-    let section = features.iter().find_map(|feature| {
+    let found = features.iter().find_map(|feature| {
         let page = feature.all_pages().chain(feature.all_forms()).find(is_current)?;
-        Some(page.manual.unwrap_or(feature.manual))
+        Some((page.path, format!("/manual/{}", page.manual.unwrap_or(feature.manual))))
     });
-    section.map_or_else(|| "/manual".to_owned(), |section| format!("/manual/{section}"))
+    found.unwrap_or_else(|| ("", "/manual".to_owned()))
 }
 
 pub fn theme(headers: &HeaderMap) -> Option<&'static str> {
@@ -154,9 +164,8 @@ impl View {
         url.clone_into(&mut self.url);
     }
 
-    /// Renders the whole page, or only its content for a live update. `nav_entry` is the label of the active
-    /// navigation entry.
-    pub fn render(&self, title: &str, nav_entry: &str, live: &LiveUpdate, body: &Markup) -> Response {
+    /// Renders the whole page, or only its content for a live update.
+    pub fn render(&self, title: &str, _nav_entry: &str, live: &LiveUpdate, body: &Markup) -> Response {
         let (refresh, stream) = match live {
             LiveUpdate::Refresh(seconds) => (Some(*seconds), None),
             LiveUpdate::Stream(path) => (None, Some(*path)),
@@ -176,10 +185,11 @@ impl View {
         let document_body = html! {
             body {
                 a.skip href="#main" { "Skip to content" }
-                (self.nav_bar(nav_entry))
+                (self.top_bar())
+                @if !self.person.is_restricted() { (self.sidebar()) }
                 @if let Some(notice) = &self.notice { aside.site-notice aria-label="Notice" { (notice) } }
                 // A stream's events do not repeat the confirmation, so it is placed outside the live content.
-                main #main { (outage::region(self)) @if stream.is_some() { (flash) } (content) }
+                main #main { (outage::region(self)) (self.page_tabs()) @if stream.is_some() { (flash) } (content) }
                 footer.foot {
                     span { "Times are in " a href="/account#time-zone" { (zone_name(&self.zone)) } ". Page opened " (self.format_time(self.now, "%a %-d %b, %H:%M:%S")) }
                     span #live-state role="status" {}
@@ -195,89 +205,11 @@ impl View {
         html! { @if !self.is_live_update { noscript { meta http-equiv="refresh" content=(seconds); } } }
     }
 
-    /// Renders the tabs of the Dashboards section. `path` is that of the active one.
-    pub fn dashboard_tabs(&self, path: &str) -> Markup {
-        self.section_tabs(Menu::Dashboards, "Dashboards, maps and graphs", path)
+    pub fn dashboard_tabs(&self, _: &str) -> Markup {
+        html! {}
     }
-
-    /// Renders the tabs of the Reports section. `path` is that of the active one.
-    pub fn report_tabs(&self, path: &str) -> Markup {
-        self.section_tabs(Menu::Reports, "Reports", path)
-    }
-
-    fn section_tabs(&self, tabs: Menu, label: &str, path: &str) -> Markup {
-        html! {
-            nav.tabs aria-label=(label) {
-                @for entry in menu::entries(self.features, tabs, self.caller.access()) {
-                    a href=(entry.path) aria-current=[(entry.path == path).then_some("page")] { (entry.label) }
-                }
-            }
-        }
-    }
-
-    fn nav_bar(&self, nav_entry: &str) -> Markup {
-        let name = self.cluster.as_ref().map_or("", |status| status.cluster.as_str());
-        let entries = menu::entries(self.features, Menu::Main, self.caller.access());
-        html! {
-            header.bar { div {
-                a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" @if !name.is_empty() { " " small { (name) } } }
-                @if !self.person.is_restricted() {
-                    nav aria-label="Main" {
-                        @for entry in &entries {
-                            a.secondary[entry.is_secondary] href=(entry.path) aria-current=[(nav_entry == entry.label).then_some("page")] {
-                                @if entry.label == "Cluster" { span #pill { (cluster_badge(self.cluster.as_deref(), self.fault.is_some())) } } @else { (entry.label) }
-                            }
-                        }
-                        details.menu.nav-more {
-                            summary.plain { "More" }
-                            div { @for entry in entries.iter().filter(|entry| entry.is_secondary) { a href=(entry.path) { (entry.label) } } }
-                        }
-                    }
-                }
-                div.side {
-                    @if !self.person.is_restricted() {
-                        form.find role="search" action="/search" {
-                            input type="search" name="q" aria-label="Search" placeholder="Search" maxlength="200"; kbd aria-hidden="true" { "/" }
-                        }
-                    }
-                    @if let Some(links) = self.external_links() {
-                        details.menu.links-menu { summary.button.quiet { "Links" } div { (links) } }
-                    }
-                    a.button.quiet.help href=(self.manual_url) { "Help" }
-                    (self.account_menu())
-                }
-            } }
-        }
-    }
-
-    /// Renders the menu links, if there are any. Phones have no room for their menu, and show them in the account menu.
-    fn external_links(&self) -> Option<Markup> {
-        (!self.menu_links.is_empty() && !self.person.is_restricted()).then(|| html! {
-            @for link in self.menu_links.iter() { a href=(link.url) target="_blank" rel="noopener noreferrer" { (link.name) } }
-        })
-    }
-
-    fn account_menu(&self) -> Markup {
-        html! {
-            details.menu {
-                summary.button.quiet.plain { span.vh { "Account: " } (self.person.name) }
-                div {
-                    @if let Some(links) = self.external_links() { div.phone-links { p { "Links" } (links) hr; } }
-                    p #appearance { "Appearance" }
-                    form.spans method="post" action="/theme" role="group" aria-labelledby="appearance" {
-                        input type="hidden" name="back" value=(self.url);
-                        @for (to, label) in [("", "System"), ("light", "Light"), ("dark", "Dark")] {
-                            button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or("") == to { "true" } else { "false" }) { (label) }
-                        }
-                    }
-                    hr;
-                    a href="/account" { "Account and password" }
-                    a href="/account/access" { "Your access" }
-                    a href="/keys" data-dialog { "Keyboard shortcuts" }
-                    form method="post" action="/sign-out" { (self.csrf()) button { "Sign out" } }
-                }
-            }
-        }
+    pub fn report_tabs(&self, _: &str) -> Markup {
+        html! {}
     }
 
     fn banners(&self) -> Markup {
@@ -322,7 +254,7 @@ impl View {
         self.page_operation(route).is_some_and(|operation| self.may_in(operation, group))
     }
 
-    fn page_operation(&self, route: &str) -> Option<&'static Operation> {
+    pub(super) fn page_operation(&self, route: &str) -> Option<&'static Operation> {
         let mut pages = self.features.iter().flat_map(|feature| feature.all_pages());
         pages.find(|page| page.path == route).map(|page| page.operation)
     }
@@ -346,9 +278,9 @@ impl View {
     }
 }
 
-/// Renders the Cluster navigation entry, with the cluster's status as shape and colour, and as text for
+/// Renders the label of the top bar's Cluster link, with the cluster's status as shape and colour, and as text for
 /// screen readers.
-fn cluster_badge(cluster: Option<&Status>, has_fault: bool) -> Markup {
+pub(super) fn cluster_badge(cluster: Option<&Status>, has_fault: bool) -> Markup {
     let (state, description) = match cluster {
         None => ("unknown", "node daemon not responding".to_owned()),
         Some(status) if status.master.is_none() => ("critical", "no master".to_owned()),
@@ -418,7 +350,7 @@ impl IntoResponse for ErrorPage {
 }
 
 pub fn breadcrumbs() -> Markup {
-    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } } }
+    html! {}
 }
 
 pub fn error_banner(error: &str) -> Markup {

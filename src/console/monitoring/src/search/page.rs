@@ -1,10 +1,10 @@
-//! Global search across agents, modules, saved objects and settings, and the list of keyboard shortcuts.
+//! Global search across agents, modules, saved objects, pages, actions and the manual, and the list of keyboard shortcuts.
 
-use super::saved_objects;
+use super::saved_objects::Match;
+use super::{destinations, saved_objects};
 use crate::agents::state;
 use axum::extract::State;
 use axum::response::Response;
-use elpis_console_admin::settings;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::sign_in::redirect;
 use elpis_console_core::http::query::Query;
@@ -13,7 +13,7 @@ use elpis_console_core::ui::list::search_words;
 use elpis_console_core::ui::{ErrorPage, ellipsize, url_encode};
 use elpis_reports::value::format_value;
 use elpis_store::{ModuleOrder, ModuleSearch};
-use maud::html;
+use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -23,6 +23,14 @@ const MAX_RESULTS: u32 = 20;
 #[derive(Default, Deserialize)]
 pub(crate) struct SearchQuery {
     q: Option<String>,
+}
+
+fn rows(matches: &[Match]) -> Markup {
+    html! { ul.rows { @for one in matches { li { a href=(one.path) { strong { (one.name) } small { (one.detail) } } } } } }
+}
+
+fn links(heading: &str, matches: &[Match]) -> Markup {
+    html! { @if !matches.is_empty() { section.panel { header { h2 { (heading) } } (rows(matches)) } } }
 }
 
 pub(crate) async fn show(
@@ -49,17 +57,19 @@ pub(crate) async fn show(
     agents.sort_by_key(|row| ids.iter().position(|id| *id == row.agent.id));
     let modules = store.modules_by_id(&found.modules).await?;
     let list_query = url_encode(&search.words.join(" "));
-    let settings = settings::index_page::search(&view, &app, &text).await?;
+    let words = destinations::significant_words(&search.words);
+    let (pages, manual) = (destinations::actions_and_pages(&view, &words), destinations::manual(&words));
     let categories = Box::pin(saved_objects::search(&store, &text, MAX_RESULTS)).await?;
     let body = html! {
         div.head { h1 { "Search" } span.sub { "for " (text) } }
-        @if agents.is_empty() && modules.is_empty() && categories.is_empty() && settings.is_empty() {
-            section.panel { div.empty { strong { "No results" } "The search covers modules, dashboards, maps, saved graphs, reports, incidents, settings, and the names, addresses, descriptions, custom IDs and operating systems of agents." } }
+        @if agents.is_empty() && modules.is_empty() && categories.is_empty() && pages.is_empty() && manual.is_empty() {
+            section.panel { div.empty { strong { "No results" } "The search covers modules, dashboards, maps, saved graphs, reports, incidents, pages, actions, the manual, and the names, addresses, descriptions, custom IDs and operating systems of agents." } }
         }
         div.stack {
+            (links("Actions and pages", &pages))
             @for category in &categories { section.panel {
                 header { h2 { (category.heading) } a.end href=(category.list_url) { "View all " (category.total) span.vh { " " (category.heading) } } }
-                ul.rows { @for one in &category.matches { li { a href=(one.path) { strong { (one.name) } small { (one.detail) } } } } }
+                (rows(&category.matches))
             } }
             @if !agents.is_empty() { section.panel {
                 header { h2 { "Agents" } a.end href={"/agents?q=" (list_query)} { "View all " (found.agents.len()) } }
@@ -73,10 +83,7 @@ pub(crate) async fn show(
                     td { (view.module_status(row)) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td.agent { (row.agent_alias) } td.num.less { (format_value(&row.module, &row.state.data)) }
                 } } } }
             } }
-            @if !settings.is_empty() { section.panel {
-                header { h2 { "Settings" } }
-                ul.rows { @for (path, name, summary) in &settings { li { a href=(path) { strong { (name) } small { (summary) } } } } }
-            } }
+            (links("Manual", &manual))
         }
     };
     Ok(view.render("Search", "", &LiveUpdate::Refresh(0), &body))

@@ -69,10 +69,16 @@ pub(super) fn gateway_tiles(view: &View, gateways: &[RemoteGateway]) -> Markup {
 /// Renders the notice that remote access is off.
 pub(super) fn off_notice(view: &View) -> Markup {
     html! {
-        p.note {
+        div.note {
             strong { "Remote access is off. " } "Nobody can open or test a session until "
-            @if view.may(&settings::SET) { "you turn it on in the " a href="/settings/general#f-remote_access" { "general settings" } "." }
-            @else { "an administrator turns it on in the general settings." }
+            @if view.may(&settings::SET) {
+                "you turn it on. Its limits are in the " a href="/settings/general#f-remote_access" { "general settings" } "."
+                form.tools method="post" action="/settings/general" {
+                    (view.csrf()) input type="hidden" name="back" value=(view.return_url());
+                    input type="hidden" name="was.remote_access" value="off";
+                    button.button name="remote_access" value="on" disabled[!view.writable] { "Turn on for the whole cluster" }
+                }
+            } @else { "an administrator turns it on in the general settings." }
         }
     }
 }

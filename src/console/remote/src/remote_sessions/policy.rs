@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The ports of the console, the node daemon, the spool, the database proxy, SQL access and the Tentacle server on an
-/// appliance.
-const STANDARD_PORTS: [u16; 7] = [80, 443, 7946, 7947, 7948, 7949, 41121];
+/// The ports of the console, the node daemon, the spool, the database proxy, SQL access, status pages and the Tentacle
+/// server on an appliance.
+const STANDARD_PORTS: [u16; 8] = [80, 443, 7946, 7947, 7948, 7949, 7950, 41121];
 const DATABASE_PORT: u16 = 3306;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -93,6 +93,9 @@ mod tests {
             Vec::from_iter(hosts),
             ["192.0.2.1", "192.0.2.50", "192.0.2.9", "2001:db8::1", "n1.example.org"]
         );
-        assert_eq!(Vec::from_iter(ports), [80, 443, 3306, 7946, 7947, 7948, 7949, 8443, 9000, 9001, 41121]);
+        assert_eq!(
+            Vec::from_iter(ports),
+            [80, 443, 3306, 7946, 7947, 7948, 7949, 7950, 8443, 9000, 9001, 41121]
+        );
     }
 }

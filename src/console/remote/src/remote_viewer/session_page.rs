@@ -170,7 +170,7 @@ fn key_form() -> Markup {
                     small #key-hint { "OpenSSH, PEM or PuTTY format. The key is sent to the cluster for this login, and is not stored." }
                     span #key-error.error role="alert" hidden {}
                 }
-                button.button { "Log in with the key" }
+                button.button.main { "Log in with the key" }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Converts a page of the manual to HTML.
 
 use super::{INDEX, find_page};
+use elpis_console_core::ui::manual;
 use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
 use std::collections::HashSet;
 
@@ -52,10 +53,7 @@ fn add_anchors(events: &mut [Event<'_>]) -> Vec<(usize, String, String)> {
                     if let Event::Text(text) | Event::Code(text) = event { Some(text.as_ref()) } else { None }
                 })
                 .collect();
-            let base = text
-                .to_lowercase()
-                .replace(' ', "-")
-                .replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "");
+            let base = manual::anchor(&text);
             let (mut anchor, mut repeats) = (base.clone(), 0);
             while !used.insert(anchor.clone()) {
                 repeats += 1;

@@ -34,7 +34,7 @@ async fn render(app: &App, name: &str, headers: &HeaderMap) -> Result<Response, 
             a.skip href="#main" { "Skip to content" }
             header.bar { div {
                 a.brand href="/" { img src=(assets::icon()) alt=""; "Elpis" }
-                nav aria-label="Main" { a href="/" { "Console" } a href="/manual" aria-current="page" { "Manual" } }
+                nav.side aria-label="Main" { a.button.quiet href="/" { "Console" } a.button.quiet href="/manual" aria-current="page" { "Manual" } }
             } }
             main #main.manual { (notices) div.cols {
                 article.panel { (PreEscaped(&page.html)) }

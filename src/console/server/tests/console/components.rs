@@ -10,11 +10,11 @@ async fn shows_times_in_the_zone_of_the_browser_or_the_user() {
     let world = World::start().await;
     let mut web = WebClient::signed_in(&world).await;
     web.cookie.push_str("; elpis-zone=America/Lima");
-    assert!(web.get("/settings").await.text.contains(">America/Lima</a>"));
+    assert!(web.get("/keys").await.text.contains(">America/Lima</a>"));
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap();
     assert_eq!(web.post("/account/timezone", &format!("csrf={csrf}&timezone=asia/tokyo")).await.status, 303);
-    assert!(web.get("/settings").await.text.contains(">Asia/Tokyo</a>"));
+    assert!(web.get("/keys").await.text.contains(">Asia/Tokyo</a>"));
     let unknown = web
         .send("PUT", "/api/v1/account/timezone", r#"{"timezone": "Mars"}"#, &[("x-csrf-token", csrf)])
         .await;
@@ -22,7 +22,7 @@ async fn shows_times_in_the_zone_of_the_browser_or_the_user() {
 
     // During a rolling update, users must be able to sign in before the schema is migrated.
     world.db.undo_migration("ALTER TABLE tuser DROP COLUMN timezone").await.unwrap();
-    assert_eq!(WebClient::signed_in(&world).await.get("/settings").await.status, 200);
+    assert_eq!(WebClient::signed_in(&world).await.get("/keys").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

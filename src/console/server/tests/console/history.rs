@@ -152,7 +152,6 @@ async fn configures_tests_and_disables_a_history_database() {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(web.get("/settings/keep").await.text.contains("Numeric data and events are archived to the"));
-    assert!(web.get("/settings").await.text.contains("numeric data is archived after 9 days"));
     let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = format!("csrf={}", session["csrf"].as_str().unwrap());
     let tested = web.post("/settings/history", &format!("{csrf}&order=test&days=8&was.days=9")).await;

@@ -141,6 +141,15 @@ async fn a_reported_address_is_used_only_after_saving_confirms_it() {
     assert_shows(&invalid.text, &["id=\"e-port\"", "value=\"&lt;ops&gt;\""], &[]);
     assert_eq!(admin.submit(form, "host=192.0.2.10&port=22&user=ops&credential=&node=").await.status, 303);
     assert_shows(&page(&mut admin, TAB).await, &["192.0.2.10:22"], &[link, "Test connection"]);
+    assert_shows(
+        &page(&mut admin, TAB).await,
+        &[&format!("name=\"back\" value=\"{TAB}\"><input type=\"hidden\" name=\"was.remote_access\"")],
+        &[],
+    );
+    let turned_on = admin
+        .submit("/settings/general", &format!("back={TAB}&was.remote_access=off&remote_access=on"))
+        .await;
+    assert!(turned_on.header("location").starts_with(TAB), "{}", turned_on.text);
     turn_on(&world).await;
     assert_shows(&page(&mut admin, TAB).await, &[link], &["Remote access is off", "address has changed"]);
 

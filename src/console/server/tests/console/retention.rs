@@ -60,13 +60,6 @@ async fn counts_and_then_purges_old_data_of_an_agent() {
     let unselected = web.post("/settings/purge", &form.replace("old+%3Cb%3E", "")).await;
     let message = "Nothing was deleted. </strong>Select an agent";
     assert!(unselected.status == 400 && unselected.text.contains(message), "{}", unselected.text);
-    for path in ["/search?q=Purge", "/settings?q=Purge"] {
-        let found = web.get(path).await.text;
-        assert!(
-            found.contains("href=\"/settings/retention\"") && !found.contains("purge old data"),
-            "{found}"
-        );
-    }
     let preview = web.post("/settings/purge", &form).await;
     assert!(preview.status == 200 && preview.text.contains("old &lt;b&gt;"), "{}", preview.text);
     assert!(

@@ -44,7 +44,6 @@ async fn group_administrator_lists_the_sessions_and_lockouts_of_managed_users() 
     let page = gina.web.get("/settings/sessions").await.text;
     assert!(page.contains("session of robin") && page.contains("Unlock"), "{page}");
     assert!(!page.contains("robin2") && !page.contains("192.0.2.7"), "{page}");
-    assert!(gina.web.get("/settings").await.text.contains(">group administrators: 1, others: 1<"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,8 +101,6 @@ async fn role_changes_are_confirmed_and_not_offered_for_the_emergency_account() 
     let row = between(&page, "access?name=kim", "</tr>");
     assert!(row.contains("/settings/users/role?name=kim") && !row.contains("<form"), "{row}");
     assert!(!admin.get("/settings/users/access?name=admin").await.text.contains("Revoke"));
-    let summary = "administrators: 1, group administrators: 1, others: 1";
-    assert!(admin.get("/settings").await.text.contains(summary));
     assert_eq!(admin.get("/settings/users/role?name=gina").await.status, 400);
 
     let confirmation = admin.get("/settings/users/role?name=kim").await.text;

@@ -58,13 +58,13 @@ async fn ssh_prompts_for_the_login_and_stops_at_a_changed_host_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ssh_logs_in_with_a_key_from_a_file_or_pasted() {
     let viewer = Viewer::start("key").await;
-    // This server never prompts, so the form for a key follows a failure.
+    // This server never prompts, so the form for a key opens at once.
     let sshd = Sshd::start_with(&["ed25519"], "PasswordAuthentication no\nKbdInteractiveAuthentication no");
     let driver = &viewer.driver;
     viewer.site.set_target("ssh", sshd.port(), json!({ "user": Sshd::USER })).await;
     viewer.open("ssh").await;
-    driver.wait_text("Use a private key").await;
-    driver.click("#key-login summary").await;
+    driver.wait_in("#status", "requires a private key").await;
+    assert_eq!(driver.run("return document.getElementById('ending').hidden").await, true);
     let (public, private) =
         (tempfile::NamedTempFile::new().unwrap(), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&public, "ssh-ed25519 AAAA operator").unwrap();
@@ -82,8 +82,8 @@ async fn ssh_logs_in_with_a_key_from_a_file_or_pasted() {
 
     driver.click("#disconnect").await;
     driver.click("#reconnect").await;
-    driver.wait_text("Use a private key").await;
-    driver.click("#key-login summary").await;
+    driver.wait_in("#status", "requires a private key").await;
+    assert_eq!(driver.run("return document.getElementById('ending').hidden").await, true);
     driver.fill("#key-text", &sshd.generate_user_key(&["-t", "ed25519"], "open sesame")).await;
     driver.click("#key-form button").await;
     viewer.answer("Passphrase", "open sesame").await;

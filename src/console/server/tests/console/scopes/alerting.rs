@@ -19,7 +19,7 @@ async fn pages_offer_only_the_channels_and_rules_that_the_user_can_change() {
         assert!(!channels.contains(hidden), "{hidden}");
     }
     assert!(!team.read("/settings/channel").await.contains("type=command"));
-    let settings = team.read("/settings").await;
+    let settings = team.read("/search?q=file").await;
     assert!(!settings.contains("/collections") && !settings.contains("/settings/config"));
     let rules = mixed.read("/settings/alerts").await;
     assert!(

@@ -1,0 +1,93 @@
+//! The Inventory and Logs pages, which search the records of all agents.
+
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
+use elpis_console_core::ui::{ErrorPage, count_of, url_encode};
+use elpis_store::agent_review::{FoundRecord, MAX_FOUND_RECORDS, SEARCHED_LOG_LINES};
+use maud::html;
+use std::sync::Arc;
+
+/// What differs between the two pages.
+struct Texts<'a> {
+    title: &'a str,
+    subtitle: &'a str,
+    noun: &'static str,
+    /// The headings of the source and the text.
+    columns: [&'static str; 2],
+    /// The agent's tab, up to the value of the parameter that selects the source.
+    tab: &'static str,
+    /// The element of a report that has these records.
+    element: &'a str,
+}
+
+pub(super) async fn inventory(
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+    view: View,
+) -> Result<Response, ErrorPage> {
+    let records = view.caller.store(&app)?.find_inventory(query.search()).await?;
+    let texts = Texts {
+        title: "Inventory",
+        subtitle: "find the agents that have a package, version or part",
+        noun: "section",
+        columns: ["Section", if query.search().is_empty() { "First item" } else { "First match" }],
+        tab: "inventory?section=",
+        element: "inventory",
+    };
+    render(&view, &query, &texts, records)
+}
+
+pub(super) async fn logs(
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+    view: View,
+) -> Result<Response, ErrorPage> {
+    let records = view.caller.store(&app)?.find_log_lines(query.search()).await?;
+    let subtitle = format!(
+        "searches the last {}; older ones are on each agent's tab",
+        count_of(SEARCHED_LOG_LINES, "line")
+    );
+    let texts = Texts {
+        title: "Logs",
+        subtitle: &subtitle,
+        noun: "log line",
+        columns: ["Source", "Line"],
+        tab: "logs?source=",
+        element: "log_module",
+    };
+    render(&view, &query, &texts, records)
+}
+
+fn render(
+    view: &View,
+    query: &ListQuery,
+    texts: &Texts<'_>,
+    records: Vec<FoundRecord>,
+) -> Result<Response, ErrorPage> {
+    let columns = vec![
+        Column::new("", "Reported", |row: &FoundRecord| view.export_time(row.timestamp)).markup(|row| view.exact_time(row.timestamp)),
+        Column::new("", "Agent", |row: &FoundRecord| row.alias.clone()).class("name").markup(|row| html! {
+            a href={"/agents/id:" (row.agent) "/" (texts.tab) (url_encode(&row.source)) "&q=" (url_encode(query.search()))} { (row.alias) }
+        }),
+        Column::new("", texts.columns[0], |row: &FoundRecord| row.source.clone()),
+        Column::new("", texts.columns[1], |row: &FoundRecord| row.text.clone()).class("text mono").markup(|row| html! { (row.text) }),
+    ];
+    let list = List::new(texts.noun, columns).empty(html! {
+        strong { "Nothing reported" } "This page fills when the reports of agents contain the element " code { (texts.element) } "."
+    });
+    let (total, is_incomplete) = (records.len() as u64, records.len() == MAX_FOUND_RECORDS);
+    let rows = records.into_iter().skip(query.offset() as usize).take(query.limit() as usize).collect();
+    let page = ListPage { rows, total };
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head { h1 { (texts.title) } span.sub { (texts.subtitle) } }
+        @if is_incomplete { p.note.info { "The list and its export end after " (count_of(total, texts.noun)) ". Search to find others." } }
+        section.panel.stacked-list { (list.render(view, query, &page)) }
+    };
+    Ok(view.render(texts.title, "", &LiveUpdate::Refresh(0), &body))
+}

@@ -1,0 +1,42 @@
+//! Finds actions, pages of the console and passages of the manual.
+
+use super::saved_objects::Match;
+use elpis_console_core::ui::navigation::{ACTIONS, Link, places};
+use elpis_console_core::ui::{View, manual};
+
+const MAX_PAGES: usize = 8;
+const MAX_PASSAGES: usize = 5;
+const FILLER_WORDS: [&str; 8] = ["a", "an", "the", "to", "how", "do", "i", "my"];
+/// Words that find every action.
+const ACTION_VERBS: &str = "add new create set up";
+
+/// Removes the words that a question such as "how do I add a host" does not depend on.
+pub(super) fn significant_words(words: &[String]) -> Vec<String> {
+    let words = words.iter().map(|word| word.trim_end_matches('?'));
+    words.filter(|word| !word.is_empty() && !FILLER_WORDS.contains(word)).map(str::to_owned).collect()
+}
+
+/// Returns the matching actions and pages that the user may open.
+pub(super) fn actions_and_pages(view: &View, words: &[String]) -> Vec<Match> {
+    let found = |link: &Link, context: &str, detail: &str| {
+        (link.matches(context, words) && link.is_available(view)).then(|| Match {
+            path: link.path.to_owned(),
+            name: link.label.to_owned(),
+            detail: detail.to_owned(),
+        })
+    };
+    let pages = places().filter_map(|place| {
+        let location = format!("{} › {}", place.section.label, place.entry.label);
+        found(place.link, &location, &location)
+    });
+    ACTIONS.iter().filter_map(|link| found(link, ACTION_VERBS, "")).chain(pages).take(MAX_PAGES).collect()
+}
+
+pub(super) fn manual(words: &[String]) -> Vec<Match> {
+    let to_match = |passage: &manual::Passage| Match {
+        path: passage.url.clone(),
+        name: passage.heading.clone(),
+        detail: if passage.title == passage.heading { String::new() } else { passage.title.clone() },
+    };
+    manual::search(words, MAX_PASSAGES).into_iter().map(to_match).collect()
+}
