@@ -1,6 +1,45 @@
-// Dashboards: full-screen mode, scroll positions, and moving and resizing widgets.
+// Dashboards: full-screen mode, whole rows, scroll positions, and moving and resizing widgets.
 "use strict";
 (() => {
+  if (!document.querySelector(".dashboard")) return;
+
+  // ---- Whole rows ----
+  /** The IDs of the widgets that scroll through all their rows. @type {Set<string>} */
+  const expanded = new Set();
+  /** Hides the rows and tiles that do not fit completely, and offers them in the heading. @param {Element} body */
+  const fitRows = (body) => {
+    const widget = body.parentElement, rows = [...body.querySelectorAll(":scope > :is(ul, ol) > li")];
+    if (!widget || !rows.length) return;
+    for (const row of rows) row.removeAttribute("hidden");
+    const isExpanded = expanded.has(widget.id);
+    body.classList.toggle("whole-rows", !isExpanded);
+    const bottom = body.getBoundingClientRect().bottom - body.scrollTop + 1, firstTop = rows[0]?.getBoundingClientRect().top ?? 0;
+    const cut = rows.filter((row) => { const box = row.getBoundingClientRect(); return box.bottom > bottom && box.top > firstTop; });
+    if (!isExpanded) for (const row of cut) row.setAttribute("hidden", "");
+    const button = widget.querySelector(".widget-more") ?? Object.assign(document.createElement("button"), { className: "widget-more" });
+    button.textContent = isExpanded ? "Fewer" : `${cut.length} more`;
+    if (!cut.length) { button.remove(); body.classList.remove("whole-rows"); }
+    else if (!button.isConnected) widget.querySelector("h2")?.after(button);
+  };
+  const sizes = new ResizeObserver((entries) => { for (const { target } of entries) fitRows(target); });
+  const watchWidgets = () => {
+    sizes.disconnect();
+    for (const body of document.querySelectorAll(".widget-body")) sizes.observe(body, { box: "border-box" });
+  };
+  new MutationObserver((records) => {
+    const added = records.flatMap((record) => [...record.addedNodes]);
+    if (added.some((node) => node instanceof Element && node.querySelector(".widget-body"))) watchWidgets();
+  }).observe(document.body, { childList: true, subtree: true });
+  watchWidgets();
+  addEventListener("click", (e) => {
+    const widget = e.target instanceof Element && e.target.matches(".widget-more") ? e.target.closest(".widget") : null;
+    const body = widget?.querySelector(".widget-body");
+    if (!widget || !body) return;
+    if (!expanded.delete(widget.id)) expanded.add(widget.id);
+    fitRows(body);
+    body.scrollTo({ top: expanded.has(widget.id) ? body.clientHeight : 0 });
+  });
+
   // ---- Viewing ----
   if (document.getElementById("dashboard")) {
     // An update replaces the widgets, which would reset their scroll positions.
@@ -20,23 +59,46 @@
   }
 
   // ---- Layout ----
-  const grid = document.querySelector(".widget-grid.editing"), form = document.getElementById("layout-form");
-  const status = document.getElementById("layout-status"), field = form?.querySelector("[name=layout]");
-  if (!(grid instanceof HTMLElement) || !form || !status || !(field instanceof HTMLInputElement)) return;
+  const grid = document.getElementById("editor-canvas"), form = document.getElementById("layout-form");
+  const status = document.getElementById("editor-status");
+  if (!grid || !(form instanceof HTMLFormElement) || !status) return;
   const COLUMNS = 12, MIN_SIZE = 2, MAX_ROWS = 12;
 
-  const widgets = () => [...grid.children].filter((widget) => widget instanceof HTMLElement);
+  const widgets = () => [...grid.querySelectorAll(".widget")].filter((widget) => widget instanceof HTMLElement);
   /** @param {HTMLElement} widget */
   const sizeOf = (widget) => ({ width: Number(widget.dataset.width), height: Number(widget.dataset.height) });
   const layout = () => widgets().map(({ dataset }) => `${dataset.widget}:${dataset.width}:${dataset.height}`).join(" ");
   let savedLayout = layout();
 
-  /** Records the layout in the form, and announces the change. @param {HTMLElement} widget */
+  /** @param {HTMLElement} widget */
+  const formOf = (widget) => document.querySelector(`#editor-panel form[action$="/widgets/${widget.dataset.widget}"]`);
+  let savedGrid = grid.firstElementChild;
+  document.addEventListener("editor-updated", () => {
+    if (savedGrid !== grid.firstElementChild) [savedGrid, savedLayout] = [grid.firstElementChild, layout()];
+    for (const widget of widgets()) widget.classList.toggle("selected", formOf(widget) !== null);
+  });
+
+  /** Saves the layout, and announces the change. @param {HTMLElement} widget */
   const record = (widget) => {
-    const { width, height } = sizeOf(widget), all = widgets();
-    field.value = layout();
-    status.textContent = `${widget.querySelector("h2")?.textContent}: position ${all.indexOf(widget) + 1} of ${all.length}, ` +
-      `${width} columns, ${height} rows.${field.value === savedLayout ? "" : " Not saved yet."}`;
+    // An open form would otherwise restore its widget's place.
+    for (const [index, one] of widgets().entries()) {
+      for (const [name, value] of Object.entries({ ...sizeOf(one), position: index + 1 })) {
+        const input = formOf(one)?.querySelector(`[name=${name}]`);
+        if (input instanceof HTMLInputElement) input.value = String(value);
+      }
+    }
+    navigator.locks.request("elpis-editor", async () => {
+      const { width, height } = sizeOf(widget), all = widgets(), sent = layout();
+      if (sent === savedLayout) return;
+      const body = new URLSearchParams({ csrf: String(new FormData(form).get("csrf")), layout: sent });
+      const request = fetch(form.action, { method: "POST", body, headers: { "x-live": "1" }, signal: AbortSignal.timeout(30_000) });
+      const isSaved = await request.then((response) => response.status === 204, () => false);
+      if (isSaved) savedLayout = sent;
+      status.classList.toggle("stale", !isSaved);
+      status.textContent = isSaved
+        ? `Saved ${widget.querySelector("h2")?.textContent}: position ${all.indexOf(widget) + 1} of ${all.length}, ${width} columns, ${height} rows.`
+        : "The layout was not saved. Move a widget to retry, or reload the page.";
+    });
   };
   /** @param {HTMLElement} widget @param {number} width @param {number} height */
   const resize = (widget, width, height) => {
@@ -65,14 +127,14 @@
 
   /** Returns the function that resizes a widget as the pointer moves. @param {HTMLElement} widget @param {PointerEvent} start */
   const followResize = (widget, start) => {
-    const style = getComputedStyle(grid), gap = parseFloat(style.rowGap), { width, height } = sizeOf(widget);
+    const style = getComputedStyle(widget.parentElement ?? grid), gap = parseFloat(style.rowGap), { width, height } = sizeOf(widget);
     const columnPx = (grid.clientWidth + gap) / COLUMNS, rowPx = parseFloat(style.gridAutoRows) + gap;
     return (/** @type {PointerEvent} */ e) =>
       resize(widget, width + Math.round((e.pageX - start.pageX) / columnPx), height + Math.round((e.pageY - start.pageY) / rowPx));
   };
   /** Returns the function that moves a widget to the place of the one under the pointer. @param {HTMLElement} widget */
   const followMove = (widget) => {
-    const widgetAt = (/** @type {PointerEvent} */ e) => document.elementFromPoint(e.clientX, e.clientY)?.closest(".widget");
+    const widgetAt = (/** @type {PointerEvent} */ e) => document.elementFromPoint(e.clientX, e.clientY)?.closest(".editing .widget");
     // A larger widget can still be under the pointer after the move, and must not be swapped back at once.
     /** @type {Element | null | undefined} */
     let ignored;
@@ -83,7 +145,7 @@
     };
   };
   grid.addEventListener("pointerdown", (start) => {
-    const target = start.target instanceof Element && !start.target.closest("a") ? start.target : null;
+    const target = start.target instanceof Element && !start.target.closest("a, .widget-more") ? start.target : null;
     const handle = target?.closest(".widget-resize, .widget > header"), widget = handle?.closest(".widget");
     if (start.button !== 0 || !handle || !(widget instanceof HTMLElement) || grid.querySelector(".dragging")) return;
     const drag = new AbortController(), { signal } = drag;
@@ -102,6 +164,5 @@
     addEventListener("pointercancel", finish, { signal });
   });
 
-  form.addEventListener("submit", () => { savedLayout = layout(); });
   addEventListener("beforeunload", (e) => { if (layout() !== savedLayout) e.preventDefault(); });
 })();

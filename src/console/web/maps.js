@@ -1,4 +1,4 @@
-// Maps: full-screen mode, the background layer, and moving items in the editor by pointer and keyboard.
+// Maps: full-screen mode, the background layer, and legible icons on small maps.
 "use strict";
 (() => {
   const fullscreenButton = document.querySelector("[data-map-fullscreen]");
@@ -41,128 +41,49 @@
   if (firstImage?.decode) firstImage.decode().catch(() => retryBackground(firstImage));
   else retryBackground(firstImage);
 
-  const editor = document.querySelector("[data-map-editor]"), canvas = editor?.querySelector("[data-canvas]");
-  const saveState = document.getElementById("map-save-state");
-  if (!(editor instanceof HTMLElement) || !(canvas instanceof SVGSVGElement) || !saveState) return;
-
-  /** @typedef {{ x: number, y: number }} Point */
-  const GRID = 10, MAX_COORDINATE = 4000;
-  /** The distance within which the end of a line snaps to an icon. */
-  const SNAP_DISTANCE = 30;
-  /** The distance in pixels that turns a click into a drag. */
-  const DRAG_THRESHOLD = 4;
-  const handles = [...canvas.querySelectorAll("[data-item]")].filter((e) => e instanceof SVGElement);
-  /** @param {EventTarget | null} target */
-  const handleAt = (target) => handles.find((handle) => target instanceof Node && handle.contains(target));
-  /** @param {SVGElement} handle @returns {Point} */
-  const getPosition = (handle) => ({ x: Number(handle.dataset.x), y: Number(handle.dataset.y) });
-  /** @param {Point} a @param {Point} b */
-  const distance = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
-  /** @param {SVGElement} handle */
-  const isLineEnd = (handle) => handle.dataset.type === "line";
-  /** Returns a handle together with the ends of the lines that are attached to it. @param {SVGElement} handle */
-  const withAttached = (handle) => handles.filter((other) =>
-    other === handle || (!isLineEnd(handle) && isLineEnd(other) && distance(getPosition(other), getPosition(handle)) === 0));
-
-  /** @type {Set<SVGElement>} */
-  const unsaved = new Set();
-  let isSaving = false;
-  /** @param {string} text */
-  const showState = (text, isError = false) => { saveState.textContent = text; saveState.classList.toggle("stale", isError); };
-
-  /** @param {SVGElement[]} group @param {Point} to */
-  const move = (group, to) => {
+  /** The scale from which the texts of a map are easy to read. */
+  const LEGIBLE_SCALE = 0.9;
+  /** Enlarges the icons of a map that is scaled down, as far as they neither touch nor leave it. @param {SVGSVGElement} canvas */
+  const enlargeIcons = (canvas) => {
     const { width, height } = canvas.viewBox.baseVal;
-    const x = String(Math.max(0, Math.min(to.x, width, MAX_COORDINATE))), y = String(Math.max(0, Math.min(to.y, height, MAX_COORDINATE)));
-    for (const handle of group) {
-      Object.assign(handle.dataset, { x, y });
-      handle.setAttribute("transform", `translate(${x} ${y})`);
-      const line = canvas.querySelector(`[data-line="${handle.dataset.item}"]`), end = handle.dataset.suffix || "1";
-      line?.setAttribute(`x${end}`, x);
-      line?.setAttribute(`y${end}`, y);
-      unsaved.add(handle);
-    }
-  };
-
-  /** Saves the moved handles one at a time, so that an older position never overwrites a newer one. */
-  const save = async () => {
-    if (isSaving || !unsaved.size) return;
-    isSaving = true;
-    showState("Saving…");
-    const token = document.querySelector("input[name=csrf]")?.getAttribute("value") ?? "";
-    // The iterator also visits handles that are moved again in the meantime.
-    for (const handle of unsaved) {
-      unsaved.delete(handle);
-      const { x, y } = getPosition(handle), { item, suffix } = handle.dataset;
-      try {
-        const response = await fetch(`/api/v1/maps/${editor.dataset.mapEditor}/items/${item}`, {
-          method: "PATCH",
-          headers: { "content-type": "application/json", "x-csrf-token": token },
-          body: JSON.stringify({ [`x${suffix}`]: x, [`y${suffix}`]: y }),
-          signal: AbortSignal.timeout(30_000),
-        });
-        if (!response.ok) throw new Error((await response.json()).error ?? `status ${response.status}`);
-        if (!unsaved.size) showState(`Saved at ${x}, ${y}`);
-      } catch (error) {
-        unsaved.add(handle);
-        showState(`Not saved: ${error instanceof Error ? error.message : error}. Move an item to retry, or reload the page.`, true);
-        break;
+    const icons = [...canvas.querySelectorAll(".map-symbol, .map-reading, .map-label")].flatMap((icon) => {
+      const at = icon.parentNode instanceof SVGGraphicsElement ? icon.parentNode.transform.baseVal[0]?.matrix : null;
+      if (!at || !(icon instanceof SVGGraphicsElement)) return [];
+      const box = icon.getBBox();
+      return [{ x: at.e, y: at.f, side: box.width / 2 + 2, above: -box.y, below: box.y + box.height }];
+    }).sort((a, b) => a.y - b.y);
+    let factor = LEGIBLE_SCALE / (canvas.getScreenCTM()?.a || 1);
+    for (const [index, a] of icons.entries()) {
+      factor = Math.min(factor, a.x / a.side, (width - a.x) / a.side, a.y / a.above, (height - a.y) / a.below);
+      for (const b of icons.slice(index + 1)) {
+        factor = Math.min(factor, Math.max(Math.abs(b.x - a.x) / (a.side + b.side), (b.y - a.y) / (a.below + b.above)));
       }
     }
-    isSaving = false;
+    canvas.style.setProperty("--icon-scale", String(Math.max(1, factor) || 1));
   };
-  addEventListener("beforeunload", (e) => { if (isSaving || unsaved.size) e.preventDefault(); });
-
-  /** @param {PointerEvent} e @returns {Point} */
-  const toCanvas = (e) => new DOMPoint(e.clientX, e.clientY).matrixTransform(canvas.getScreenCTM()?.inverse());
-  /** @type {{ pointerId: number, handle: SVGElement, group: SVGElement[], from: Point, grabbed: Point, pointer: Point } | undefined} */
-  let drag;
-  let wasDragged = false;
-  canvas.addEventListener("pointerdown", (e) => {
-    if (drag && e.pointerId !== drag.pointerId) return;
-    const handle = handleAt(e.target);
-    wasDragged = false;
-    if (!handle || e.button !== 0) return;
-    const pointer = { x: e.clientX, y: e.clientY };
-    drag = { pointerId: e.pointerId, handle, group: withAttached(handle), from: getPosition(handle), grabbed: toCanvas(e), pointer };
-    handle.setPointerCapture(e.pointerId);
+  const sizes = new ResizeObserver((entries) => {
+    for (const { target } of entries) {
+      const canvas = target.querySelector("[data-canvas]");
+      if (canvas instanceof SVGSVGElement) enlargeIcons(canvas);
+    }
   });
-  canvas.addEventListener("pointermove", (e) => {
-    if (!drag || e.pointerId !== drag.pointerId) return;
-    if (!wasDragged && distance(drag.pointer, { x: e.clientX, y: e.clientY }) < DRAG_THRESHOLD) return;
-    wasDragged = true;
-    const at = toCanvas(e), { from, grabbed } = drag;
-    const to = { x: Math.round((from.x + at.x - grabbed.x) / GRID) * GRID, y: Math.round((from.y + at.y - grabbed.y) / GRID) * GRID };
-    const icons = isLineEnd(drag.handle) ? handles.filter((other) => other.querySelector(".map-symbol")).map(getPosition) : [];
-    move(drag.group, icons.find((icon) => distance(icon, to) <= SNAP_DISTANCE) ?? to);
-  });
-  /** @param {PointerEvent} e */
-  const endDrag = (e) => {
-    if (!drag || e.pointerId !== drag.pointerId) return;
-    // The original position is saved too, because a save that was in progress may have sent an intermediate one.
-    if (e.type === "pointercancel" && wasDragged) move(drag.group, drag.from);
-    drag = undefined;
-    save();
+  /** The background of each map widget, which updates reuse. @type {Map<string | undefined, { html: string, node: Node }>} */
+  const widgetBackgrounds = new Map();
+  const prepareMaps = () => {
+    sizes.disconnect();
+    for (const layers of document.querySelectorAll(".map-layers")) if (!layers.closest(".map-editor")) sizes.observe(layers);
+    for (const template of document.querySelectorAll(".map-embedded template")) {
+      if (!(template instanceof HTMLTemplateElement) || !template.content.firstChild) continue;
+      const id = template.closest(".widget")?.id, known = widgetBackgrounds.get(id), html = template.innerHTML;
+      const node = known?.html === html ? known.node : document.importNode(template.content.firstChild, true);
+      widgetBackgrounds.set(id, { html, node });
+      template.replaceWith(node);
+    }
   };
-  canvas.addEventListener("pointerup", endDrag);
-  canvas.addEventListener("pointercancel", endDrag);
-  // A drag must neither follow the item's link, drag its URL, nor scroll the page.
-  canvas.addEventListener("click", (e) => { if (wasDragged) e.preventDefault(); wasDragged = false; });
-  canvas.addEventListener("dragstart", (e) => e.preventDefault());
-  canvas.addEventListener("touchmove", (e) => { if (drag) e.preventDefault(); }, { passive: false });
-
-  /** @type {Record<string, Point>} */
-  const DIRECTIONS = { ArrowLeft: { x: -1, y: 0 }, ArrowRight: { x: 1, y: 0 }, ArrowUp: { x: 0, y: -1 }, ArrowDown: { x: 0, y: 1 } };
-  /** The focused handle and its lines. Lines that it passes while it has the focus do not become attached. @type {SVGElement[]} */
-  let keyboardGroup = [];
-  editor.addEventListener("keydown", (e) => {
-    const handle = handleAt(e.target), direction = DIRECTIONS[e.key];
-    if (!handle || !direction || e.ctrlKey || e.metaKey || e.altKey) return;
-    e.preventDefault();
-    if (!keyboardGroup.length) keyboardGroup = withAttached(handle);
-    const { x, y } = getPosition(handle), step = e.shiftKey ? 1 : GRID;
-    move(keyboardGroup, { x: x + direction.x * step, y: y + direction.y * step });
-  });
-  editor.addEventListener("keyup", save);
-  editor.addEventListener("focusout", () => { keyboardGroup = []; save(); });
+  if (!document.querySelector(".dashboard, .map-layers")) return;
+  new MutationObserver((records) => {
+    const added = records.flatMap((record) => [...record.addedNodes]);
+    if (added.some((node) => node instanceof Element && node.matches("[data-canvas], :has([data-canvas])"))) prepareMaps();
+  }).observe(document.body, { childList: true, subtree: true });
+  prepareMaps();
 })();

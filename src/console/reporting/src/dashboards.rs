@@ -1,11 +1,13 @@
 //! Dashboards: grids of [widgets](super::widgets) with one time range.
 
+mod add_graph;
 mod api;
 mod board;
 mod config;
 mod edit_page;
 mod page;
 mod service;
+mod settings_page;
 mod widget_page;
 
 pub(crate) use board::render_shared;
@@ -29,20 +31,22 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[
         page!("/dashboards", &LIST, get(page::list)),
         page!("/dashboards/overview", &SHOW, get(page::overview)),
-        page!("/dashboards/new", &ADD, get(edit_page::new)),
+        page!("/dashboards/new", &ADD, get(settings_page::new)),
+        page!("/dashboards/add-graph", &ADD_WIDGET, get(add_graph::show)),
         page!("/dashboards/{id}", &SHOW, get(page::show)),
         page!("/dashboards/{id}/edit", &SET, get(edit_page::edit_layout)),
-        page!("/dashboards/{id}/settings", &SET, get(edit_page::settings)),
-        page!("/dashboards/{id}/delete", &DELETE, get(edit_page::confirm_deletion)),
+        page!("/dashboards/{id}/settings", &SET, get(settings_page::settings)),
+        page!("/dashboards/{id}/delete", &DELETE, get(settings_page::confirm_deletion)),
         page!("/dashboards/{id}/widgets/new", &ADD_WIDGET, get(widget_page::new)),
         page!("/dashboards/{id}/widgets/{widget}", &SET_WIDGET, get(widget_page::edit)),
         page!("/dashboards/{id}/widgets/{widget}/delete", &DELETE_WIDGET, get(widget_page::confirm_deletion)),
     ],
     forms: &[
-        page!("/dashboards/new", &ADD, post(edit_page::add)),
+        page!("/dashboards/new", &ADD, post(settings_page::add)),
+        page!("/dashboards/add-graph", &ADD_WIDGET, post(add_graph::add)),
         page!("/dashboards/{id}/edit", &SET, post(edit_page::save_layout)),
-        page!("/dashboards/{id}/settings", &SET, post(edit_page::set)),
-        page!("/dashboards/{id}/delete", &DELETE, post(edit_page::delete)),
+        page!("/dashboards/{id}/settings", &SET, post(settings_page::set)),
+        page!("/dashboards/{id}/delete", &DELETE, post(settings_page::delete)),
         page!("/dashboards/{id}/widgets/new", &ADD_WIDGET, post(widget_page::add)),
         page!("/dashboards/{id}/widgets/{widget}", &SET_WIDGET, post(widget_page::set)),
         page!("/dashboards/{id}/widgets/{widget}/delete", &DELETE_WIDGET, post(widget_page::delete)),

@@ -4,6 +4,8 @@ mod api;
 mod config;
 mod drawing;
 mod editor;
+mod item_form;
+mod links;
 mod network;
 mod network_page;
 mod page;
@@ -12,7 +14,7 @@ mod settings_page;
 mod status;
 
 pub use config::omit_backgrounds;
-pub(crate) use page::render_shared;
+pub(crate) use page::{render_embedded, render_shared};
 
 use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{EditChecks, View};
@@ -101,7 +103,7 @@ operations! {
         "Add an agent, module, group, nested map, label or line to a map")
         .body::<MapItemRequest>().response::<Changes>();
     SET_ITEM = op!("map set-item", PATCH "/api/v1/maps/{id}/items/{item}", EditChecks, api::set_item, ITEM_ID,
-        "Move an item of a map, or change its label or icon")
+        "Move an item of a map, change its label or icon, or change what a line shows")
         .body::<MapItemRequest>().response::<Changes>();
     REMOVE_ITEM = op!("map remove-item", DELETE "/api/v1/maps/{id}/items/{item}", EditChecks, api::remove_item, ITEM_ID,
         "Remove an item from a map")

@@ -47,7 +47,7 @@ async fn render_content(app: &App, store: &ScopedStore, link: &ShareLink) -> Res
         SharedObject::Dashboard(id) => {
             let cluster = app.node.get().await.ok();
             let context = RenderContext { now, zone: &zone, is_monitoring, cluster: cluster.as_deref() };
-            let (summary, grid) = Box::pin(dashboards::render_shared(store, id, &context)).await?;
+            let (summary, grid) = Box::pin(dashboards::render_shared(app, store, id, context)).await?;
             let range = html! { span.sub { "Last " (format_duration(summary.range_s)) } };
             (summary.name, dashboards::refresh_s(summary.range_s), range, grid)
         }

@@ -2,5 +2,8 @@
 
 pub mod data;
 pub mod definition;
+pub mod layout;
 pub mod select;
+pub mod series;
 pub mod summarize;
+pub mod variables;

@@ -43,7 +43,7 @@ pub struct Widget {
     /// The ID within the dashboard. Omit it for a new widget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
-    /// `graph`, `value`, `gauge`, `status_grid`, `status_summary`, `problems`, `top`, `sla` or `text`.
+    /// `graph`, `value`, `gauge`, `status_grid`, `status_summary`, `problems`, `top`, `sla`, `services`, `map` or `text`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// The heading. The default describes what the widget shows.
@@ -70,6 +70,12 @@ pub struct Widget {
     /// For `graph`: the name of a saved graph, or `id:ID`, instead of agent, module and group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub graph: Option<String>,
+    /// For `map`: the name of a custom map, or `id:ID`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub map: Option<String>,
+    /// `agent` or `group`: of its matches, the widget shows only the one that the viewer chooses above the dashboard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variable: Option<String>,
     /// For `gauge`: the start of the scale. The default is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<f64>,
@@ -111,6 +117,9 @@ pub struct SaveDashboardRequest {
     /// Length of the default time range, up to `31d`. A new dashboard defaults to 24 hours.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub range: Option<TimeInput>,
+    /// For a new dashboard: the name or ID of one whose group, range and widgets are the defaults.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<String>,
     /// Up to 40 widgets in reading order, which replace the current ones. An item with an `id` but no `type` keeps that
     /// widget's settings. Widgets that name objects that the caller may not see always stay.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -41,7 +41,7 @@ pub struct MapItem {
     /// The object's name; empty if there is none, or it was deleted.
     pub name: String,
     /// `normal`, `delayed`, `warning`, `critical`, `unknown`, `not_init`, `disabled` or `deleted`; empty for labels and
-    /// lines.
+    /// for lines without a module.
     pub status: String,
     /// The text; empty = the object's name.
     pub label: String,
@@ -78,15 +78,15 @@ pub struct SaveMapRequest {
     pub items: Option<Vec<MapItemRequest>>,
 }
 
-/// A request to add or change an item. Without an object, a new item is a line if it has `x2` and `y2`, and otherwise a
-/// label. The object of an existing item cannot be changed.
+/// A request to add or change an item. Without an object, a new item is a label.
+/// One with `from` and `to`, or `x2` and `y2`, is a line. Only a line's object can be changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MapItemRequest {
     /// The name or alias of the agent to show, or of the module's agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
-    /// The name of the module to show; without `agent`, its ID.
+    /// The name of the module to show; without `agent`, its ID. An empty text removes a line's module.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub module: Option<String>,
     /// The name of the group to show, or of the nested map's group.
@@ -95,6 +95,15 @@ pub struct MapItemRequest {
     /// The name of the map to nest, or `id:ID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub map: Option<String>,
+    /// For a line: the interface of `agent` whose status and traffic it shows, such as `Gi0/1`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interface: Option<String>,
+    /// For a line: the icon at its start, by label, agent, group or item ID. In a list, the icon must come first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// For a line: the icon at its end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
     /// The text, of up to 100 characters; empty = the object's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,

@@ -20,6 +20,9 @@ pub struct NewShareLink {
     /// The user whose groups the link shows. Defaults to the caller; only administrators may specify another user.
     #[serde(default)]
     pub user: String,
+    /// Whether the link shows only the group of the dashboard or map, with its subgroups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub group_only: bool,
     /// Time until it expires, in seconds or as a duration such as 30d. Defaults to `never`.
     #[serde(default, skip_serializing_if = "TimeInput::is_empty")]
     #[schemars(extend("x-duration" = true))]
@@ -34,6 +37,8 @@ pub struct CreatedShareLink {
     pub id: u32,
     /// The secret URL. On a node's local socket, this is only the path unless the console URL is set.
     pub url: SecretString,
+    /// The groups whose data the link can show.
+    pub groups: Vec<String>,
 }
 
 /// A share link, without its URL.

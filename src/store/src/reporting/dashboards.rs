@@ -20,6 +20,7 @@ use elpis_monitor::GroupId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use sqlx::mysql::MySqlConnection;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 /// Maximum number of widgets on a dashboard.
@@ -40,6 +41,8 @@ statements! {
     DASHBOARDS = concat!("SELECT d.id_dashboard, d.name, d.id_group, g.name, d.`period`, d.widgets \
         FROM tdashboard d LEFT JOIN tgroup g ON g.id_group=d.id_group WHERE (? IS NULL OR d.id_dashboard=?) AND ",
         in_scope!("d.id_group"), " ORDER BY d.name, g.name");
+    /// A locking read, so that it waits for the widgets that concurrent commands have written.
+    WITH_MAPS = "SELECT id_dashboard, widgets FROM tdashboard WHERE widgets LIKE '%map_id%' LOCK IN SHARE MODE";
     NAMES_IN_GROUP = "SELECT CONCAT('dashboard ', name) FROM tdashboard WHERE id_group=? LIMIT 20";
 }
 
@@ -98,7 +101,7 @@ pub struct Widget {
     /// The source as the caller may see it; `None` = the widget is [restricted](crate::reporting::widgets).
     #[serde(skip)]
     pub names: Option<SourceNames>,
-    /// Whether its group or saved graph was deleted. It can then be deleted even if it is restricted.
+    /// Whether its group, saved graph or map was deleted. It can then be deleted even if it is restricted.
     #[serde(skip)]
     pub is_orphaned: bool,
     /// Fields that a later version has saved.
@@ -146,6 +149,26 @@ async fn read(
         widget.is_orphaned = resolver.is_orphaned(&widget.source);
     }
     Ok((dashboards, resolver))
+}
+
+/// Returns the dashboards of any group that show one of these maps.
+pub(super) async fn showing_maps(
+    c: &mut MySqlConnection,
+    maps: &BTreeSet<u32>,
+) -> Result<Vec<u32>, sqlx::Error> {
+    let mut found = Vec::new();
+    if maps.is_empty() {
+        return Ok(found);
+    }
+    let rows: Vec<(u32, String)> = sqlx::query_as(WITH_MAPS).fetch_all(c).await?;
+    for (id, json) in rows {
+        let widgets: Vec<Widget> =
+            serde_json::from_str(&json).map_err(|error| sqlx::Error::Decode(error.into()))?;
+        if widgets.iter().filter_map(|widget| widget.source.map_id).any(|map| maps.contains(&map)) {
+            found.push(id);
+        }
+    }
+    Ok(found)
 }
 
 impl Store {

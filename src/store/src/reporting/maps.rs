@@ -2,11 +2,14 @@
 //! items in its own scope.
 
 mod command;
+mod edit;
 mod image;
+pub mod interface;
 mod item;
 mod lookup;
 
-pub use command::{DeleteMap, ItemEdit, MapKey, SaveMap};
+pub use command::{DeleteMap, MapKey, SaveMap};
+pub use edit::ItemEdit;
 pub use image::{Image, MAX_IMAGE_BYTES};
 pub use item::{ICONS, ITEM_KEYS, Item, ItemKind, ObjectNames};
 
@@ -34,7 +37,7 @@ statements! {
     ITEMS = "SELECT d.id_layout, d.id_item, d.type, d.id_object, CAST(COALESCE(a.id_group, l.id_group, d.id_group) AS UNSIGNED), \
         d.label, d.icon, d.pos_x, d.pos_y, d.end_x, d.end_y, a.name, a.alias, m.name, l.name, g.name \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tlayout_data d ON d.id_layout=v.id \
-        LEFT JOIN tagent_module m ON d.type='module' AND m.id_agent_module=d.id_object AND m.delete_pending=0 \
+        LEFT JOIN tagent_module m ON d.type IN ('module', 'line') AND m.id_agent_module=d.id_object AND m.delete_pending=0 \
         LEFT JOIN tagent a ON a.id_agent=IF(d.type='agent', d.id_object, m.id_agent) \
         LEFT JOIN tlayout l ON d.type='map' AND l.id_layout=d.id_object \
         LEFT JOIN tgroup g ON g.id_group=IF(d.type='group', d.id_object, l.id_group) ORDER BY d.id_layout, d.id_item";
@@ -84,7 +87,12 @@ impl Map {
 
     /// Returns the IDs of the objects of one kind that the map shows.
     pub fn objects(&self, kind: ItemKind) -> impl Iterator<Item = u32> {
-        self.items.iter().filter(move |item| item.kind == kind).map(|item| item.object)
+        self.items.iter().filter(move |item| item.kind == kind && item.has_object()).map(|item| item.object)
+    }
+
+    /// Returns the icon to which the end of a line at `point` is attached.
+    pub fn icon_at(&self, point: (u16, u16)) -> Option<&Item> {
+        self.items.iter().find(|item| item.kind.is_icon() && item.position == point)
     }
 
     /// Returns the item with this ID.
@@ -151,7 +159,7 @@ async fn read_items(c: &mut MySqlConnection, scope: &Scope, maps: &mut [Map]) ->
     let mut by_id: BTreeMap<u32, &mut Map> = maps.iter_mut().map(|map| (map.id, map)).collect();
     for row in &rows {
         let Some(map) = by_id.get_mut(&row.try_get::<u32, _>(0)?) else { continue };
-        match to_item(row)?.filter(|item| !item.kind.has_object() || scope.contains(item.group)) {
+        match to_item(row)?.filter(|item| !item.has_object() || scope.contains(item.group)) {
             Some(item) => map.items.push(item),
             None => map.hidden.push(row.try_get(1)?),
         }
@@ -159,11 +167,15 @@ async fn read_items(c: &mut MySqlConnection, scope: &Scope, maps: &mut [Map]) ->
     Ok(())
 }
 
-/// Reads all maps in `scope`, or the map `root` followed by those nested in it, with one query per nesting level.
-async fn read(c: &mut MySqlConnection, scope: &Scope, root: Option<u32>) -> Result<Vec<Map>, sqlx::Error> {
+/// Reads all maps in `scope`, or the maps `roots` followed by those nested in them, with one query per nesting level.
+async fn read(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    roots: Option<&[u32]>,
+) -> Result<Vec<Map>, sqlx::Error> {
     let headers = read_headers(c, scope).await?;
     let (mut level, mut unread): (Vec<Map>, Vec<Map>) =
-        headers.into_iter().partition(|map| root.is_none_or(|id| id == map.id));
+        headers.into_iter().partition(|map| roots.is_none_or(|ids| ids.contains(&map.id)));
     let mut maps = Vec::new();
     while !level.is_empty() {
         read_items(c, scope, &mut level).await?;
@@ -178,9 +190,16 @@ impl Store {
     /// Returns all maps by name, or the map `root` followed by those nested in it. `None` = the schema has no maps yet.
     #[boxed]
     pub async fn maps(&self, root: Option<u32>) -> Result<Option<Vec<Map>>, StoreError> {
+        let roots = root.as_ref().map(std::slice::from_ref);
         read!(self, "reading maps", |c| {
-            Ok(or_default_before_migration(Box::pin(read(c, self.scope(), root)).await.map(Some))?)
+            Ok(or_default_before_migration(Box::pin(read(c, self.scope(), roots)).await.map(Some))?)
         })
+    }
+
+    /// Returns these maps, followed by those nested in them.
+    #[boxed]
+    pub async fn maps_by_id(&self, ids: &[u32]) -> Result<Vec<Map>, StoreError> {
+        read!(self, "reading maps", |c| Ok(Box::pin(read(c, self.scope(), Some(ids))).await?))
     }
 
     /// Returns all maps by name, without their items.
@@ -220,6 +239,7 @@ impl ScopedStore {
         Store, |store| store;
         maps(root: Option<u32>) -> Result<Option<Vec<Map>>, StoreError>;
         smallest_map_backgrounds(max_bytes: u32) -> Result<BTreeMap<u32, Vec<u8>>, StoreError>;
+        maps_by_id(ids: &[u32]) -> Result<Vec<Map>, StoreError>;
         map_headers() -> Result<Vec<Map>, StoreError>;
         map_background(id: u32) -> Result<Option<(String, Vec<u8>)>, StoreError>;
     }

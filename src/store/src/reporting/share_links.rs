@@ -1,7 +1,7 @@
 //! Share links: read-only access to one dashboard or map without a sign-in. Only the hash of a link's token is stored.
 //!
 //! A link shows the groups that all of these may view: its user, the API token that created it, and everybody who has
-//! since changed which data its object reads.
+//! since changed which data its object reads. Its creator can also limit it to the object's group.
 
 /// Expands to the join of the links `l` with their dashboards `d` and maps `m`.
 macro_rules! links_with_objects {
@@ -34,6 +34,10 @@ use crate::db::transaction::TxAbort;
 use crate::{Scope, StoreError};
 use elpis_monitor::GroupId;
 use sqlx::mysql::MySqlConnection;
+
+/// The end of a `group_limit` that the link's creator chose. An edit that narrows the limit rewrites it without this, and
+/// 0.3.0 skips it but enforces the limit.
+const CHOSEN_LIMIT: &str = ",chosen";
 
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[("tshare_link", &[(Worker, "S"), (Console, "SIUD")])],

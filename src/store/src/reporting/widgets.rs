@@ -1,6 +1,6 @@
-//! The references from widgets to agents, modules, groups and saved graphs, and the batched reads behind widgets.
+//! The references from widgets to agents, modules, groups, saved graphs and maps, and the batched reads behind widgets.
 //!
-//! A widget is **restricted** for a caller if its group or saved graph is outside the caller's scope, or if one of its
+//! A widget is **restricted** for a caller if its group, saved graph or map is outside the caller's scope, or if one of its
 //! patterns matched only in groups outside that scope when it was saved. Its settings must then be neither shown to that
 //! caller nor changed by them. Current names play no part, because the outcome would reveal those of other groups.
 
@@ -11,6 +11,7 @@ pub use crate::monitoring::modules::names::ModuleNames;
 pub(crate) use patterns::record_groups;
 
 use crate::db::named_object::invalid;
+use crate::db::pool::read;
 use crate::db::reference::parse_id_reference;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{in_scope, scoped_reads};
@@ -25,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 statements! {
     GROUPS = "SELECT id_group, id_group, name FROM tgroup";
     GRAPHS = "SELECT id_graph, id_group, name FROM tgraph";
+    MAPS = "SELECT id_layout, id_group, name FROM tlayout";
     AGENTS = concat!("SELECT id_agent, id_group, name, alias FROM tagent WHERE ", in_scope!("id_group"));
 }
 
@@ -46,6 +48,9 @@ pub struct WidgetSource {
     pub group_id: Option<u32>,
     /// A saved graph.
     pub graph_id: Option<u32>,
+    /// A custom map. It is omitted if unset, because 0.3.0 does not show a source with a field that it does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub map_id: Option<u32>,
     /// Where the patterns in `agent` matched when they were saved, within the scope of the user who saved them.
     pub agent_groups: PatternGroups,
     /// The same for the patterns in `module`.
@@ -73,9 +78,20 @@ pub struct SourceNames {
     pub group: String,
     /// The saved graph's name.
     pub graph: String,
+    /// The map's name.
+    pub map: String,
 }
 
-/// The ID, group and name of each group or of each saved graph.
+impl SourceNames {
+    /// Returns the key and the value of each condition that is set.
+    pub fn conditions(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let SourceNames { agent, module, group, graph, map } = self;
+        let all = [("agent", agent), ("module", module), ("group", group), ("graph", graph), ("map", map)];
+        all.into_iter().filter(|(_, value)| !value.is_empty())
+    }
+}
+
+/// The ID, group and name of each group, saved graph or map.
 type Objects = Vec<(u32, u32, String)>;
 
 /// Translates between [`WidgetSource`] and [`SourceNames`] for one caller.
@@ -83,13 +99,15 @@ pub(crate) struct SourceResolver {
     scope: Scope,
     groups: Objects,
     graphs: Objects,
+    maps: Objects,
 }
 
 impl SourceResolver {
     pub(crate) async fn read(c: &mut MySqlConnection, scope: &Scope) -> Result<SourceResolver, sqlx::Error> {
         let groups = sqlx::query_as(GROUPS).fetch_all(&mut *c).await?;
         let graphs = or_default_before_migration(sqlx::query_as(GRAPHS).fetch_all(&mut *c).await)?;
-        Ok(SourceResolver { scope: scope.clone(), groups, graphs })
+        let maps = or_default_before_migration(sqlx::query_as(MAPS).fetch_all(&mut *c).await)?;
+        Ok(SourceResolver { scope: scope.clone(), groups, graphs, maps })
     }
 
     /// Returns the names of a stored source; `None` = it is restricted.
@@ -105,14 +123,17 @@ impl SourceResolver {
             module: source.module.clone(),
             group: self.name_of(&self.groups, source.group_id)?,
             graph: self.name_of(&self.graphs, source.graph_id)?,
+            map: self.name_of(&self.maps, source.map_id)?,
         })
     }
 
-    /// Returns whether the group or the saved graph of a source was deleted.
+    /// Returns whether the group, saved graph or map of a source was deleted.
     pub(crate) fn is_orphaned(&self, source: &WidgetSource) -> bool {
         let is_deleted =
             |objects: &Objects, id: Option<u32>| id.is_some_and(|id| objects.iter().all(|one| one.0 != id));
-        is_deleted(&self.groups, source.group_id) || is_deleted(&self.graphs, source.graph_id)
+        is_deleted(&self.groups, source.group_id)
+            || is_deleted(&self.graphs, source.graph_id)
+            || is_deleted(&self.maps, source.map_id)
     }
 
     fn name_of(&self, objects: &Objects, id: Option<u32>) -> Option<String> {
@@ -166,6 +187,7 @@ impl SourceResolver {
             module: names.module.clone(),
             group_id: self.id_of(&self.groups, "group", &names.group)?,
             graph_id: self.id_of(&self.graphs, "graph", &names.graph)?,
+            map_id: self.id_of(&self.maps, "map", &names.map)?,
             ..previous.clone()
         })
     }
@@ -175,6 +197,21 @@ impl ScopedStore {
     scoped_reads! {
         Store, |store| store;
         module_names() -> Result<ModuleNames, StoreError>;
+    }
+
+    /// Resolves a source for the preview of a widget that is not saved yet.
+    #[boxed]
+    pub async fn preview_source(&self, names: &SourceNames) -> Result<WidgetSource, StoreError> {
+        let resolver: SourceResolver = read!(self.store, "resolving a widget's source", |c| Ok(
+            SourceResolver::read(c, &self.scope).await?
+        ))?;
+        resolver.resolve(names, &WidgetSource::default())
+    }
+
+    /// Returns the modules that are services.
+    #[boxed]
+    pub async fn service_module_ids(&self) -> Result<BTreeSet<ModuleId>, StoreError> {
+        Ok(self.derived_modules(elpis_derived::Kind::Service).await?.iter().map(|one| one.id).collect())
     }
 
     /// Returns the history of those numeric modules that are in the scope. They may belong to any agents.

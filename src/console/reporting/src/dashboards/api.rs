@@ -75,14 +75,21 @@ async fn execute(caller: &Caller, app: &App, command: SaveDashboard) -> ApiResul
     Ok(json_response(&command_changes(&caller.execute(app, &command).await?)))
 }
 
-fn parse_request(id: Option<u32>, body: &Bytes) -> Result<SaveDashboard, ApiError> {
-    let SaveDashboardRequest { name, group, range, widgets } = parse_body(body)?;
+async fn save(caller: &Caller, app: &App, id: Option<u32>, body: &Bytes) -> ApiResult {
+    let SaveDashboardRequest { name, group, range, copy_of, widgets } = parse_body(body)?;
     let widgets = widgets.map(parse_widgets).transpose()?.map(WidgetChange::Replace);
-    Ok(SaveDashboard { id, name, group, range: range.map(|input| input.0), widgets })
+    let mut command = SaveDashboard { id, name, group, range: range.map(|input| input.0), widgets };
+    if let Some(key) = copy_of {
+        if id.is_some() {
+            return Err(ApiError::bad_request("copy_of: applies only to a new dashboard"));
+        }
+        service::copy_into(&caller.store(app)?, &key, &mut command).await?;
+    }
+    execute(caller, app, command).await
 }
 
 pub(super) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    execute(&caller, &app, parse_request(None, &body)?).await
+    save(&caller, &app, None, &body).await
 }
 
 pub(super) async fn set(
@@ -91,7 +98,7 @@ pub(super) async fn set(
     Path(id): Path<String>,
     body: Bytes,
 ) -> ApiResult {
-    execute(&caller, &app, parse_request(Some(service::parse_id(&id)?), &body)?).await
+    save(&caller, &app, Some(service::parse_id(&id)?), &body).await
 }
 
 pub(super) async fn delete(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {
@@ -105,7 +112,9 @@ pub(super) async fn add_widget(
     Path(id): Path<String>,
     body: Bytes,
 ) -> ApiResult {
-    let command = service::put_widget(service::parse_id(&id)?, None, &to_values(parse_body(&body)?))?;
+    let values = to_values(parse_body(&body)?);
+    let dashboard = service::find(&caller.store(&app)?, &id).await?;
+    let command = service::put_widget(&dashboard, None, &values)?;
     execute(&caller, &app, command).await
 }
 

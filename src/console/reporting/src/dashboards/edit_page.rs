@@ -1,26 +1,23 @@
-//! The pages that add, arrange, change and delete a dashboard.
+//! The editor of a dashboard: its grid, beside a panel with the gallery or with a widget's form.
 
-use super::board::{Mode, render_grid};
+use super::board::{Board, Mode, default_range};
 use super::page::{breadcrumbs, path};
 use super::{NAV_ENTRY, PAGE, service};
 use crate::share_links::editor_notice;
+use crate::widgets::gallery;
 use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::ui::deletion_dialog::DeletionDialog;
-use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
-use elpis_reports::labels::group_label;
-use elpis_store::dashboards::{
-    DEFAULT_RANGE_S, Dashboard, DashboardSummary, DeleteDashboard, SaveDashboard, WidgetChange, WidgetInput,
-};
+use elpis_reports::widgets::variables::Variables;
+use elpis_store::dashboards::{Dashboard, WidgetChange, WidgetInput};
 use elpis_store::share_links::SharedObject;
-use maud::html;
+use maud::{Markup, html};
 use std::sync::Arc;
 
 pub(super) fn edit_path(id: u32) -> String {
@@ -38,30 +35,48 @@ pub(super) async fn edit_layout(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let (store, dashboard) = (view.caller.store(&app)?, find_editable(&view, &app, &id).await?);
-    let grid =
-        Box::pin(render_grid(&view, &store, &dashboard, dashboard.summary.range_s, Mode::Edit)).await?;
-    let (id, title) = (dashboard.summary.id, format!("Edit {}", dashboard.summary.name));
-    let notice = editor_notice(&view, &app, SharedObject::Dashboard(id)).await?;
+    let dashboard = find_editable(&view, &app, &id).await?;
+    let panel = html! {
+        header { h2 tabindex="-1" { "Add a widget" } }
+        (gallery::render(&format!("{}/widgets/new", path(dashboard.summary.id))))
+    };
+    Box::pin(render_editor(&view, &app, &dashboard, None, &panel)).await
+}
+
+/// Renders the editor. Every state has a URL, from which `web/editor.js` takes the parts to replace.
+pub(super) async fn render_editor(
+    view: &View,
+    app: &App,
+    dashboard: &Dashboard,
+    selected: Option<u32>,
+    panel: &Markup,
+) -> Result<Response, ErrorPage> {
+    let (store, summary) = (view.caller.store(app)?, &dashboard.summary);
+    let (id, title) = (summary.id, format!("Edit {}", summary.name));
+    let board =
+        Board::new(view, app, &store, default_range(view, summary), Mode::Edit { dashboard: id, selected });
+    let grid = Box::pin(board.render(&dashboard.widgets, &mut Variables::default())).await?;
+    let notice = editor_notice(view, app, SharedObject::Dashboard(id)).await?;
     let body = html! { div.dashboard.is-stale[view.fault.is_some()] {
-        (breadcrumbs(Some(&dashboard.summary)))
+        (breadcrumbs(Some(summary)))
         div.head {
             h1 { (title) }
             form #layout-form.tools.end method="post" action=(edit_path(id)) {
                 (view.csrf())
-                input type="hidden" name="layout" value="";
-                a.button href={(path(id)) "/widgets/new"} { "Add a widget" }
+                a.button href={(PAGE) "/new?copy=" (id)} { "Duplicate" }
                 a.button href={(path(id)) "/settings"} { "Settings" }
-                button.button.main disabled[!view.writable] { "Save layout" }
-                a.button.quiet href=(path(id)) { "Close" }
+                a #editor-done.button.main href=(path(id)) { "Done" }
             }
         }
         (notice)
-        p.layout-help.needs-script {
+        p.editor-help.needs-script {
             span #layout-help { "Drag a widget's heading to move it and its corner to resize it, or focus a handle and press the arrow keys." }
-            " " strong #layout-status role="status" {}
+            " " strong #editor-status role="status" {}
         }
-        (grid)
+        div.editor {
+            div #editor-canvas { (grid) }
+            aside #editor-panel.panel aria-label="Widget" { (panel) }
+        }
     } };
     Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
 }
@@ -80,6 +95,7 @@ pub(super) async fn save_layout(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
+    headers: HeaderMap,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let id = service::parse_id(&id)?;
@@ -88,125 +104,9 @@ pub(super) async fn save_layout(
         .ok_or_else(|| ApiError::bad_request("The layout is invalid. Reload the page and try again."))?;
     let result =
         view.caller.execute(&app, &service::change_widgets(id, WidgetChange::Arrange(layout))).await?;
-    Ok(flash::redirect_after_save(&path(id), &result))
-}
-
-async fn render_settings(
-    view: &View,
-    app: &App,
-    dashboard: Option<&DashboardSummary>,
-    form: FormState,
-) -> Result<Response, ErrorPage> {
-    let mut groups = view.caller.store(app)?.groups().await?;
-    groups.retain(|group| view.may_in(&super::ADD, group.id));
-    let inputs = html! {
-        (form.field("name", "Name").required().text())
-        (form.field("group", "Group").hint("Users who can view this group can open the dashboard. They see only the data of their own groups.")
-            .select(groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)))))
-        (form.field("range", "Default time range").hint("Applies to graphs and availability. At most 31 days.").duration())
-    };
-    let (title, back, action) = match dashboard {
-        Some(one) => ("Dashboard settings", edit_path(one.id), format!("{}/settings", path(one.id))),
-        None => ("Add a dashboard", PAGE.to_owned(), format!("{PAGE}/new")),
-    };
-    let body = html! {
-        (breadcrumbs(dashboard))
-        div.head { h1 { (title) } }
-        section.panel { form.pad method="post" action=(action) {
-            (view.csrf())
-            (form.with_summary(&inputs))
-            div.tools {
-                button.button.main disabled[!view.writable] { "Save dashboard" }
-                a.button.quiet href=(back) { "Cancel" }
-                @if let Some(one) = dashboard { a.button.danger.end href={(path(one.id)) "/delete"} data-dialog { "Delete…" } }
-            }
-        } }
-    };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
-}
-
-async fn submit(
-    view: &View,
-    app: &App,
-    dashboard: Option<&DashboardSummary>,
-    input: SettingValues,
-) -> Result<Response, ErrorPage> {
-    let form = FormState::new(input);
-    let command = SaveDashboard {
-        id: dashboard.map(|one| one.id),
-        name: Some(form.get("name").to_owned()),
-        group: Some(form.get("group").to_owned()),
-        range: Some(form.duration_text("range")).filter(|range| !range.is_empty()),
-        widgets: None,
-    };
-    match view.caller.execute(app, &command).await {
-        Ok(result) => Ok(flash::redirect_after_save(&edit_path(result.output), &result)),
-        Err(error) => {
-            let page = Box::pin(render_settings(view, app, dashboard, form.with_errors(&error))).await?;
-            Ok((error.status, page).into_response())
-        }
+    // A script could not tell the redirect from that of an ended session.
+    if headers.contains_key("x-live") {
+        return Ok(StatusCode::NO_CONTENT.into_response());
     }
-}
-
-pub(super) async fn new(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    let mut form = FormState::default();
-    form.set_duration("range", DEFAULT_RANGE_S);
-    render_settings(&view, &app, None, form).await
-}
-
-pub(super) async fn add(
-    view: View,
-    State(app): State<Arc<App>>,
-    CsrfForm(input): CsrfForm<SettingValues>,
-) -> Result<Response, ErrorPage> {
-    submit(&view, &app, None, input).await
-}
-
-pub(super) async fn settings(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<String>,
-) -> Result<Response, ErrorPage> {
-    let summary = find_editable(&view, &app, &id).await?.summary;
-    let mut form = FormState::default();
-    form.set("name", summary.name.as_str());
-    form.set("group", summary.group.as_str());
-    form.set_duration("range", summary.range_s);
-    render_settings(&view, &app, Some(&summary), form).await
-}
-
-pub(super) async fn set(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<String>,
-    CsrfForm(input): CsrfForm<SettingValues>,
-) -> Result<Response, ErrorPage> {
-    let summary = find_editable(&view, &app, &id).await?.summary;
-    submit(&view, &app, Some(&summary), input).await
-}
-
-pub(super) async fn confirm_deletion(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<String>,
-) -> Result<Response, ErrorPage> {
-    let summary = find_editable(&view, &app, &id).await?.summary;
-    let dialog = DeletionDialog {
-        title: &format!("Delete the dashboard {}?", summary.name),
-        consequence: "It is deleted for all users. Modules, their data and saved graphs are not affected.",
-        button: "Delete dashboard",
-        action: &format!("{}/delete", path(summary.id)),
-        back: &path(summary.id),
-    };
-    Ok(dialog.render(&view, NAV_ENTRY))
-}
-
-pub(super) async fn delete(
-    view: View,
-    State(app): State<Arc<App>>,
-    Path(id): Path<String>,
-    _: CsrfForm<EmptyForm>,
-) -> Result<Response, ErrorPage> {
-    view.caller.execute_delete(&app, &DeleteDashboard(service::parse_id(&id)?)).await?;
-    Ok(flash::redirect_with(PAGE, "deleted"))
+    Ok(flash::redirect_after_save(&path(id), &result))
 }

@@ -1,21 +1,22 @@
 //! The list of dashboards, and the page that shows one.
 
-use super::board::{Mode, render_grid};
+use super::board::{Board, Mode};
 use super::{NAV_ENTRY, PAGE, service};
 use crate::share_links::share_button;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_core::app::App;
-use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
-use elpis_console_core::ui::ErrorPage;
+use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::wall::{stale_after_s, stale_banner};
-use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
+use elpis_console_core::ui::{ErrorPage, url_encode};
+use elpis_console_monitoring::graphs::picker;
+use elpis_console_monitoring::graphs::range::{RangeQuery, TimeRange};
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::definition::{Definition, Kind, Tiles};
-use elpis_store::ScopedStore;
+use elpis_reports::widgets::variables::Variables;
 use elpis_store::dashboards::{DEFAULT_RANGE_S, Dashboard, DashboardSummary, RANGES_S, Widget};
 use elpis_store::share_links::SharedObject;
 use elpis_store::widgets::SourceNames;
@@ -26,7 +27,8 @@ use std::sync::Arc;
 
 /// The ID of the built-in overview. No stored dashboard has it.
 const OVERVIEW_ID: u32 = 0;
-const PRESET_RANGES_S: [u32; 5] = [3600, 6 * 3600, 86_400, 7 * 86_400, 30 * 86_400];
+/// With more choices, the agent is searched for instead of being listed.
+const MAX_LISTED_AGENTS: usize = 300;
 
 /// Returns the interval of live updates for a time range, in seconds.
 pub(crate) fn refresh_s(range_s: u32) -> u32 {
@@ -53,7 +55,7 @@ fn built_in_overview() -> Dashboard {
         (Kind::StatusGrid { tiles: Tiles::Agents }, 6, 8),
     ];
     let widget = |(id, (kind, width, height))| {
-        let options = json!(Definition { title: String::new(), kind });
+        let options = json!(Definition { kind, ..Definition::default() });
         Widget { id, width, height, options, names: Some(SourceNames::default()), ..Widget::default() }
     };
     let widgets: Vec<Widget> = (1..).zip(layout).map(widget).collect();
@@ -106,7 +108,6 @@ pub(super) async fn list(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (view.dashboard_tabs("/dashboards"))
         div.head {
             h1 { "Dashboards" }
             @if has_table && view.may(&super::ADD) { div.tools.end { a.button href="/dashboards/new" { "Add a dashboard" } } }
@@ -120,36 +121,59 @@ pub(super) async fn list(
     Ok(view.render("Dashboards", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(super) struct DashboardQuery {
-    /// Length of the time range, which ends now.
-    span: Option<String>,
     /// `full` hides the navigation.
-    screen: Option<String>,
+    screen: String,
+    agent: String,
+    group: String,
 }
 
-fn range_links(default_s: u32, range_s: u32, url: impl Fn(u32) -> String) -> Markup {
-    let mut ranges = [PRESET_RANGES_S.as_slice(), &[default_s, range_s]].concat();
-    ranges.sort_unstable();
-    ranges.dedup();
-    html! { nav.spans aria-label="Time range" { @for seconds in ranges {
-        a href=(url(seconds)) aria-current=[(seconds == range_s).then_some("true")] { (format_duration(seconds)) }
+/// Renders the choice of the agent and of the group, if any widget follows them.
+fn variable_form(variables: &Variables, range: &TimeRange) -> Markup {
+    let Variables { agent, group, agents, groups } = variables;
+    let form =
+        FormState::new([("agent".to_owned(), agent.clone()), ("group".to_owned(), group.clone())].into());
+    // A value that is not among the choices must not appear as the first of them.
+    let select = |name: &str, label: &str, mut options: Vec<(String, String)>| {
+        if options.iter().all(|(value, _)| value != form.get(name)) {
+            options.push((form.get(name).to_owned(), "Not available".to_owned()));
+        }
+        form.field(name, label).select(options)
+    };
+    let labelled = groups.iter().map(|name| (name.clone(), group_label(name).to_owned()));
+    let group_options = std::iter::once((String::new(), "All".to_owned())).chain(labelled).collect();
+    html! { @if !agents.is_empty() || !groups.is_empty() { form.filters.dashboard-variables data-submit-on-pick {
+        @for (name, value) in range.params() {
+            input type="hidden" name=(name) value=(value);
+        }
+        @if !groups.is_empty() { (select("group", "Group", group_options)) }
+        @if agents.len() > MAX_LISTED_AGENTS { (form.field("agent", "Agent").picker(Picker::Agent)) }
+        @else if !agents.is_empty() { (select("agent", "Agent", agents.clone())) }
+        button.button.no-script { "Show" }
     } } }
 }
 
 async fn render(
     view: &View,
-    store: &ScopedStore,
+    app: &App,
     dashboard: &Dashboard,
-    query: &DashboardQuery,
+    query: DashboardQuery,
+    range: RangeQuery,
 ) -> Result<Response, ErrorPage> {
-    let summary = &dashboard.summary;
-    let span = query.span.as_ref().map(|text| parse_duration_in(text, Unit::Seconds, RANGES_S)).transpose();
-    let span = span.map_err(|why| ApiError::bad_request(format!("Invalid time range: {why}")))?;
-    let (range_s, is_full) = (span.unwrap_or(summary.range_s), query.screen.as_deref() == Some("full"));
-    let refresh_s = refresh_s(range_s);
-    let grid = Box::pin(render_grid(view, store, dashboard, range_s, Mode::View)).await?;
-    let url = |seconds: u32| format!("{}?span={seconds}", path(summary.id));
+    let (summary, store) = (&dashboard.summary, view.caller.store(app)?);
+    let range = range.resolve(view, summary.range_s.into(), (*RANGES_S.end()).into())?;
+    let refresh_s = refresh_s(range.length.and_then(|length| u32::try_from(length).ok()).unwrap_or(u32::MAX));
+    let is_full = query.screen == "full";
+    let mut params = vec![("agent", query.agent.clone()), ("group", query.group.clone())];
+    params.retain(|(_, value)| !value.is_empty());
+    let url = params.iter().fold(format!("{}?{}", path(summary.id), range.query()), |url, (name, value)| {
+        format!("{url}&{name}={}", url_encode(value))
+    });
+    let mut variables = Variables { agent: query.agent, group: query.group, ..Variables::default() };
+    let board = Board::new(view, app, &store, range.clone(), Mode::View);
+    let grid = Box::pin(board.render(&dashboard.widgets, &mut variables)).await?;
     // The overview shows only current states.
     let has_range = summary.id != OVERVIEW_ID;
     let updated = view.format_time(view.now, "%a %H:%M:%S");
@@ -158,21 +182,21 @@ async fn render(
             @if !is_full { (breadcrumbs(None)) }
             div.head {
                 h1 { (summary.name) }
-                span.sub { @if is_full && has_range { "Last " (format_duration(range_s)) " · " } "Updated " (updated) }
+                span.sub { @if is_full && has_range { (range.label()) " · " } "Updated " (updated) }
                 div.tools.end {
                     @if is_full {
                         button #fill-screen.button.quiet.needs-script type="button" { "Hide browser toolbars" }
-                        a.button href=(url(range_s)) { "Exit full screen" }
+                        a.button href=(url) { "Exit full screen" }
                     } @else {
-                        @if has_range { (range_links(summary.range_s, range_s, url)) }
-                        a.button href={(url(range_s)) "&screen=full"} { "Full screen" }
+                        a.button href={(url) "&screen=full"} { "Full screen" }
                         @if may_edit(view, summary) {
                             (share_button(view, SharedObject::Dashboard(summary.id), summary.group_id))
-                            a.button href={(path(summary.id)) "/edit"} { "Edit" }
+                            a.button.main[dashboard.widgets.is_empty()] href={(path(summary.id)) "/edit"} { "Edit" }
                         }
                     }
                 }
             }
+            @if has_range && !is_full { div.dashboard-controls { (variable_form(&variables, &range)) (picker::render(&range, &params)) } }
             (stale_banner("dashboard", &updated, view.fault.is_none()))
             (grid)
         }
@@ -185,7 +209,7 @@ pub(super) async fn overview(
     State(app): State<Arc<App>>,
     Query(query): Query<DashboardQuery>,
 ) -> Result<Response, ErrorPage> {
-    render(&view, &view.caller.store(&app)?, &built_in_overview(), &query).await
+    render(&view, &app, &built_in_overview(), query, RangeQuery::default()).await
 }
 
 pub(super) async fn show(
@@ -193,8 +217,8 @@ pub(super) async fn show(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
     Query(query): Query<DashboardQuery>,
+    Query(range): Query<RangeQuery>,
 ) -> Result<Response, ErrorPage> {
-    let store = view.caller.store(&app)?;
-    let dashboard = service::find(&store, &id).await?;
-    render(&view, &store, &dashboard, &query).await
+    let dashboard = service::find(&view.caller.store(&app)?, &id).await?;
+    render(&view, &app, &dashboard, query, range).await
 }

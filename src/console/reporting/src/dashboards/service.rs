@@ -4,6 +4,7 @@ use elpis_console_core::http::error::ApiError;
 pub(super) use elpis_console_core::http::item_input::{in_item, parse_whole_number, to_text};
 use elpis_monitor::SettingValues;
 use elpis_reports::widgets::definition::{Definition, Kind};
+use elpis_reports::widgets::layout;
 use elpis_store::ScopedStore;
 use elpis_store::dashboards::{
     Dashboard, SaveDashboard, Widget, WidgetChange, WidgetContent, WidgetInput, not_found, widget_not_found,
@@ -51,12 +52,56 @@ pub(super) fn change_widgets(dashboard: u32, change: WidgetChange) -> SaveDashbo
     SaveDashboard { id: Some(dashboard), widgets: Some(change), ..SaveDashboard::default() }
 }
 
-/// Returns the command that adds a widget, or changes the one with the ID `widget`.
+/// Returns the command that adds a widget, or changes the one with the ID `widget`. A widget that is appended without a
+/// size gets one that leaves no hole.
 pub(super) fn put_widget(
-    dashboard: u32,
+    dashboard: &Dashboard,
     widget: Option<u32>,
     values: &SettingValues,
 ) -> Result<SaveDashboard, ApiError> {
-    let change = WidgetChange::Put(parse_widget(widget, values)?, parse_whole_number(values, "position")?);
-    Ok(change_widgets(dashboard, change))
+    let (mut input, position) = (parse_widget(widget, values)?, parse_whole_number(values, "position")?);
+    if let (Some(content), None, None) = (&mut input.content, input.width, position) {
+        let sizes = dashboard.widgets.iter().map(|one| (one.width, one.height));
+        content.default_size = layout::fit(sizes, content.default_size);
+    }
+    Ok(change_widgets(dashboard.summary.id, WidgetChange::Put(input, position)))
+}
+
+/// Returns a widget's settings and size as users enter them. A restricted widget has only its size.
+pub(super) fn values_of(widget: &Widget) -> SettingValues {
+    let mut values = to_text(&settings(widget).unwrap_or_default());
+    values.extend(
+        [("width", widget.width), ("height", widget.height)]
+            .map(|(key, size)| (key.to_owned(), size.to_string())),
+    );
+    values
+}
+
+/// Fills what `command` omits from the dashboard with the ID or unique name `key`.
+pub(super) async fn copy_into(
+    store: &ScopedStore,
+    key: &str,
+    command: &mut SaveDashboard,
+) -> Result<(), ApiError> {
+    let mut named = store.dashboard_summaries().await?.unwrap_or_default();
+    named.retain(|one| one.name == key && parse_id(key).is_err());
+    let original = match &named[..] {
+        [] => find(store, key).await?,
+        [one] => find(store, &one.id.to_string()).await?,
+        _ => {
+            return Err(ApiError::bad_request(format!(
+                "several dashboards are named {key:?}; specify the ID"
+            )));
+        }
+    };
+    if original.widgets.iter().any(|widget| settings(widget).is_none()) {
+        return Err(ApiError::bad_request(
+            "the dashboard has restricted widgets; ask a user who can view their groups to duplicate it",
+        ));
+    }
+    let widgets = original.widgets.iter().map(|widget| parse_widget(None, &values_of(widget)));
+    command.widgets.get_or_insert(WidgetChange::Replace(widgets.collect::<Result<_, _>>()?));
+    command.range.get_or_insert(original.summary.range_s.to_string());
+    command.group.get_or_insert(original.summary.group);
+    Ok(())
 }

@@ -1,21 +1,29 @@
-//! The pages that add, change and delete a widget.
+//! The editor's panel that adds or changes a widget with a live preview, and the deletion of a widget.
 
-use super::edit_page::{edit_path, find_editable};
-use super::page::{breadcrumbs, path};
+use super::board::{Board, Mode, default_range};
+use super::edit_page::{edit_path, find_editable, render_editor};
+use super::page::path;
 use super::{NAV_ENTRY, service};
 use crate::widgets::form as widget_form;
 use axum::extract::{Path, State};
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
-use elpis_console_core::ui::form::{FormState, advanced};
-use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::error_page::without_driver_text;
+use elpis_console_core::ui::form::{ACTION_FIELD, FormState, advanced, preview_button, preview_region};
+use elpis_console_core::ui::layout::{View, html_response};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
+use elpis_reports::widgets::definition::Definition;
+use elpis_reports::widgets::variables::Variables;
 use elpis_store::dashboards::{Dashboard, Widget, WidgetChange};
-use maud::html;
+use maud::{Markup, html};
+use serde_json::json;
 use std::sync::Arc;
 
 fn widget_path(dashboard: &Dashboard, widget: Option<&Widget>) -> String {
@@ -25,6 +33,44 @@ fn widget_path(dashboard: &Dashboard, widget: Option<&Widget>) -> String {
 
 fn is_restricted(widget: Option<&Widget>) -> bool {
     widget.is_some_and(|widget| service::settings(widget).is_none())
+}
+
+/// Returns the settings in a form that apply to its type.
+fn settings_of(form: &FormState) -> SettingValues {
+    let mut values = widget_form::applicable(form.values().clone());
+    // A saved graph replaces the group, which the form has preselected.
+    let has_graph = values.get("graph").is_some_and(|graph| !graph.is_empty());
+    values.retain(|key, _| !(key == "csrf" || key == ACTION_FIELD || has_graph && key == "group"));
+    values
+}
+
+async fn load_preview(
+    view: &View,
+    app: &App,
+    dashboard: &Dashboard,
+    form: &FormState,
+) -> Result<Markup, ApiError> {
+    let (definition, names) = Definition::parse(&settings_of(form)).map_err(ApiError::bad_request)?;
+    let store = view.caller.store(app)?;
+    let source = store.preview_source(&names).await?;
+    let widget = Widget {
+        width: 12,
+        height: 1,
+        options: json!(definition),
+        source,
+        names: Some(names),
+        ..Widget::default()
+    };
+    let board = Board::new(view, app, &store, default_range(view, &dashboard.summary), Mode::View);
+    board.render(&[widget], &mut Variables::default()).await
+}
+
+/// Renders the widget that a form describes, or what keeps it from being shown.
+async fn preview(view: &View, app: &App, dashboard: &Dashboard, form: &FormState) -> Markup {
+    let content = Box::pin(load_preview(view, app, dashboard, form)).await.unwrap_or_else(|error| html! {
+        div.widget-message { strong { "No preview yet" } @for line in without_driver_text(&error.message).lines() { p { (line) } } }
+    });
+    preview_region("widget-preview", &content)
 }
 
 async fn render(
@@ -49,19 +95,21 @@ async fn render(
         html! { (fields) (advanced("Size and position", &placement)) }
     };
     let title = if widget.is_some() { "Edit widget" } else { "Add a widget" };
-    let body = html! {
-        (breadcrumbs(Some(&dashboard.summary)))
-        div.head { h1 { (title) } }
-        section.panel { form.pad method="post" action=(widget_path(dashboard, widget)) {
+    let preview = if is_restricted(widget) { None } else { Some(preview(view, app, dashboard, &form).await) };
+    let panel = html! {
+        header { h2 tabindex="-1" { (title) } }
+        @if let Some(preview) = &preview { (preview) }
+        form.pad method="post" action=(widget_path(dashboard, widget)) data-live-preview[preview.is_some()] {
             (view.csrf())
             (form.with_summary(&inputs))
             div.tools {
                 button.button.main disabled[!view.writable] { "Save widget" }
-                a.button.quiet href=(edit_path(dashboard.summary.id)) { "Cancel" }
+                @if preview.is_some() { (preview_button()) }
+                a.button.quiet href=(edit_path(dashboard.summary.id)) data-in-place { "Cancel" }
             }
-        } }
+        }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Box::pin(render_editor(view, app, dashboard, widget.map(|one| one.id), &panel)).await
 }
 
 async fn submit(
@@ -69,40 +117,65 @@ async fn submit(
     app: &App,
     dashboard: &Dashboard,
     widget: Option<&Widget>,
-    input: SettingValues,
+    headers: &HeaderMap,
+    form: FormState,
 ) -> Result<Response, ErrorPage> {
-    let (id, mut values) = (dashboard.summary.id, widget_form::applicable(input.clone()));
-    values.remove("csrf");
-    let result = match service::put_widget(id, widget.map(|one| one.id), &values) {
+    if form.is_preview() {
+        // A script needs only the preview, so the other widgets are not loaded at every keystroke.
+        if headers.get("sec-fetch-dest").is_some_and(|destination| destination == "empty") {
+            return Ok(html_response(preview(view, app, dashboard, &form).await));
+        }
+        return Box::pin(render(view, app, dashboard, widget, form)).await;
+    }
+    let id = dashboard.summary.id;
+    let result = match service::put_widget(dashboard, widget.map(|one| one.id), &settings_of(&form)) {
         Ok(command) => view.caller.execute(app, &command).await,
         Err(error) => Err(error),
     };
     match result {
         Ok(result) => Ok(flash::redirect_after_save(&edit_path(id), &result)),
         Err(error) => {
-            let form = FormState::new(input).with_errors(&error);
+            let form = form.with_errors(&error);
             Ok((error.status, Box::pin(render(view, app, dashboard, widget, form)).await?).into_response())
         }
     }
 }
 
+/// Opens the form for a widget of the `type` in the query, or for a duplicate of the widget `copy`.
 pub(super) async fn new(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
+    Query(query): Query<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let dashboard = find_editable(&view, &app, &id).await?;
-    render(&view, &app, &dashboard, None, FormState::default()).await
+    let mut form = FormState::default();
+    form.set("type", query.get("type").map_or("graph", String::as_str));
+    form.set("group", dashboard.summary.group.as_str());
+    if let Some(original) = query.get("copy") {
+        let original = service::find_widget(&dashboard, original)?;
+        if is_restricted(Some(original)) {
+            return Err(ApiError::bad_request(
+                "This widget is restricted, so you can only move and resize it.",
+            )
+            .into());
+        }
+        form = FormState::new(service::values_of(original));
+    }
+    render(&view, &app, &dashboard, None, form).await
 }
 
 pub(super) async fn add(
     view: View,
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
+    headers: HeaderMap,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let dashboard = find_editable(&view, &app, &id).await?;
-    submit(&view, &app, &dashboard, None, input).await
+    let mut form = FormState::new(input);
+    form.set_default("group", dashboard.summary.group.as_str());
+    submit(&view, &app, &dashboard, None, &headers, form).await
 }
 
 pub(super) async fn edit(
@@ -112,10 +185,8 @@ pub(super) async fn edit(
 ) -> Result<Response, ErrorPage> {
     let dashboard = find_editable(&view, &app, &id).await?;
     let widget = service::find_widget(&dashboard, &widget)?;
-    let mut form = FormState::new(service::to_text(&service::settings(widget).unwrap_or_default()));
+    let mut form = FormState::new(service::values_of(widget));
     let position = dashboard.widgets.iter().take_while(|one| one.id != widget.id).count() + 1;
-    form.set("width", widget.width.to_string());
-    form.set("height", widget.height.to_string());
     form.set("position", position.to_string());
     render(&view, &app, &dashboard, Some(widget), form).await
 }
@@ -124,10 +195,19 @@ pub(super) async fn set(
     view: View,
     State(app): State<Arc<App>>,
     Path((id, widget)): Path<(String, String)>,
+    headers: HeaderMap,
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let dashboard = find_editable(&view, &app, &id).await?;
-    submit(&view, &app, &dashboard, Some(service::find_widget(&dashboard, &widget)?), input).await
+    submit(
+        &view,
+        &app,
+        &dashboard,
+        Some(service::find_widget(&dashboard, &widget)?),
+        &headers,
+        FormState::new(input),
+    )
+    .await
 }
 
 pub(super) async fn confirm_deletion(

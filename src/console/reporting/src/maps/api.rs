@@ -52,12 +52,16 @@ fn to_values(texts: Vec<(&str, Option<String>)>, numbers: &[(&str, Option<u16>)]
 }
 
 fn item_values(request: MapItemRequest) -> SettingValues {
-    let MapItemRequest { agent, module, group, map, label, icon, x, y, x2, y2 } = request;
+    let MapItemRequest { agent, module, group, map, interface, from, to, label, icon, x, y, x2, y2 } =
+        request;
     let texts = vec![
         ("agent", agent),
         ("module", module),
         ("group", group),
         ("map", map),
+        ("interface", interface),
+        ("from", from),
+        ("to", to),
         ("label", label),
         ("icon", icon),
     ];
@@ -127,7 +131,7 @@ pub(super) async fn add_item(
     Path(id): Path<u32>,
     body: Bytes,
 ) -> ApiResult {
-    save(&caller, &app, SaveMap::edit_items(id, ItemEdit::Add(item_values(parse_body(&body)?)))).await
+    save(&caller, &app, SaveMap::edit_items(id, ItemEdit::Add(vec![item_values(parse_body(&body)?)]))).await
 }
 
 pub(super) async fn set_item(
@@ -137,11 +141,6 @@ pub(super) async fn set_item(
     body: Bytes,
 ) -> ApiResult {
     let values = item_values(parse_body(&body)?);
-    if let Some(key) = ["agent", "module", "group", "map"].into_iter().find(|key| values.contains_key(*key)) {
-        return Err(ApiError::bad_request(format!(
-            "{key}: an item's object cannot be changed; add another item"
-        )));
-    }
     save(&caller, &app, SaveMap::edit_items(id, ItemEdit::Set(item, values))).await
 }
 

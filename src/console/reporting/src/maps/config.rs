@@ -22,11 +22,14 @@ const KEYS: [schema::Key; 5] = [
     ("height", FieldType::Number, "Height"),
     ("background", FieldType::Multiline, "A PNG or JPEG image in Base64; empty = none"),
 ];
-const ITEM_SCHEMA: [schema::Key; 10] = [
+const ITEM_SCHEMA: [schema::Key; 13] = [
     ("agent", FieldType::Text, "The agent to show, or the module's agent"),
     ("module", FieldType::Text, "The module to show"),
     ("group", FieldType::Text, "The group to show, or the nested map's group"),
     ("map", FieldType::Text, "The map to nest"),
+    ("interface", FieldType::Text, "The agent's interface whose status and traffic a line shows"),
+    ("from", FieldType::Text, "The label, agent or group of an earlier icon at which a line starts"),
+    ("to", FieldType::Text, "The icon at which a line ends"),
     ("label", FieldType::Text, "Text; defaults to the object's name"),
     ("icon", FieldType::Choice(&ICONS), "Icon"),
     ("x", FieldType::Number, "Distance of the centre, or of a line's start, from the left edge"),
@@ -38,7 +41,8 @@ const ITEM_SCHEMA: [schema::Key; 10] = [
 pub(super) static SECTIONS: &[Section] = &[Section {
     key: "maps",
     help: "Custom maps",
-    position: 66,
+    // Before the dashboards, whose widgets can show maps.
+    position: 65,
     permissions: (View, EditChecks),
     schema: section_schema,
     export: |exporter| Box::pin(export(exporter)),

@@ -74,12 +74,12 @@ pub(super) fn caption(item: &Item) -> String {
 
 fn object_url(item: &Item) -> Option<String> {
     match item.kind {
-        _ if item.is_missing() => None,
+        _ if item.is_missing() || !item.has_object() => None,
         ItemKind::Agent => Some(format!("/agents/id:{}", item.object)),
-        ItemKind::Module => Some(format!("/modules/{}", item.object)),
+        ItemKind::Module | ItemKind::Line => Some(format!("/modules/{}", item.object)),
         ItemKind::Group => Some(format!("/agents?group={}", item.object)),
         ItemKind::Map => Some(page_url(item.object)),
-        ItemKind::Label | ItemKind::Line => None,
+        ItemKind::Label => None,
     }
 }
 
@@ -104,13 +104,57 @@ pub(super) fn translate<T: std::fmt::Display>((x, y): (T, T)) -> String {
     format!("translate({x} {y})")
 }
 
-/// Renders a link to an item's form that `web/maps.js` makes draggable. `suffix` is that of the coordinates' names.
+/// Renders a link to an item's form that `web/map-editor.js` makes draggable. `suffix` is that of the coordinates' names.
 fn handle(map: &Map, item: &Item, suffix: &str, content: &Markup) -> Markup {
     let (x, y) = if suffix.is_empty() { item.position } else { item.end };
     html! {
         a href={(page_url(map.id)) "/items/" (item.id)} transform=(translate((x, y))) data-item=(item.id) data-suffix=(suffix)
-            data-type=(item.kind.name()) data-x=(x) data-y=(y) { (content) }
+            data-type=(item.kind.name()) data-x=(x) data-y=(y) data-in-place { (content) }
     }
+}
+
+/// Returns the text that identifies a line.
+pub(super) fn line_caption(map: &Map, line: &Item) -> String {
+    match [line.position, line.end].map(|point| map.icon_at(point).map(caption)) {
+        [Some(from), Some(to)] => format!("Link from {from} to {to}"),
+        _ => caption(line),
+    }
+}
+
+/// Renders the middle of a line: its status and values. In the editor, it opens the line's form.
+fn line_label(map: &Map, line: &Item, statuses: &Statuses, is_editor: bool) -> Markup {
+    let middle = translate(((line.position.0 + line.end.0) / 2, (line.position.1 + line.end.1) / 2));
+    let url =
+        if is_editor { Some(format!("{}/items/{}", page_url(map.id), line.id)) } else { object_url(line) };
+    let content = match statuses.of_item(line) {
+        None if is_editor => html! { title { (line_caption(map, line)) } circle.map-grip r="8" {} },
+        None => return html! {},
+        Some(status) => {
+            let mut texts: Vec<String> =
+                statuses.line_values(line).iter().map(|text| ellipsize(text, 24)).collect();
+            if status != MapStatus::Normal || texts.is_empty() {
+                texts.insert(0, status.label().to_owned());
+            }
+            let width = texts.iter().map(|text| text.chars().count()).max().unwrap_or(0) as i32 * 7 + 12;
+            let height = texts.len() as i32 * 14 + 8;
+            html! {
+                title { (line_caption(map, line)) ", " (service::object_name(line)) ": " (status.label()) }
+                g class={"map-reading " (status.name())} {
+                    rect x=(-width / 2) y=(-height / 2) width=(width) height=(height) rx="6" {}
+                    @for (row, text) in (0_i32..).zip(&texts) { text y=(15 + row * 14 - height / 2) { (text) } }
+                }
+            }
+        }
+    };
+    html! {
+        @if let Some(url) = url { a href=(url) transform=(middle) data-middle=(line.id) data-in-place[is_editor] { (content) } }
+        @else { g transform=(middle) { (content) } }
+    }
+}
+
+/// Renders the point on an icon from which a link is dragged.
+fn connector() -> Markup {
+    html! { g.map-connector.needs-script transform="translate(32 14)" { circle r="13" {} path d="M-6 0h12M0-6v12" {} } }
 }
 
 fn render_items(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
@@ -120,27 +164,55 @@ fn render_items(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
         |line: &Item, end: &str| html! { title { (end) " of line " (line.id) } circle.map-grip r="8" {} };
     html! {
         @for line in &lines {
-            line.map-line data-line=(line.id) x1=(line.position.0) y1=(line.position.1) x2=(line.end.0) y2=(line.end.1) {}
+            line class={"map-line " (statuses.of_item(line).map_or("plain", MapStatus::name))} data-line=(line.id) x1=(line.position.0) y1=(line.position.1) x2=(line.end.0) y2=(line.end.1) {}
         }
         @for line in lines.iter().filter(|_| is_editor) {
             (handle(map, line, "", &grip(line, "Start")))
             (handle(map, line, "2", &grip(line, "End")))
         }
+        @for line in &lines { (line_label(map, line, statuses, is_editor)) }
         @for item in others {
             @let content = item_content(item, statuses);
-            @if is_editor { (handle(map, item, "", &content)) }
+            @if is_editor { (handle(map, item, "", &html! { (content) @if item.kind.is_icon() { (connector()) } })) }
             @else if let Some(url) = object_url(item) { a href=(url) transform=(translate(item.position)) { (content) } }
             @else { g transform=(translate(item.position)) { (content) } }
         }
     }
 }
 
-/// Draws a map for a user who has signed in.
-pub(super) fn canvas(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
-    canvas_with_image(map, statuses, is_editor, &format!("{}/background?v=", page_url(map.id)))
+/// Returns the view box of a map, enlarged if items lie outside it.
+fn view_box(map: &Map) -> String {
+    let points = map.items.iter().flat_map(|item| [item.position, item.end]);
+    let enlarge = |side: u16, at: u16| if at > side { at.saturating_add(70) } else { side };
+    let (width, height) = points.fold(map.size, |size, (x, y)| (enlarge(size.0, x), enlarge(size.1, y)));
+    format!("0 0 {width} {height}")
 }
 
-/// Draws a map, enlarged if items lie outside it. The background is a separate layer, which `web/maps.js`
+fn background(map: &Map, is_editor: bool, image_prefix: &str) -> Markup {
+    html! { svg.map-background viewBox=(view_box(map)) aria-hidden="true" {
+        @if is_editor { rect.map-bounds width=(map.size.0) height=(map.size.1) {} }
+        @if !map.background.is_empty() { image href={(image_prefix) (map.background)} width=(map.size.0) height=(map.size.1) {} }
+    } }
+}
+
+fn image_prefix(map: &Map) -> String {
+    format!("{}/background?v=", page_url(map.id))
+}
+
+/// Draws a map in a widget. `web/maps.js` inserts the background, and keeps it across live updates.
+pub(super) fn embedded(map: &Map, statuses: &Statuses, has_background: bool) -> Markup {
+    html! { div.map-scroll.map-embedded { div.map-layers {
+        @if has_background && !map.background.is_empty() { template { (background(map, false, &image_prefix(map))) } }
+        svg viewBox=(view_box(map)) data-canvas { (render_items(map, statuses, false)) }
+    } } }
+}
+
+/// Draws a map for a user who has signed in.
+pub(super) fn canvas(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
+    canvas_with_image(map, statuses, is_editor, &image_prefix(map))
+}
+
+/// Draws a map. The background is a separate layer, which `web/maps.js`
 /// replaces with the template's content only when that changes, so that live updates do not reload the image.
 /// The image's URL is `image_prefix`, followed by its hash.
 pub(super) fn canvas_with_image(
@@ -149,18 +221,8 @@ pub(super) fn canvas_with_image(
     is_editor: bool,
     image_prefix: &str,
 ) -> Markup {
-    let points = map.items.iter().flat_map(|item| [item.position, item.end]);
-    let enlarge = |side: u16, at: u16| if at > side { at.saturating_add(70) } else { side };
-    let (width, height) = points.fold(map.size, |size, (x, y)| (enlarge(size.0, x), enlarge(size.1, y)));
-    let view_box = format!("0 0 {width} {height}");
-    let image_url = format!("{image_prefix}{}", map.background);
-    let background = html! {
-        svg.map-background viewBox=(view_box) aria-hidden="true" {
-            @if is_editor { rect.map-bounds width=(map.size.0) height=(map.size.1) {} }
-            @if !map.background.is_empty() { image href=(image_url) width=(map.size.0) height=(map.size.1) {} }
-        }
-    };
-    html! { div.map-scroll tabindex="0" role="region" aria-label="Map" { div.map-layers {
+    let (view_box, background) = (view_box(map), background(map, is_editor, image_prefix));
+    html! { label.choice.map-zoom { input type="checkbox"; span { "Enlarge" } } div.map-scroll tabindex="0" role="region" aria-label="Map" { div.map-layers {
         (background)
         div #map-items data-live-part[!is_editor] {
             svg viewBox=(view_box) data-canvas { (render_items(map, statuses, is_editor)) }

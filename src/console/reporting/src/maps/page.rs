@@ -44,10 +44,13 @@ pub(super) fn live_panel(title: &str, legend: &Markup, content: &Markup) -> Mark
     } }
 }
 
+fn describe_hidden_items(map: &Map) -> Option<String> {
+    let count = map.hidden_count();
+    (count > 0).then(|| format!("Not shown: {} in groups that you cannot view", count_of(count, "item")))
+}
+
 pub(super) fn hidden_items_note(map: &Map) -> Markup {
-    html! { @if map.hidden_count() > 0 {
-        span.muted { "Not shown: " (count_of(map.hidden_count(), "item")) " in groups that you cannot view" }
-    } }
+    html! { @if let Some(text) = describe_hidden_items(map) { span.muted { (text) } } }
 }
 
 fn map_list<'a>(view: &View, statuses: &'a Statuses) -> List<'a, Map> {
@@ -78,7 +81,6 @@ pub(super) async fn list(view: View, State(app): State<Arc<App>>, query: ListQue
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (view.dashboard_tabs(PAGE))
         div.head {
             h1 { "Maps" }
             @if is_migrated && view.may(&super::ADD) { div.tools.end { a.button href="/maps/new" { "Add a map" } } }
@@ -113,6 +115,35 @@ pub(crate) async fn render_shared(
     let canvas =
         html! { section.panel { (drawing::canvas_with_image(&map, &statuses, false, image_prefix)) } };
     Ok((map.name, legend, canvas))
+}
+
+/// A map as a widget shows it.
+pub(crate) struct EmbeddedMap {
+    pub(crate) id: u32,
+    pub(crate) name: String,
+    pub(crate) drawing: Markup,
+    pub(crate) note: Option<String>,
+}
+
+/// Draws those of the maps that `store` may read, in a fixed number of queries. Backgrounds need a sign-in.
+pub(crate) async fn render_embedded(
+    app: &App,
+    store: &ScopedStore,
+    ids: &[u32],
+    has_backgrounds: bool,
+) -> Result<Vec<EmbeddedMap>, ApiError> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let maps = store.maps_by_id(ids).await?;
+    let statuses = Box::pin(service::statuses(app, store, &maps)).await?;
+    let draw = |map: &Map| EmbeddedMap {
+        id: map.id,
+        name: map.name.clone(),
+        drawing: drawing::embedded(map, &statuses, has_backgrounds),
+        note: describe_hidden_items(map),
+    };
+    Ok(maps.iter().filter(|map| ids.contains(&map.id)).map(draw).collect())
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>, Path(id): Path<u32>) -> PageResult {

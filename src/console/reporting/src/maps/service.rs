@@ -1,5 +1,6 @@
 //! Logic for maps that the API and the pages share.
 
+use super::links;
 use super::network::{Agent, Topology};
 use super::status::{MapStatus, Statuses};
 use axum::http::StatusCode;
@@ -11,7 +12,7 @@ use elpis_monitor::{AgentId, ModuleId};
 use elpis_reports::labels::module_label;
 use elpis_store::maps::{Item, ItemKind, Map, SaveMap, not_found};
 use elpis_store::{AgentSummary, CommandResult, ScopedStore};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 pub(super) const NOT_MIGRATED: &str =
     "Custom maps are not available until all nodes are updated and the database schema is migrated.";
@@ -38,8 +39,17 @@ pub(super) async fn find_with_statuses(
 /// Reads the status of everything on these maps. The number of queries does not depend on the number of items.
 pub(super) async fn statuses(app: &App, store: &ScopedStore, maps: &[Map]) -> Result<Statuses, ApiError> {
     let ids = |kind| maps.iter().flat_map(|map| map.objects(kind)).collect::<BTreeSet<u32>>();
-    let module_ids: Vec<ModuleId> = ids(ItemKind::Module).into_iter().map(ModuleId).collect();
-    let modules = store.modules_by_id(&module_ids).await?;
+    let linked = ids(ItemKind::Line);
+    let module_ids: Vec<ModuleId> = ids(ItemKind::Module).union(&linked).copied().map(ModuleId).collect();
+    let mut modules = store.modules_by_id(&module_ids).await?;
+    let mut interfaces = HashMap::new();
+    if !linked.is_empty() {
+        let names = store.module_names().await?;
+        let rows: Vec<_> = modules.iter().filter(|row| linked.contains(&row.module.id.0)).collect();
+        interfaces = links::interfaces_of(&names, &rows);
+        let members: BTreeSet<ModuleId> = interfaces.values().flatten().map(|(_, id)| *id).collect();
+        modules.extend(store.modules_by_id(&Vec::from_iter(members)).await?);
+    }
     let mut agent_ids = ids(ItemKind::Agent);
     agent_ids.extend(modules.iter().map(|row| row.module.agent.0));
     let agent_ids: Vec<AgentId> = agent_ids.into_iter().map(AgentId).collect();
@@ -52,7 +62,7 @@ pub(super) async fn statuses(app: &App, store: &ScopedStore, maps: &[Map]) -> Re
     let cluster = app.node.get().await.ok();
     let (is_stale, now) = (app.health.fault().is_some(), app.now());
     let delayed = delayed_agents(store, cluster.as_deref(), now).await?;
-    Ok(Statuses::calculate(maps, &agents, &modules, &groups, is_stale, &delayed, |row| {
+    Ok(Statuses::calculate(maps, &agents, (&modules, interfaces), &groups, is_stale, &delayed, |row| {
         is_delayed(row, cluster.as_deref(), now)
     }))
 }
@@ -84,7 +94,7 @@ pub(super) fn object_name(item: &Item) -> String {
     let names = &item.names;
     let agent = if names.alias.is_empty() { &names.agent } else { &names.alias };
     match item.kind {
-        ItemKind::Module if !item.is_missing() => module_label(&names.module, agent),
+        ItemKind::Module | ItemKind::Line if !names.module.is_empty() => module_label(&names.module, agent),
         ItemKind::Map => names.map.clone(),
         ItemKind::Group => names.group.clone(),
         _ => agent.clone(),

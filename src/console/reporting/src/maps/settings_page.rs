@@ -2,6 +2,7 @@
 
 use super::page::{PageResult, breadcrumbs};
 use super::{NAV_ENTRY, PAGE, page_url, service};
+use crate::widgets::form::default_group;
 use axum::extract::{Multipart, Path, State};
 use axum::response::IntoResponse;
 use elpis_console_core::app::App;
@@ -61,6 +62,9 @@ async fn render(
     form.set_default("height", height.to_string());
     let mut groups = store.groups().await?;
     groups.retain(|group| view.may_in(&super::ADD, group.id));
+    if form.get("group").is_empty() {
+        form.set("group", default_group(&store, &groups, view.now).await?);
+    }
     let fields = html! {
         (form.field("name", "Name").required().text())
         (form.field("group", "Group").hint("Users who can view this group can open the map. They see only the items of their own groups.")

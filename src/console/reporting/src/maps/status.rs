@@ -1,8 +1,9 @@
 //! The statuses of map items, calculated from the objects that the viewer may see.
 
+use super::links::Interface;
 use elpis_console_core::ui::format::state_label;
 use elpis_monitor::{AgentId, RollupStatus, Status};
-use elpis_reports::value::format_value;
+use elpis_store::maps::interface::Measure;
 use elpis_store::maps::{Item, ItemKind, Map};
 use elpis_store::{AgentSummary, Group, ModuleRow};
 use std::collections::{HashMap, HashSet};
@@ -73,19 +74,21 @@ pub(super) struct Statuses {
     objects: HashMap<(ItemKind, u32), MapStatus>,
     /// The formatted last value of each module.
     values: HashMap<u32, String>,
+    /// The interface of each line's module that belongs to one.
+    interfaces: HashMap<u32, Interface>,
 }
 
 impl Statuses {
     pub(super) fn calculate(
         maps: &[Map],
         agents: &[AgentSummary],
-        modules: &[ModuleRow],
+        (modules, interfaces): (&[ModuleRow], HashMap<u32, Interface>),
         groups: &[Group],
         is_stale: bool,
         delayed_agents: &HashSet<AgentId>,
         is_delayed: impl Fn(&ModuleRow) -> bool,
     ) -> Statuses {
-        let mut all = Statuses::default();
+        let mut all = Statuses { interfaces, ..Statuses::default() };
         let mut by_group: HashMap<u32, MapStatus> = HashMap::new();
         for row in agents {
             let status = MapStatus::of_agent(row, is_stale, delayed_agents);
@@ -98,7 +101,7 @@ impl Statuses {
             let status = agent.filter(|status| *status == MapStatus::Disabled);
             let status = status.unwrap_or_else(|| MapStatus::of_module(row, is_stale, is_delayed(row)));
             all.objects.insert((ItemKind::Module, row.module.id.0), status);
-            all.values.insert(row.module.id.0, format_value(&row.module, &row.state.data));
+            all.values.insert(row.module.id.0, row.module.display_value(&row.state.data));
         }
         let parents: HashMap<u32, u32> = groups.iter().map(|group| (group.id.0, group.parent.0)).collect();
         for group in groups {
@@ -131,12 +134,44 @@ impl Statuses {
         self.objects.insert((ItemKind::Map, map.id), worst);
     }
 
-    /// Returns `None` for labels and lines.
+    /// Returns `None` for labels, and for lines without a module.
     pub(super) fn of_item(&self, item: &Item) -> Option<MapStatus> {
         if item.is_missing() {
             return Some(MapStatus::Deleted);
         }
-        item.kind.has_object().then(|| self.of_object(item.kind, item.object))
+        if item.kind == ItemKind::Line {
+            return self
+                .line_modules(item)
+                .into_iter()
+                .map(|(_, id)| self.of_object(ItemKind::Module, id))
+                .max();
+        }
+        item.has_object().then(|| self.of_object(item.kind, item.object))
+    }
+
+    /// Returns the modules that a line shows, with what each measures if they form an interface.
+    fn line_modules(&self, line: &Item) -> Vec<(Option<Measure>, u32)> {
+        match self.interfaces.get(&line.object) {
+            Some(modules) => modules.iter().map(|(measure, id)| (Some(*measure), id.0)).collect(),
+            None => line.has_object().then_some((None, line.object)).into_iter().collect(),
+        }
+    }
+
+    /// Returns the current values of a line: the traffic of its interface, or the value of its module.
+    pub(super) fn line_values(&self, line: &Item) -> Vec<String> {
+        use MapStatus::{Critical, Delayed, Normal, Warning};
+        let describe = |(measure, id): (Option<Measure>, u32)| {
+            let is_current =
+                matches!(self.of_object(ItemKind::Module, id), Normal | Delayed | Warning | Critical);
+            let value = self.values.get(&id).filter(|_| is_current)?;
+            match measure {
+                None => Some(value.clone()),
+                Some(Measure::In) => Some(format!("in {value}")),
+                Some(Measure::Out) => Some(format!("out {value}")),
+                Some(Measure::Status) => None,
+            }
+        };
+        self.line_modules(line).into_iter().filter_map(describe).collect()
     }
 
     pub(super) fn of_map(&self, map: &Map) -> MapStatus {

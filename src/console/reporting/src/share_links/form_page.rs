@@ -11,11 +11,13 @@ use elpis_api::time::TimeInput;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::ui::form::{FormState, Picker};
+use elpis_console_core::ui::error_page::without_driver_text;
+use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_region};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of};
 use elpis_monitor::{GroupId, SettingValues};
+use elpis_reports::labels::group_label;
 use elpis_store::share_links::SharedObject;
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -24,13 +26,14 @@ type PageResult = Result<Response, ErrorPage>;
 
 const NAV_ENTRY: &str = "Dashboards";
 const LIFETIMES: [(&str, &str); 6] = [
-    ("never", "Never"),
     ("1d", "After a day"),
     ("7d", "After 7 days"),
     ("30d", "After 30 days"),
     ("90d", "After 90 days"),
     ("365d", "After a year"),
+    ("never", "Never"),
 ];
+const DEFAULT_LIFETIME: &str = "30d";
 
 fn share_path(object: SharedObject) -> String {
     format!("{}/share", service::object_path(object))
@@ -60,20 +63,7 @@ pub(crate) async fn editor_notice(view: &View, app: &App, object: SharedObject) 
 
 /// Returns the name of an object that the user may share.
 async fn find_name(view: &View, app: &App, object: SharedObject) -> Result<String, ApiError> {
-    let store = view.caller.store(app)?;
-    let found = match object {
-        SharedObject::Dashboard(id) => {
-            let all = store.dashboard_summaries().await?.unwrap_or_default();
-            all.into_iter().find(|one| one.id == id).map(|one| (one.name, one.group_id))
-        }
-        SharedObject::Map(id) => store
-            .map_headers()
-            .await?
-            .into_iter()
-            .find(|one| one.id == id)
-            .map(|one| (one.name, one.group_id)),
-    };
-    let (name, group) = found.ok_or_else(|| object.not_found())?;
+    let (name, group) = service::find_object(&view.caller, app, object).await?;
     view.require_in(&CREATE, group)?;
     Ok(name)
 }
@@ -83,6 +73,30 @@ fn heading(object: SharedObject, name: &str) -> Markup {
         nav.crumbs.dashboard-crumbs aria-label="Breadcrumb" { a href=(service::object_path(object)) { (name) } }
         div.head.map-title { h1 { "Share " (name) } }
     }
+}
+
+fn is_group_only(form: &FormState) -> bool {
+    form.get("groups") != "all"
+}
+
+fn group_list(groups: &[String]) -> String {
+    groups.iter().map(|name| group_label(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// Renders the groups that the link in a form would make public.
+async fn exposure(view: &View, app: &App, object: SharedObject, form: &FormState) -> Markup {
+    let groups =
+        service::public_groups(&view.caller, app, object, form.get("user"), is_group_only(form)).await;
+    preview_region(
+        "public-groups",
+        &html! { @match groups {
+            Err(error) => p.note.bad { "The groups cannot be listed: " (without_driver_text(&error.message)) },
+            Ok(groups) if groups.is_empty() => p.note { "This user cannot view the " (object.kind()) ". Choose another." },
+            Ok(groups) => p.note.info[is_group_only(form)] {
+                strong { "Becomes public: " } "whatever this " (object.kind()) " shows of " (group_list(&groups)) "."
+            },
+        } },
+    )
 }
 
 async fn render(
@@ -102,28 +116,34 @@ async fn render(
     }
     form.set_default("user", view.caller.name());
     let may_choose_user = service::may_choose_user(&view.caller);
+    let exposure = Box::pin(exposure(view, app, object, &form)).await;
+    let own_group = format!("Only the {}'s group and its subgroups", object.kind());
+    let all_groups =
+        if may_choose_user { "All groups that the user can view" } else { "All groups that you can view" };
     let fields = html! {
         (form.field("label", "Label").hint("What the link is for, such as Lobby screen. Visitors do not see it.").required().text())
         @if may_choose_user {
             (form.field("user", "User").hint("The link shows only this user's groups, and ends when the user is deleted.").picker(Picker::User))
         }
-        (form.field("expires", "Expires").select(LIFETIMES))
+        (form.field("groups", "Groups").default("own").radios([("own", own_group.as_str()), ("all", all_groups)]))
+        (exposure)
+        (form.field("expires", "Expires").default(DEFAULT_LIFETIME).select(LIFETIMES))
     };
     let body = html! {
         (heading(object, &name))
         div.stack {
             section.panel {
                 header { h2 { "Create a link" } }
-                form.pad method="post" action=(share_path(object)) {
+                form.pad method="post" action=(share_path(object)) data-live-preview {
                     (view.csrf())
                     p {
                         "Anyone who has the link can see this " (object.kind()) ", including later changes, without signing in. "
-                        @if !may_choose_user { "It shows the groups that you can view. " }
                         "It gives no access to anything else."
                     }
                     (form.with_summary(&fields))
                     div.tools {
                         button.button.main disabled[!view.writable] { "Create link" }
+                        (preview_button())
                         a.button.quiet href=(service::object_path(object)) { "Cancel" }
                     }
                 }
@@ -141,19 +161,24 @@ async fn submit(
     headers: &HeaderMap,
     input: SettingValues,
 ) -> PageResult {
-    let (name, form) = (find_name(view, app, object).await?, FormState::new(input));
+    let (name, mut form) = (find_name(view, app, object).await?, FormState::new(input));
+    let query = ListQuery::new(&share_path(object), SettingValues::new())?;
+    if form.is_preview() {
+        return Box::pin(render(view, app, object, &query, form)).await;
+    }
+    form.set_default("expires", DEFAULT_LIFETIME);
     let is_map = matches!(object, SharedObject::Map(_));
     let request = NewShareLink {
         label: form.get("label").to_owned(),
         dashboard: (!is_map).then(|| object.id()),
         map: is_map.then(|| object.id()),
         user: form.get("user").to_owned(),
+        group_only: is_group_only(&form),
         expires: TimeInput(form.get("expires").to_owned()),
     };
     let created = match Box::pin(service::create(&view.caller, app, headers, request)).await {
         Ok(created) => created,
         Err(error) => {
-            let query = ListQuery::new(&share_path(object), SettingValues::new())?;
             let page = Box::pin(render(view, app, object, &query, form.with_errors(&error))).await?;
             return Ok(error.annotate((error.status, page).into_response()));
         }
@@ -161,9 +186,9 @@ async fn submit(
     let body = html! {
         (heading(object, &name))
         section.panel { div.pad {
-            p { "Click the link to select it, and copy it now. It cannot be shown again." }
+            p { "Copy the link now. It cannot be shown again." }
             p { code.command #share-link { (created.url.0) } }
-            p { "Treat it like a password. If it reaches the wrong people, revoke it." }
+            p { "It can show " (group_list(&created.groups)) ". Treat it like a password. If it reaches the wrong people, revoke it." }
             div.tools {
                 a.button.main href=(share_path(object)) { "Done" }
                 a.button href=(created.url.0) target="_blank" rel="noopener noreferrer" { "Open in a new tab" }

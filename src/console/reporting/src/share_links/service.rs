@@ -9,6 +9,7 @@ use elpis_console_core::auth::{Caller, share_links};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::host::Host;
 use elpis_console_core::http::time_input::ParseDuration;
+use elpis_monitor::GroupId;
 use elpis_monitor::time::Unit;
 use elpis_store::share_links::{CreateShareLink, LinkState, RevokeShareLink, ShareLink, SharedObject};
 use std::ops::RangeInclusive;
@@ -68,6 +69,41 @@ async fn console_url(caller: &Caller, app: &App, headers: &HeaderMap) -> Result<
     Ok(host.map_or_else(String::new, |host| format!("https://{host}")))
 }
 
+/// Returns the name and the group of an object.
+pub(super) async fn find_object(
+    caller: &Caller,
+    app: &App,
+    object: SharedObject,
+) -> Result<(String, GroupId), ApiError> {
+    let store = caller.store(app)?;
+    let found = match object {
+        SharedObject::Dashboard(id) => {
+            let all = store.dashboard_summaries().await?.unwrap_or_default();
+            all.into_iter().find(|one| one.id == id).map(|one| (one.name, one.group_id))
+        }
+        SharedObject::Map(id) => store
+            .map_headers()
+            .await?
+            .into_iter()
+            .find(|one| one.id == id)
+            .map(|one| (one.name, one.group_id)),
+    };
+    Ok(found.ok_or_else(|| object.not_found())?)
+}
+
+/// Returns the names of the groups that a link would make public.
+pub(super) async fn public_groups(
+    caller: &Caller,
+    app: &App,
+    object: SharedObject,
+    user: &str,
+    is_group_only: bool,
+) -> Result<Vec<String>, ApiError> {
+    let user = choose_user(caller, user)?;
+    let (_, group) = find_object(caller, app, object).await?;
+    Ok(caller.store(app)?.shared_groups(&user, is_group_only.then_some(group)).await?)
+}
+
 pub(super) async fn create(
     caller: &Caller,
     app: &App,
@@ -89,12 +125,14 @@ pub(super) async fn create(
         label: request.label,
         hash,
         user: choose_user(caller, request.user.trim())?,
+        is_group_only: request.group_only,
         api_token: caller.api_token().map(str::to_owned),
         created_by: caller.name().to_owned(),
         expires: lifetime_s.map(|seconds| app.now() + i64::from(seconds)),
     };
+    let groups = public_groups(caller, app, object, &command.user, command.is_group_only).await?;
     let id = Box::pin(caller.execute(app, &command)).await?.output;
-    Ok(CreatedShareLink { id, url: SecretString(format!("{base}{path}")) })
+    Ok(CreatedShareLink { id, groups, url: SecretString(format!("{base}{path}")) })
 }
 
 pub(super) async fn revoke(caller: &Caller, app: &App, id: u32) -> Result<(), ApiError> {

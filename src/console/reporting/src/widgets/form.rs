@@ -6,8 +6,9 @@ use elpis_console_core::ui::form::{FormState, Picker, shown_when};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::definition::{TYPES, find_type};
-use elpis_store::ScopedStore;
+use elpis_store::{Group, ScopedStore};
 use maud::{Markup, html};
+use std::collections::HashMap;
 
 /// Removes the settings that the selected type does not have, because a browser also submits hidden fields.
 pub(crate) fn applicable(mut values: SettingValues) -> SettingValues {
@@ -15,6 +16,27 @@ pub(crate) fn applicable(mut values: SettingValues) -> SettingValues {
         values.retain(|key, _| !widget_type.lacks(key));
     }
     values
+}
+
+/// Returns the name of the group that a new dashboard or map defaults to: of `groups`, the one with the most agents,
+/// including those of its subgroups.
+pub(crate) async fn default_group(
+    store: &ScopedStore,
+    groups: &[Group],
+    now: i64,
+) -> Result<String, ApiError> {
+    let agents = store.agent_summaries(None, now).await?;
+    let parents: HashMap<_, _> = groups.iter().map(|group| (group.id, group.parent)).collect();
+    let mut counts: HashMap<_, usize> = HashMap::new();
+    for row in &agents {
+        for id in
+            std::iter::successors(Some(row.agent.group), |id| parents.get(id).copied()).take(groups.len())
+        {
+            *counts.entry(id).or_default() += 1;
+        }
+    }
+    let largest = groups.iter().rev().max_by_key(|group| counts.get(&group.id));
+    Ok(largest.map(|group| group.name.clone()).unwrap_or_default())
 }
 
 /// Shows a field only for the types that have its setting.
@@ -32,6 +54,17 @@ fn options(empty_label: &str, mut objects: Vec<(String, String)>, current: &str)
     objects
 }
 
+/// Returns the key and the label of each object, given its ID, name and group.
+fn references(objects: &[(u32, &String, &String)]) -> Vec<(String, String)> {
+    let names: Vec<String> = objects.iter().map(|one| one.1.to_lowercase()).collect();
+    let options = objects.iter().zip(&names).map(|(&(id, name, group), lowercase)| {
+        let is_unique = names.iter().filter(|other| *other == lowercase).count() == 1;
+        let key = if is_unique { name.clone() } else { format!("id:{id}") };
+        (key, format!("{name} ({})", group_label(group)))
+    });
+    options.collect()
+}
+
 /// Renders the fields that select what a widget shows. `for_setting` limits each to the types that have it.
 pub(crate) async fn source_fields(
     store: &ScopedStore,
@@ -41,13 +74,8 @@ pub(crate) async fn source_fields(
     let (groups, saved) = (store.groups().await?, store.saved_graphs().await?);
     let groups =
         groups.iter().map(|group| (group.name.clone(), group_label(&group.name).to_owned())).collect();
-    let names: Vec<String> = saved.iter().map(|graph| graph.name.to_lowercase()).collect();
-    let graphs = saved.iter().zip(&names).map(|(graph, name)| {
-        let is_unique = names.iter().filter(|other| *other == name).count() == 1;
-        let key = if is_unique { graph.name.clone() } else { format!("id:{}", graph.id) };
-        (key, format!("{} ({})", graph.name, group_label(&graph.group)))
-    });
-    let graphs = options("None: select modules below", graphs.collect(), form.get("graph"));
+    let graphs = references(&saved.iter().map(|one| (one.id, &one.name, &one.group)).collect::<Vec<_>>());
+    let graphs = options("None: select modules below", graphs, form.get("graph"));
     Ok(html! {
         (for_setting("graph", &form.field("graph", "Saved graph").select(graphs)))
         (for_setting("group", &form.field("group", "Group").hint("Includes its subgroups.").select(options("All groups", groups, form.get("group")))))
@@ -59,18 +87,29 @@ pub(crate) async fn source_fields(
 
 pub(crate) async fn fields(store: &ScopedStore, form: &FormState) -> Result<Markup, ApiError> {
     let source = Box::pin(source_fields(store, form, for_setting)).await?;
+    let maps = store.map_headers().await?;
+    let maps = references(&maps.iter().map(|one| (one.id, &one.name, &one.group)).collect::<Vec<_>>());
+    let variables = [
+        ("", "None: show all matches"),
+        ("agent", "The viewer chooses an agent"),
+        ("group", "The viewer chooses a group"),
+    ];
     let tiles = [("agents", "Agents"), ("groups", "Groups"), ("modules", "Modules")];
     let ranks = [("highest", "Highest current values"), ("lowest", "Lowest current values")];
     Ok(html! {
-        (form.field("type", "Type").select(TYPES.iter().map(|one| (one.name, one.label))))
-        (form.field("title", "Title").hint("Optional. The default describes what the widget shows.").text())
         (for_setting("tiles", &form.field("tiles", "Tiles").select(tiles)))
         (source)
+        (for_setting("variable", &form.field("variable", "Variable").select(variables)))
+        (for_setting("map", &form.field("map", "Map").select(options("Choose a map", maps, form.get("map")))))
         (for_setting("min", &form.field("min", "Start of the scale").placeholder("0").text()))
         (for_setting("max", &form.field("max", "End of the scale").placeholder("100").text()))
         (for_setting("rank", &form.field("rank", "Show").select(ranks)))
         (for_setting("limit", &form.field("limit", "Number of rows").placeholder("10").number()))
         (for_setting("target", &form.field("target", "Target in percent").placeholder("99.9").hint("Optional. Critical counts as down. Scheduled downtime is excluded.").text()))
         (for_setting("text", &form.field("text", "Text").hint("Shown as plain text.").multiline()))
+        div.editor-row {
+            (form.field("title", "Title").placeholder("Automatic").text())
+            (form.field("type", "Type").select(TYPES.iter().map(|one| (one.name, one.label))))
+        }
     })
 }

@@ -1,18 +1,19 @@
 //! Renders loaded widgets as HTML. Performs no I/O.
 
-use elpis_api::availability::format_percent;
+use elpis_api::availability::format_for_target;
 use elpis_console_core::node_status::Status;
 use elpis_console_core::ui::format::{emphasized_badge, format_elapsed, state_label};
 use elpis_console_core::ui::{badge, count_of, labelled_badge};
-use elpis_console_monitoring::graphs::compact;
+use elpis_console_monitoring::graphs::chart::{Chart, Size};
+use elpis_console_monitoring::graphs::range::TimeRange;
 use elpis_monitor::StatusCounts;
-use elpis_monitor::format::format_number;
 use elpis_monitor::time::format_duration;
 use elpis_reports::availability::summary::AvailabilitySummary;
 use elpis_reports::labels::module_label;
 use elpis_reports::widgets::data::{Content, DELAYED, LoadedWidget, ProblemRow, Reading, Tile};
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
+use std::collections::HashMap;
 
 /// A longer value is shown in a smaller font.
 const MAX_SHORT_VALUE_CHARS: usize = 12;
@@ -35,11 +36,23 @@ impl RenderContext<'_> {
     }
 }
 
-/// Renders the content of a widget and its notes, without a heading.
-pub(crate) fn render(widget: &LoadedWidget, context: &RenderContext<'_>) -> Markup {
+/// Renders the content of a widget and its notes, without a heading. `maps` has the drawing of each visible map.
+pub(crate) fn render(
+    widget: &LoadedWidget,
+    range: &TimeRange,
+    maps: &HashMap<u32, Markup>,
+    context: &RenderContext<'_>,
+) -> Markup {
     let content = match &widget.content {
-        Err(why) => html! { div.widget-message { (labelled_badge("unknown", "No data")) p { (why) } } },
-        Ok(Content::Graph { series, span }) => compact::render(series, *span, context.zone),
+        Err(why) => no_data(why),
+        Ok(Content::Graph { series, .. }) => {
+            Chart::of_modules(series.iter().map(|(row, history)| (row, history)), range).render(Size::Fill)
+        }
+        Ok(Content::Map(id)) => maps
+            .get(id)
+            .cloned()
+            .unwrap_or_else(|| no_data("The map was deleted, or is in a group that you cannot view.")),
+        Ok(Content::Services(tiles)) => services(tiles, context),
         Ok(Content::Value(reading)) => value(reading, context),
         Ok(Content::Gauge { reading, min, max }) => gauge(reading, *min, *max, context),
         Ok(Content::Grid(tiles)) => grid(tiles, context),
@@ -53,6 +66,17 @@ pub(crate) fn render(widget: &LoadedWidget, context: &RenderContext<'_>) -> Mark
         div.widget-body tabindex="0" { (content) }
         @if !widget.notes.is_empty() { p.widget-notes { (widget.notes.join(" ")) } }
     }
+}
+
+fn no_data(why: &str) -> Markup {
+    html! { div.widget-message { (labelled_badge("unknown", "No data")) p { (why) } } }
+}
+
+fn services(tiles: &[Tile], context: &RenderContext<'_>) -> Markup {
+    html! { ul.widget-services { @for tile in tiles { li {
+        (badge(context.state(tile.state)))
+        span { a href=(tile.path) { (tile.label) } small { (tile.detail) } }
+    } } } }
 }
 
 /// Renders a reading's status and age.
@@ -73,15 +97,14 @@ fn value(reading: &Reading, context: &RenderContext<'_>) -> Markup {
 
 fn gauge(reading: &Reading, min: f64, max: f64, context: &RenderContext<'_>) -> Markup {
     let percent = reading.number.map(|number| ((number - min) / (max - min) * 100.0).clamp(0.0, 100.0));
-    let (min, max) = (format_number(min), format_number(max));
     html! { div class={"widget-metric " (context.state(reading.state))} {
         a.widget-gauge href={"/modules/" (reading.module)} {
-            svg viewBox="0 0 200 120" role="img" aria-label={(reading.text) " on a scale from " (min) " to " (max)} {
+            svg viewBox="0 0 200 120" role="img" aria-label={(reading.text) " on a scale from " (format!("{min} to {max}"))} {
                 path.track d=(GAUGE_ARC) {}
                 @if let Some(percent) = percent { path.level d=(GAUGE_ARC) pathLength="100" stroke-dasharray={(format!("{percent:.1}")) " 200"} {} }
                 text.reading.long[reading.text.chars().count() > 7].outdated[!reading.is_current] x="100" y="96" { (reading.text) }
-                text x="20" y="117" { (min) }
-                text x="180" y="117" { (max) }
+                text x="20" y="117" { (min.to_string()) }
+                text x="180" y="117" { (max.to_string()) }
             }
         }
         (reading_status(reading, context))
@@ -128,7 +151,7 @@ fn problems(rows: &[ProblemRow], context: &RenderContext<'_>) -> Markup {
         @if !rows.is_empty() {
             ul.widget-problems { @for row in rows { li class=(row.state) {
                 (badge(row.state))
-                span.subject { a href=(row.path) { (row.label) } @if row.is_acknowledged { " " small { "acknowledged" } } }
+                span.subject { a href=(row.path) title=(row.label) { (row.label) } @if row.is_acknowledged { " " small { "acknowledged" } } }
                 span.over { (row.value) }
                 small { (format_elapsed(context.now, row.since)) }
             } } }
@@ -173,7 +196,9 @@ fn sla(
         (Some(percent), Some(target)) if percent < target => {
             ("critical", format!("below the {target}% target"))
         }
-        _ if summary.is_low_coverage => ("unknown", "too little data".to_owned()),
+        _ if summary.is_low_coverage || target.is_some_and(|target| summary.is_inconclusive(target)) => {
+            ("unknown", "too little data".to_owned())
+        }
         _ if !context.is_monitoring => ("unknown", "may be out of date".to_owned()),
         (_, Some(target)) => ("normal", format!("meets the {target}% target")),
         (_, None) => ("", String::new()),
@@ -181,7 +206,7 @@ fn sla(
     let range = format_duration(u32::try_from(range_s).unwrap_or(u32::MAX));
     let outages = summary.slices.iter().filter(|(class, _)| *class == "critical").count();
     html! { div class={"widget-metric widget-sla " (state)} {
-        span.widget-number { (format_percent(summary.availability)) }
+        span.widget-number { (format_for_target(summary.availability, target)) }
         @if !state.is_empty() { (labelled_badge(state, &verdict)) }
         svg viewBox={"0 0 " (summary.slices.len() * 10) " 100"} preserveAspectRatio="none" role="img"
             aria-label={"Outages in " (outages) " of " (count_of(summary.slices.len(), "interval"))} {

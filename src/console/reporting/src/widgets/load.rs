@@ -8,11 +8,13 @@ use elpis_monitor::ModuleId;
 use elpis_reports::availability::summary::AvailabilitySummary;
 use elpis_reports::widgets::data::LoadedWidget;
 use elpis_reports::widgets::definition::{Definition, Kind};
-use elpis_reports::widgets::select::{Inventory, Reads, matches_modules, needs_module_tags};
+use elpis_reports::widgets::select::{Inventory, Reads, Selection, matches_modules, needs_module_tags};
+use elpis_reports::widgets::series::Budget;
 use elpis_reports::widgets::summarize::Details;
+use elpis_reports::widgets::variables::Variables;
 use elpis_store::widgets::WidgetSource;
 use elpis_store::{ModuleRow, ProblemFilter, ScopedStore};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -69,7 +71,9 @@ async fn read_inventory(
     );
     let has_tags = widgets.iter().any(|one| needs_module_tags(one.source));
     let tagged_modules = read_if(has_tags, Box::pin(store.tagged_modules(has_tags))).await;
-    Ok(Inventory { groups, agents: agents?, module_names, tagged_modules, saved_graphs, problems })
+    let has_services = widgets.iter().any(|one| one.definition.kind == Kind::Services);
+    let services = read_if(has_services, Box::pin(store.service_module_ids())).await;
+    Ok(Inventory { groups, agents: agents?, module_names, tagged_modules, saved_graphs, problems, services })
 }
 
 /// Loads the widgets for the time range `span`, in the same order. Each shows only what `store` may read.
@@ -83,16 +87,43 @@ pub(crate) async fn load(
     now: i64,
     cluster: Option<&Status>,
 ) -> Result<Vec<LoadedWidget>, ApiError> {
+    Box::pin(load_with_variables(store, widgets, span, now, cluster, &mut Variables::default())).await
+}
+
+/// Like [`load`], with the values that the viewer has chosen. Adds the other choices to `variables`.
+pub(crate) async fn load_with_variables(
+    store: &ScopedStore,
+    widgets: &[WidgetRequest<'_>],
+    span: (i64, i64),
+    now: i64,
+    cluster: Option<&Status>,
+    variables: &mut Variables,
+) -> Result<Vec<LoadedWidget>, ApiError> {
     let Ok(Ok(_permit)) = tokio::time::timeout(QUEUE_TIMEOUT, LOAD_PERMITS.acquire()).await else {
         return Err(ApiError::unavailable("too many dashboards are being loaded; try again in a moment"));
     };
     let inventory = Box::pin(read_inventory(store, widgets, now)).await?;
+    let choices: Vec<_> =
+        widgets.iter().filter_map(|one| inventory.choices(one.definition, one.source)).collect();
+    variables.resolve(&choices, &inventory.groups);
     let (mut reads, mut selections) = (Reads::default(), Vec::new());
     for WidgetRequest { definition, source, is_restricted } in widgets {
-        let selection = inventory.select(&definition.kind, source, *is_restricted);
+        let selection = inventory.select(definition, source, *is_restricted, variables);
         selections.push(selection.and_then(|one| reads.add(&definition.kind, &one.modules).map(|()| one)));
         // Matching takes milliseconds in a large system, so let other requests run.
         tokio::task::yield_now().await;
+    }
+    let mut graphs: Vec<&mut Selection<'_>> = Vec::new();
+    for (widget, selection) in widgets.iter().zip(&mut selections) {
+        graphs.extend(selection.as_mut().ok().filter(|_| widget.definition.kind == Kind::Graph));
+    }
+    let budget = Budget::new(graphs.iter().map(|graph| graph.modules.len()));
+    for graph in &mut graphs {
+        if graph.modules.len() > budget.values {
+            graph.modules.truncate(budget.values);
+            graph.notes.push(format!("Only {} modules were compared. Select fewer.", budget.values));
+        }
+        reads.rows.extend(&graph.modules);
     }
     let mut ids: Vec<ModuleId> = reads.rows.iter().copied().collect();
     ids.sort_unstable();
@@ -101,8 +132,13 @@ pub(crate) async fn load(
         Err(why) => (Vec::new(), Some(why)),
     };
     let rows: HashMap<ModuleId, ModuleRow> = rows.into_iter().map(|row| (row.module.id, row)).collect();
+    let mut shortlisted = BTreeSet::<ModuleId>::new();
+    for graph in graphs {
+        budget.shortlist(&mut graph.modules, &rows);
+        shortlisted.extend(&graph.modules);
+    }
     let plotted: Vec<&ModuleRow> =
-        reads.histories.iter().filter_map(|id| rows.get(id)).filter(|row| !row.module.is_text()).collect();
+        shortlisted.iter().filter_map(|id| rows.get(id)).filter(|row| !row.module.is_text()).collect();
     let (mut sla_widgets, mut sla_sets) = (Vec::new(), Vec::new());
     for (index, (widget, selection)) in widgets.iter().zip(&selections).enumerate() {
         if let (Kind::Sla { .. }, Ok(selection)) = (&widget.definition.kind, selection) {

@@ -42,6 +42,10 @@ pub enum Content {
         target: Option<f64>,
         range_s: i64,
     },
+    /// Services, most severe first. The detail of each is the cause of its status.
+    Services(Vec<Tile>),
+    /// The ID of a map, which the console loads and draws itself.
+    Map(u32),
     Text(String),
 }
 

@@ -1,5 +1,6 @@
 //! The types of widgets and their settings. Forms, the API and configuration files share this parser.
 
+use super::variables::Variable;
 use elpis_availability::Percent;
 use elpis_monitor::alert::name_list;
 use elpis_monitor::setting::{FieldType, check_length, parse_line};
@@ -21,7 +22,7 @@ pub struct WidgetType {
     pub label: &'static str,
     /// The width and height of a new widget.
     pub size: (u32, u32),
-    /// The settings that apply, apart from `type` and `title`.
+    /// The settings that apply, apart from `type` and `title`. `variable` applies wherever `agent` does.
     pub settings: &'static [&'static str],
 }
 
@@ -34,7 +35,7 @@ const fn widget_type(
     WidgetType { name, label, size, settings }
 }
 
-pub static TYPES: [WidgetType; 9] = [
+pub static TYPES: [WidgetType; 11] = [
     widget_type("graph", "Graph", (6, 4), &["agent", "module", "group", "graph"]),
     widget_type("value", "Value", (3, 3), &["agent", "module", "group"]),
     widget_type("gauge", "Gauge", (3, 3), &["agent", "module", "group", "min", "max"]),
@@ -43,12 +44,18 @@ pub static TYPES: [WidgetType; 9] = [
     widget_type("problems", "Problems", (6, 4), &["agent", "group", "limit"]),
     widget_type("top", "Top N", (6, 4), &["agent", "module", "group", "limit", "rank"]),
     widget_type("sla", "Availability", (3, 3), &["agent", "module", "group", "target"]),
+    widget_type("services", "Services", (6, 4), &["agent", "module", "group"]),
+    widget_type("map", "Map", (6, 6), &["map"]),
     widget_type("text", "Text", (3, 3), &["text"]),
 ];
 
 /// The name, type and description of every setting.
-pub const SETTINGS: [(&str, FieldType, &str); 13] = [
-    ("type", FieldType::Text, "graph, value, gauge, status_grid, status_summary, problems, top, sla or text"),
+pub const SETTINGS: [(&str, FieldType, &str); 15] = [
+    (
+        "type",
+        FieldType::Text,
+        "graph, value, gauge, status_grid, status_summary, problems, top, sla, services, map or text",
+    ),
     ("title", FieldType::Text, "The heading"),
     (
         "agent",
@@ -62,6 +69,12 @@ pub const SETTINGS: [(&str, FieldType, &str); 13] = [
     ),
     ("group", FieldType::Text, "Only agents in this group and its subgroups"),
     ("graph", FieldType::Text, "The name of a saved graph, or id:ID"),
+    ("map", FieldType::Text, "The name of a custom map, or id:ID"),
+    (
+        "variable",
+        FieldType::Choice(&["agent", "group"]),
+        "Show only the agent or group that the viewer chooses above the dashboard",
+    ),
     ("min", FieldType::Number, "The start of a gauge's scale"),
     ("max", FieldType::Number, "The end of a gauge's scale"),
     (
@@ -83,6 +96,7 @@ pub fn find_type(name: &str) -> Option<&'static WidgetType> {
 impl WidgetType {
     /// Returns whether `key` is a setting that this type does not have.
     pub fn lacks(&self, key: &str) -> bool {
+        let key = if key == "variable" { "agent" } else { key };
         !["type", "title"].contains(&key)
             && !self.settings.contains(&key)
             && SETTINGS.iter().any(|one| one.0 == key)
@@ -131,6 +145,8 @@ pub enum Kind {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         target: Option<f64>,
     },
+    Services,
+    Map,
     Text {
         text: String,
     },
@@ -145,6 +161,8 @@ pub struct Definition {
     /// The heading; empty = one that describes the data.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub title: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variable: Option<Variable>,
     #[serde(flatten)]
     pub kind: Kind,
 }
@@ -176,7 +194,7 @@ impl<'a> Parser<'a> {
             ["agent", "module"].map(|key| self.get(key, parse_patterns).unwrap_or_default());
         let [group, graph] = ["group", "graph"]
             .map(|key| self.get(key, |text| parse_line(text, MAX_NAMES_CHARS)).unwrap_or_default());
-        (title, SourceNames { agent, module, group, graph })
+        (title, SourceNames { agent, module, group, graph, map: String::new() })
     }
 
     /// Returns `None` if the setting is blank or invalid.
@@ -204,6 +222,8 @@ impl<'a> Parser<'a> {
     fn kind(&mut self, name: &str) -> Kind {
         match name {
             "graph" => Kind::Graph,
+            "services" => Kind::Services,
+            "map" => Kind::Map,
             "value" => Kind::Value,
             "gauge" => {
                 let (min, max) = (
@@ -230,12 +250,13 @@ impl<'a> Parser<'a> {
 
     /// Checks that the settings select what the type needs.
     pub fn require_source(&mut self, kind: &Kind) {
-        let [agent, module, group, graph, text] = ["agent", "module", "group", "graph", "text"]
-            .map(|key| self.values.get(key).is_some_and(|text| !text.trim().is_empty()));
+        let [agent, module, group, graph, text, map, variable] =
+            ["agent", "module", "group", "graph", "text", "map", "variable"]
+                .map(|key| self.values.get(key).is_some_and(|text| !text.trim().is_empty()));
         match kind {
             Kind::Graph if graph => {
                 self.require(
-                    !(agent || module || group),
+                    !(agent || module || group || variable),
                     "graph: choose either a saved graph or modules, not both",
                 );
             }
@@ -247,10 +268,14 @@ impl<'a> Parser<'a> {
                 self.require(!module, "module: applies only if the tiles are modules");
             }
             Kind::StatusGrid { .. } | Kind::Sla { .. } => {
-                self.require(agent || module || group, "module: enter an agent, a module or a group");
+                self.require(
+                    agent || module || group || variable,
+                    "module: enter an agent, a module or a group",
+                );
             }
             Kind::Text { .. } => self.require(text, "text: enter the text to show"),
-            Kind::StatusSummary | Kind::Problems { .. } | Kind::Unsupported => {}
+            Kind::Map => self.require(map, "map: choose a map"),
+            Kind::Services | Kind::StatusSummary | Kind::Problems { .. } | Kind::Unsupported => {}
         }
     }
 }
@@ -288,10 +313,12 @@ impl Definition {
             return Err(format!("type: must be {}", SETTINGS[0].2));
         };
         let mut parser = Parser::new(values, widget_type.name, |key| widget_type.lacks(key));
-        let (title, names) = parser.title_and_source();
+        let (title, mut names) = parser.title_and_source();
+        names.map = parser.get("map", |text| parse_line(text, MAX_NAMES_CHARS)).unwrap_or_default();
+        let variable = parser.get("variable", |text| parse_choice(text, "agent or group"));
         let kind = parser.kind(widget_type.name);
         parser.require_source(&kind);
-        parser.finish((Definition { title, kind }, names))
+        parser.finish((Definition { title, variable, kind }, names))
     }
 
     /// Reads stored options. Those that this version does not understand give [`Kind::Unsupported`].
@@ -313,13 +340,6 @@ impl Definition {
 /// Returns a widget's options together with the conditions of its source.
 pub fn with_source(options: &Value, names: &SourceNames) -> Map<String, Value> {
     let mut settings = options.as_object().cloned().unwrap_or_default();
-    let source = [
-        ("agent", &names.agent),
-        ("module", &names.module),
-        ("group", &names.group),
-        ("graph", &names.graph),
-    ];
-    let conditions = source.into_iter().filter(|(_, text)| !text.is_empty());
-    settings.extend(conditions.map(|(key, text)| (key.to_owned(), json!(text))));
+    settings.extend(names.conditions().map(|(key, text)| (key.to_owned(), json!(text))));
     settings
 }

@@ -1,16 +1,17 @@
 //! Decides which agents, modules and problems each widget shows.
 
-use super::definition::{Kind, Tiles};
+use super::definition::{Definition, Kind, Tiles};
+use super::variables::{Variable, Variables};
 use elpis_monitor::alert::name_list::{self, Entry};
 use elpis_monitor::alert::{ModuleMatcher, Scope};
-use elpis_monitor::format::{count_of, natural_cmp};
+use elpis_monitor::format::count_of;
 use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::{AgentId, GroupId, ModuleId};
 use elpis_store::saved_graphs::{self, SavedGraph};
 use elpis_store::widgets::{ModuleNames, WidgetSource};
 use elpis_store::{AgentSummary, Attention, Group, Problem, TaggedModules};
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// Limits for one widget.
 const MAX_SLA_MODULES: usize = 1000;
@@ -28,6 +29,7 @@ pub struct Inventory {
     pub tagged_modules: Result<TaggedModules, String>,
     pub saved_graphs: Result<Vec<SavedGraph>, String>,
     pub problems: Result<Vec<Problem>, String>,
+    pub services: Result<BTreeSet<ModuleId>, String>,
 }
 
 /// The objects of one widget.
@@ -40,6 +42,9 @@ pub struct Selection<'a> {
     pub agents: Vec<&'a AgentSummary>,
     /// The modules that must be read in full.
     pub modules: Vec<ModuleId>,
+    /// The number of modules that a graph matched before they were shortlisted.
+    pub matched: usize,
+    pub map: Option<u32>,
     pub problems: Vec<&'a Problem>,
     pub notes: Vec<String>,
 }
@@ -57,8 +62,10 @@ pub fn matches_modules(kind: &Kind, source: &WidgetSource) -> bool {
     match kind {
         Kind::Graph => source.graph_id.is_none(),
         Kind::StatusGrid { tiles } => *tiles == Tiles::Modules,
-        Kind::Value | Kind::Gauge { .. } | Kind::Top { .. } | Kind::Sla { .. } => true,
-        Kind::StatusSummary | Kind::Problems { .. } | Kind::Text { .. } | Kind::Unsupported => false,
+        Kind::Value | Kind::Gauge { .. } | Kind::Top { .. } | Kind::Sla { .. } | Kind::Services => true,
+        Kind::StatusSummary | Kind::Problems { .. } | Kind::Text { .. } | Kind::Map | Kind::Unsupported => {
+            false
+        }
     }
 }
 
@@ -91,24 +98,56 @@ impl Inventory {
             tagged_modules: Ok(tagged_modules),
             saved_graphs: Ok(Vec::new()),
             problems: Ok(Vec::new()),
+            services: Ok(BTreeSet::new()),
         }
+    }
+
+    /// Returns the agents that a widget offers for its variable, if it follows one and matches any.
+    pub fn choices(
+        &self,
+        definition: &Definition,
+        source: &WidgetSource,
+    ) -> Option<(Variable, Vec<&AgentSummary>)> {
+        let variable = definition.variable.filter(|_| source.is_supported())?;
+        Some((variable, self.select_agents(source).ok()?.agents))
     }
 
     pub fn select(
         &self,
-        kind: &Kind,
+        definition: &Definition,
         source: &WidgetSource,
         is_restricted: bool,
+        variables: &Variables,
     ) -> Result<Selection<'_>, String> {
+        let kind = &definition.kind;
         match (kind, source.graph_id) {
             _ if *kind == Kind::Unsupported || !source.is_supported() => {
                 return Err("This widget needs a newer version of Elpis.".to_owned());
             }
-            (Kind::Text { .. }, _) => return Ok(Selection::default()),
+            (Kind::Text { .. } | Kind::Map, _) => {
+                return Ok(Selection { map: source.map_id, ..Selection::default() });
+            }
             (Kind::Graph, Some(id)) => return self.select_saved_graph(id),
             _ => {}
         }
         let mut selection = self.matching_agents(source, is_restricted)?;
+        if let Some(variable) = definition.variable {
+            variables.narrow(variable, &mut selection.agents, &self.groups);
+            let first = selection
+                .agents
+                .first()
+                .copied()
+                .ok_or("This widget does not cover the chosen agent or group.")?;
+            selection.name = match variable {
+                Variable::Agent => Some(first.agent.alias.as_str()),
+                Variable::Group => self
+                    .groups
+                    .iter()
+                    .map(|group| group.name.as_str())
+                    .find(|name| *name == variables.group)
+                    .or(selection.name),
+            };
+        }
         let unmonitored = selection.agents.iter().filter(|row| !is_monitored(row)).count();
         if unmonitored > 0
             && !source.agent.is_empty()
@@ -123,40 +162,30 @@ impl Inventory {
             self.select_problems(&mut selection, *limit)?;
         } else if matches_modules(kind, source) {
             let max = match kind {
-                Kind::Graph => usize::MAX,
+                Kind::Graph | Kind::Services => usize::MAX,
                 Kind::Sla { .. } => MAX_SLA_MODULES,
                 _ => MAX_MODULES,
             };
             self.add_modules(&mut selection, source, is_restricted, max)?;
-            if *kind == Kind::Graph {
-                self.truncate_modules(&mut selection, saved_graphs::MAX_MODULES)?;
+            selection.matched = selection.modules.len();
+            if *kind == Kind::Services {
+                let services = self.services.as_ref()?;
+                selection.modules.retain(|id| services.contains(id));
+            } else if selection.matched == 0 && !is_restricted {
+                selection.notes.extend(self.suggest_wildcards(&selection.agents, &source.module));
             }
         }
         Ok(selection)
     }
 
-    /// Reduces more than `max` modules to the first ones by agent and name, and adds a note.
-    fn truncate_modules(&self, selection: &mut Selection<'_>, max: usize) -> Result<(), String> {
-        if selection.modules.len() <= max {
-            return Ok(());
-        }
-        let names = self.module_names.as_ref()?;
-        let matched: HashSet<ModuleId> = selection.modules.iter().copied().collect();
-        let mut agents = selection.agents.clone();
-        agents.sort_by(|a, b| {
-            natural_cmp(&a.agent.alias, &b.agent.alias).then(a.agent.id.0.cmp(&b.agent.id.0))
-        });
-        let sorted = agents.iter().flat_map(|row| {
-            let mut modules: Vec<_> =
-                names.of_agent(row.agent.id).filter(|(id, _)| matched.contains(id)).collect();
-            modules.sort_by(|a, b| natural_cmp(a.1, b.1).then(a.0.cmp(&b.0)));
-            modules
-        });
-        selection.modules = sorted.take(max).map(|(id, _)| id).collect();
-        selection
-            .notes
-            .push(format!("Showing {max} of {} modules: the first by agent and name.", matched.len()));
-        Ok(())
+    /// Returns a hint if a name that matches no module is part of the name of one.
+    fn suggest_wildcards(&self, agents: &[&AgentSummary], name: &str) -> Option<String> {
+        let source =
+            WidgetSource { module: name_list::pattern_for(&["", name, ""]), ..WidgetSource::default() };
+        let count = self.match_modules(agents, &source).ok()?.0.len();
+        (count > 0).then(|| {
+            format!("Names must match in full. {} matches {}.", source.module, count_of(count, "module"))
+        })
     }
 
     /// Selects the agents of a source, with a note for each pattern that matches none.
@@ -281,13 +310,16 @@ impl Inventory {
 #[derive(Default)]
 pub struct Reads {
     pub rows: HashSet<ModuleId>,
-    pub histories: HashSet<ModuleId>,
+    histories: HashSet<ModuleId>,
     availabilities: HashSet<ModuleId>,
 }
 
 impl Reads {
     /// Adds the modules of a widget, unless that would exceed a limit.
     pub fn add(&mut self, kind: &Kind, modules: &[ModuleId]) -> Result<(), String> {
+        // A graph's further matches count towards `series::Budget`.
+        let shown = if *kind == Kind::Graph { saved_graphs::MAX_MODULES } else { usize::MAX };
+        let modules = &modules[..modules.len().min(shown)];
         let mut sets = vec![(&mut self.rows, MAX_TOTAL_MODULES, "All widgets")];
         match kind {
             Kind::Graph => sets.push((&mut self.histories, MAX_TOTAL_GRAPH_MODULES, "All graphs")),

@@ -3,9 +3,9 @@
 use super::data::{Content, DELAYED, DISABLED, LoadedWidget, ProblemRow, Reading, Tile};
 use super::definition::{Definition, Kind, Rank, Tiles};
 use super::select::{Selection, is_monitored, severity_rank};
+use super::series::keep_peaks;
 use crate::availability::summary::AvailabilitySummary;
 use crate::labels::{group_label, module_label};
-use crate::value::format_value;
 use elpis_monitor::format::{count_of, ellipsize, natural_cmp};
 use elpis_monitor::{AgentId, GroupId, ModuleId, RollupStatus, Status, StatusCounts};
 use elpis_store::{AgentSummary, Group, ModuleHistory, ModuleRow};
@@ -63,7 +63,7 @@ impl Modules<'_> {
             module_name: row.module.name.clone(),
             agent_alias: row.agent_alias.clone(),
             state: self.state(row),
-            text: ellipsize(&format_value(&row.module, &row.state.data), 200),
+            text: ellipsize(&row.module.display_value(&row.state.data), 200),
             number: self.number(row),
             is_current: self.is_current(row),
             at: if row.state.status == Status::NotInit { 0 } else { row.state.utimestamp },
@@ -104,6 +104,16 @@ impl Modules<'_> {
         Ok(Content::Top(ranked.iter().take(limit).map(|(_, row)| self.reading(row)).collect()))
     }
 
+    fn services(&self) -> Vec<Tile> {
+        let tile = |row: &&ModuleRow| Tile {
+            label: row.module.name.clone(),
+            detail: if self.is_disabled(row) { String::new() } else { ellipsize(&row.state.last_error, 200) },
+            state: self.state(row),
+            path: format!("/services/{}", row.module.id),
+        };
+        self.rows.iter().map(tile).collect()
+    }
+
     fn tiles(&self) -> Vec<Tile> {
         let has_one_name = self.rows.windows(2).all(|pair| pair[0].module.name == pair[1].module.name);
         let has_one_agent = self.rows.windows(2).all(|pair| pair[0].module.agent == pair[1].module.agent);
@@ -114,7 +124,7 @@ impl Modules<'_> {
                 (false, false) => module_label(&row.module.name, &row.agent_alias),
             },
             detail: if self.is_current(row) {
-                ellipsize(&format_value(&row.module, &row.state.data), 40)
+                ellipsize(&row.module.display_value(&row.state.data), 40)
             } else {
                 String::new()
             },
@@ -146,7 +156,11 @@ fn agent_tile(row: &AgentSummary) -> Tile {
     }
 }
 
-fn grid(mut tiles: Vec<Tile>, notes: &mut Vec<String>) -> Content {
+fn grid(tiles: Vec<Tile>, notes: &mut Vec<String>) -> Content {
+    Content::Grid(most_severe(tiles, notes))
+}
+
+fn most_severe(mut tiles: Vec<Tile>, notes: &mut Vec<String>) -> Vec<Tile> {
     tiles.sort_by(|a, b| {
         severity_rank(a.state).cmp(&severity_rank(b.state)).then_with(|| natural_cmp(&a.label, &b.label))
     });
@@ -154,7 +168,7 @@ fn grid(mut tiles: Vec<Tile>, notes: &mut Vec<String>) -> Content {
         notes.push(format!("Showing the {MAX_TILES} most severe of {}.", tiles.len()));
     }
     tiles.truncate(MAX_TILES);
-    Content::Grid(tiles)
+    tiles
 }
 
 impl Details<'_> {
@@ -192,7 +206,9 @@ impl Details<'_> {
             Kind::Top { rank: Rank::Highest, .. } => qualified("Highest", modules.subject()),
             Kind::Top { rank: Rank::Lowest, .. } => qualified("Lowest", modules.subject()),
             Kind::Sla { .. } => qualified(label, modules.subject().or(name)),
-            Kind::Problems { .. } | Kind::Text { .. } | Kind::Unsupported => qualified(label, name),
+            Kind::Problems { .. } | Kind::Text { .. } | Kind::Services | Kind::Map | Kind::Unsupported => {
+                qualified(label, name)
+            }
         };
         let mut notes = std::mem::take(&mut selection.notes);
         let content = self.content(index, &definition.kind, &selection, &modules, &mut notes);
@@ -230,6 +246,11 @@ impl Details<'_> {
             Kind::StatusGrid { tiles: Tiles::Groups } => {
                 grid(self.group_tiles(enabled_agents(), selection.group), notes)
             }
+            Kind::Map => Content::Map(selection.map.ok_or("The widget has no map.")?),
+            Kind::Services if modules.rows.is_empty() => {
+                return Err("No service that you can view matches.".to_owned());
+            }
+            Kind::Services => Content::Services(most_severe(modules.services(), notes)),
             _ if modules.rows.is_empty() => return Err("No module that you can view matches.".to_owned()),
             Kind::StatusGrid { tiles: Tiles::Modules } => grid(modules.tiles(), notes),
             Kind::Value => Content::Value(modules.reading(modules.single()?)),
@@ -240,7 +261,7 @@ impl Details<'_> {
                 Content::Gauge { reading: modules.reading(modules.single()?), min: *min, max: *max }
             }
             Kind::Top { limit, rank } => modules.top(*limit, *rank, notes)?,
-            Kind::Graph => self.graph(modules, notes)?,
+            Kind::Graph => self.graph(modules, selection.matched, notes)?,
             Kind::Sla { .. } if modules.rows.iter().all(|row| modules.is_disabled(row)) => {
                 return Err("No enabled module matches.".to_owned());
             }
@@ -310,7 +331,7 @@ impl Details<'_> {
                 label,
                 path,
                 value: row
-                    .map(|row| ellipsize(&format_value(&row.module, &row.state.data), 24))
+                    .map(|row| ellipsize(&row.module.display_value(&row.state.data), 24))
                     .unwrap_or_default(),
                 since: problem.since,
                 is_acknowledged: problem.acknowledgement.is_some(),
@@ -319,7 +340,12 @@ impl Details<'_> {
         rows
     }
 
-    fn graph(&self, modules: &Modules<'_>, notes: &mut Vec<String>) -> Result<Content, String> {
+    fn graph(
+        &self,
+        modules: &Modules<'_>,
+        matched: usize,
+        notes: &mut Vec<String>,
+    ) -> Result<Content, String> {
         let histories = self.histories.as_ref()?;
         let with_history = |row: &&ModuleRow| {
             let mut row = (*row).clone();
@@ -327,13 +353,16 @@ impl Details<'_> {
             let history = histories.get(&row.module.id)?.clone();
             Some((row, history))
         };
-        let series: Vec<(ModuleRow, ModuleHistory)> = modules.rows.iter().filter_map(with_history).collect();
+        let mut series: Vec<(ModuleRow, ModuleHistory)> =
+            modules.rows.iter().filter_map(with_history).collect();
         if series.is_empty() {
             return Err("A graph needs a numeric module.".to_owned());
         }
         if series.len() < modules.rows.len() {
             notes.push(format!("Not shown: {}.", count_of(modules.rows.len() - series.len(), "text module")));
         }
+        let matched = matched.saturating_sub(modules.rows.len() - series.len());
+        notes.extend(keep_peaks(&mut series, matched));
         if series.iter().any(|(_, history)| history.history_unavailable) {
             notes.push("Older values are missing: the history database is unreachable.".to_owned());
         }

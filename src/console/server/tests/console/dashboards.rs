@@ -30,21 +30,21 @@ pub(crate) async fn add_dashboard(world: &World) {
     .await;
 }
 
-async fn start() -> World {
+pub(crate) async fn start() -> World {
     let world = World::start().await;
     fill(&world, 4).await;
     world
 }
 
 /// Returns `ID:WIDTH:HEIGHT` of each widget of the first dashboard.
-async fn layout(world: &World) -> Vec<String> {
+pub(crate) async fn layout(world: &World) -> Vec<String> {
     let dashboard = ok(world, "GET", "dashboards/1", Value::Null).await;
     let describe = |one: &Value| format!("{}:{}:{}", one["id"], one["width"], one["height"]);
     dashboard["widgets"].as_array().unwrap().iter().map(describe).collect()
 }
 
 /// Asserts that the HTML of each widget contains the text.
-fn assert_widgets(page: &str, expected: &[(u32, &str)]) {
+pub(crate) fn assert_widgets(page: &str, expected: &[(u32, &str)]) {
     for (id, text) in expected {
         let (_, rest) = page.split_once(&format!("id=\"widget-{id}\"")).expect(page);
         assert_contains(rest.split_once("</article>").unwrap().0, &[*text]);
@@ -284,7 +284,7 @@ async fn missing_and_disabled_objects_do_not_look_healthy() {
 }
 
 /// Drags the mouse from the centre of one element to the centre of another.
-async fn drag(driver: &Driver, from: &str, to: &str) {
+pub(crate) async fn drag(driver: &Driver, from: &str, to: &str) {
     let script = format!(
         "return ['{from}', '{to}'].map((css) => document.querySelector(css).getBoundingClientRect()) \
          .map((box) => [box.x + box.width / 2, box.y + box.height / 2].map(Math.round))"
@@ -309,11 +309,11 @@ async fn widgets_are_moved_and_resized_by_keyboard_and_pointer() {
         driver.run(&format!("document.querySelector('#widget-1 .widget-{handle}').focus()")).await;
         driver.press("", &String::from_iter(keys)).await;
     }
-    driver.wait_in("#layout-status", "position 3 of 9, 2 columns, 4 rows").await;
+    driver.wait_in("#editor-status", "position 3 of 9, 2 columns, 4 rows").await;
     drag(&driver, "#widget-4 h2", "#widget-2 h2").await;
     // The two handles are three columns apart.
     drag(&driver, "#widget-4 .widget-resize", "#widget-2 .widget-resize").await;
-    driver.click("#layout-form button").await;
+    driver.click("#editor-done").await;
     driver.wait_text("Full screen").await;
     assert_eq!(layout(&world).await[..4], ["4:6:3", "2:3:3", "3:3:3", "1:2:4"]);
 

@@ -220,14 +220,14 @@ async fn moves_an_item_and_its_line_by_keyboard_and_pointer() {
         .await;
     driver.run("document.querySelector('[data-item=\"1\"]').focus()").await;
     driver.press("", "\u{e014}\u{e014}\u{e015}").await;
-    wait("return document.getElementById('map-save-state').textContent == 'Saved at 220, 210'").await;
+    wait("return document.getElementById('editor-status').textContent == 'Saved at 220, 210'").await;
     assert!(stored_items(&world).await.starts_with("1|220|210 2|500|200 3|220|210 "));
 
     let to_viewport = "const matrix = document.querySelector('[data-canvas]').getScreenCTM(); \
         return [[220, 210], [300, 400]].map(([x, y]) => new DOMPoint(x, y).matrixTransform(matrix)).map((p) => [p.x | 0, p.y | 0])";
     let [from, to]: [(i64, i64); 2] = serde_json::from_value(driver.run(to_viewport).await).unwrap();
     driver.drag_between(from, to).await;
-    wait("return document.getElementById('map-save-state').textContent == 'Saved at 300, 400'").await;
+    wait("return document.getElementById('editor-status').textContent == 'Saved at 300, 400'").await;
     assert!(stored_items(&world).await.starts_with("1|300|400 2|500|200 3|300|400 "));
 
     // The map's page follows a new size without a reload, and leaves for the sign-in page when the session ends.

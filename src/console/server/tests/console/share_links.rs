@@ -32,7 +32,7 @@ pub(crate) async fn share(world: &World, object: &str, user: &str) -> String {
     path_of(created["url"].as_str().unwrap())
 }
 
-fn path_of(text: &str) -> String {
+pub(crate) fn path_of(text: &str) -> String {
     let start = text.find("/share/elpis_share_").expect(text);
     text[start..start + "/share/elpis_share_".len() + 64].to_owned()
 }
@@ -50,12 +50,12 @@ async fn visit(web: &mut WebClient, path: &str, expected: &str) -> Response {
     }
 }
 
-async fn states(world: &World) -> String {
+pub(crate) async fn states(world: &World) -> String {
     let links = ok(world, "GET", "share-links", Value::Null).await;
     links.as_array().unwrap().iter().map(|link| link["state"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
 }
 
-async fn add_user(world: &World, name: &str, role: &str) {
+pub(crate) async fn add_user(world: &World, name: &str, role: &str) {
     let password = "correct-horse-battery-7";
     ok(
         world,

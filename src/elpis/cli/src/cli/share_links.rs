@@ -7,7 +7,7 @@ use clap::{ArgGroup, Subcommand};
 pub(crate) enum ShareCommand {
     /// Create a link that shows one dashboard or map without a sign-in, and print it. It cannot be shown again
     ///
-    /// Example: `elpis share create "Lobby screen" --dashboard 1 --user kim`
+    /// Example: `elpis share create "Lobby screen" --dashboard 1 --user kim --group-only`
     #[command(group(ArgGroup::new("object").required(true)))]
     Create {
         /// What the link is for
@@ -21,6 +21,9 @@ pub(crate) enum ShareCommand {
         /// The user whose groups the link shows; required on a node, and by default the API token's user
         #[arg(long)]
         user: Option<String>,
+        /// Show only the group of the dashboard or map, with its subgroups
+        #[arg(long)]
+        group_only: bool,
         /// Time until the link expires; by default never
         #[arg(long, value_name = "DURATION")]
         expires: Option<String>,

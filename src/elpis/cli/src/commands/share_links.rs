@@ -2,7 +2,7 @@
 
 use super::api::parse;
 use super::api_tokens::format_time;
-use super::table::{print_outcome, print_table, truncate_cell};
+use super::table::{print_outcome, print_table};
 use crate::cli::{GlobalOptions, ShareCommand};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -15,21 +15,24 @@ const PATH: &str = "/api/v1/share-links";
 
 pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command: ShareCommand) -> Result<()> {
     match command {
-        ShareCommand::Create { label, dashboard, map, user, expires } => {
+        ShareCommand::Create { label, dashboard, map, user, group_only, expires } => {
             let request = NewShareLink {
                 label,
                 dashboard,
                 map,
                 user: user.unwrap_or_default(),
+                group_only,
                 expires: expires.into(),
             };
             let response = cluster.call_api(Method::POST, PATH, Some(&json!(request))).await?;
-            let CreatedShareLink { id, url } = parse(&response)?;
+            let CreatedShareLink { id, url, groups } = parse(&response)?;
             print_outcome(scope, &response, &url.0);
             if !scope.json {
                 let hint =
                     if url.0.starts_with('/') { " Put the console's URL in front of this path." } else { "" };
                 output::print_error(&format!("elpis: store link {id} now; it cannot be shown again.{hint}"));
+                let groups = output::sanitize(&groups.join(", "));
+                output::print_error(&format!("elpis: it can show these groups without a sign-in: {groups}"));
             }
         }
         ShareCommand::List(page) => {
@@ -55,6 +58,6 @@ fn table_row(link: ShareLink) -> Vec<String> {
     let object = format!("{} {}: {}", link.object_type, link.object_id, link.object_name);
     let (expires, last_used) = (format_time(link.expires_at), format_time(link.last_used_at));
     [link.id.to_string(), link.label, object, link.user, link.state, expires, last_used]
-        .map(|text| truncate_cell(output::sanitize(&text)))
+        .map(|text| output::sanitize(&text))
         .into()
 }

@@ -1,5 +1,6 @@
 //! Commands that save and delete maps.
 
+use super::edit::{ItemEdit, MAX_ITEMS, too_many_items};
 use super::item::{parse_number, value_of};
 use super::lookup::Candidates;
 use super::{DEFAULT_SIZE, Image, Item, ItemKind, MAX_COORDINATE, Map, not_found, read_headers, read_items};
@@ -8,6 +9,7 @@ use crate::db::command::{CommandScope, GroupTargets, json_ids, top_group, writab
 use crate::db::named_object::{Audited, explain_duplicate, invalid, parse_name, require_table};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
+use crate::reporting::dashboards;
 use crate::reporting::share_links::{self, ObjectEdit, SharedObject};
 use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
@@ -17,7 +19,6 @@ use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_MAPS: i64 = 200;
-const MAX_ITEMS: usize = 300;
 /// Maximum number of items that the audit record of a map's creation or deletion describes.
 const MAX_AUDITED_ITEMS: usize = 100;
 /// Maximum number of maps in a chain of nested maps.
@@ -123,16 +124,6 @@ fn with_outer_maps(links: &[(u32, u32)], map: u32) -> BTreeSet<u32> {
     maps
 }
 
-/// Returns the first position of a grid that no item is close to, or the centre if there is none.
-fn free_position(items: &[Item], (width, height): (u16, u16)) -> (u16, u16) {
-    let mut grid =
-        (60..height - 50).step_by(110).flat_map(|y| (100..width - 50).step_by(150).map(move |x| (x, y)));
-    let is_close = |item: &Item, (x, y): (u16, u16)| {
-        item.position.0.abs_diff(x) < 120 && item.position.1.abs_diff(y) < 90
-    };
-    grid.find(|point| !items.iter().any(|item| is_close(item, *point))).unwrap_or((width / 2, height / 2))
-}
-
 async fn read_one(c: &mut MySqlConnection, id: u32) -> Result<Map, TxAbort> {
     let scope = CommandScope::current().view;
     let mut maps = read_headers(c, &scope).await?;
@@ -149,81 +140,10 @@ async fn lock(c: &mut MySqlConnection, id: u32) -> Result<Map, TxAbort> {
     Ok(map)
 }
 
-/// A change to the items that the caller may see. An item's settings are among [`ITEM_KEYS`](super::ITEM_KEYS).
-#[derive(Clone, Debug)]
-pub enum ItemEdit {
-    /// Adds an item, unless the map has an identical one.
-    Add(SettingValues),
-    /// Changes the label, icon or coordinates of the item with this ID.
-    Set(u32, SettingValues),
-    /// Removes the item with this ID.
-    Remove(u32),
-    /// Replaces the items. Those of deleted objects cannot be listed, so they stay unless something else changes.
-    Replace(Vec<SettingValues>),
-}
-
 impl ItemEdit {
-    fn new_items(&self) -> &[SettingValues] {
-        match self {
-            ItemEdit::Add(values) => std::slice::from_ref(values),
-            ItemEdit::Replace(list) => list,
-            ItemEdit::Set(..) | ItemEdit::Remove(_) => &[],
-        }
-    }
-
-    /// Returns the visible items after the change. Unchanged items keep their IDs.
-    fn apply_to(&self, map: &Map, candidates: &Candidates) -> Result<Vec<Item>, StoreError> {
-        let mut items = map.items.clone();
-        match self {
-            ItemEdit::Add(_) => {}
-            ItemEdit::Set(id, values) => {
-                let mut changed = map.item(*id)?.clone();
-                changed.update(values)?;
-                items.retain(|item| item.id != *id);
-                items.push(changed);
-            }
-            ItemEdit::Remove(id) => {
-                map.item(*id)?;
-                items.retain(|item| item.id != *id);
-            }
-            ItemEdit::Replace(_) => items.clear(),
-        }
-        let stored: BTreeMap<String, &Item> = map.items.iter().map(|item| (item.describe(), item)).collect();
-        let mut listed: BTreeSet<String> = items.iter().map(Item::describe).collect();
-        let mut last_id = map.last_item;
-        for (number, values) in (1..).zip(self.new_items()) {
-            let item =
-                candidates.to_item(values, free_position(&items, map.size)).map_err(|error| {
-                    match (self, error) {
-                        (ItemEdit::Replace(_), StoreError::Invalid(why)) => {
-                            StoreError::invalid_in(&format!("item {number}"), why)
-                        }
-                        (_, error) => error,
-                    }
-                })?;
-            let description = item.describe();
-            if listed.insert(description.clone()) {
-                items.push(stored.get(&description).copied().cloned().unwrap_or_else(|| {
-                    last_id += 1;
-                    Item { id: last_id, ..item }
-                }));
-            }
-        }
-        let existing = map.items.iter().filter(|item| !item.is_missing());
-        if matches!(self, ItemEdit::Replace(_))
-            && listed == existing.map(Item::describe).collect::<BTreeSet<_>>()
-        {
-            return Ok(map.items.clone());
-        }
-        if items.len() + map.hidden.len() > MAX_ITEMS {
-            return Err(too_many_items());
-        }
-        Ok(items)
-    }
-
     /// Returns the maps whose status now depends on a newly nested map.
     async fn write(&self, c: &mut MySqlConnection, map: &Map) -> Result<BTreeSet<u32>, TxAbort> {
-        let items = self.apply_to(map, &Candidates::read(c, self.new_items()).await?)?;
+        let items = self.apply_to(map, &Candidates::read(c, self.settings()).await?)?;
         let removed = json_ids(map.items.iter().filter(|item| !items.contains(item)).map(|item| item.id));
         let added: Vec<&Item> = items.iter().filter(|item| !map.items.contains(item)).collect();
         let to_row = |item: &&Item| {
@@ -244,10 +164,6 @@ impl ItemEdit {
         validate_nesting(&links, map.id)?;
         Ok(with_outer_maps(&links, map.id))
     }
-}
-
-fn too_many_items() -> StoreError {
-    StoreError::invalid(format!("a map can have at most {MAX_ITEMS} items; move some to a nested map"))
 }
 
 /// Selects the map to save.
@@ -341,7 +257,7 @@ impl Command for SaveMap {
     const DESCRIPTION: &'static str = "saving a map";
 
     fn check(&self) -> Result<(), StoreError> {
-        let count = self.items.as_ref().map_or(0, |edit| edit.new_items().len());
+        let count = self.items.as_ref().map_or(0, |edit| edit.settings().len());
         if count > MAX_ITEMS { Err(too_many_items()) } else { Ok(()) }
     }
 
@@ -370,8 +286,11 @@ impl Command for SaveMap {
         let mut limited = None;
         if let Some(edit) = &self.items {
             let widened = Box::pin(edit.write(c, &before)).await?;
+            let dashboards = dashboards::showing_maps(c, &widened).await?;
+            let dashboards: Vec<SharedObject> = dashboards.into_iter().map(SharedObject::Dashboard).collect();
             let widened: Vec<SharedObject> = widened.into_iter().map(SharedObject::Map).collect();
             limited = share_links::limit_to_editor(c, &widened).await?;
+            limited = share_links::limit_to_editor(c, &dashboards).await?.or(limited);
         }
         shared.finish(c).await?;
         let after = Box::pin(read_one(c, id)).await?;

@@ -12,9 +12,9 @@ const MAX_PIXELS: u32 = 6000;
 /// An image whose header has been validated.
 #[derive(Clone)]
 pub struct Image {
-    pub(super) media_type: &'static str,
-    pub(super) sha256: String,
-    pub(super) content: Vec<u8>,
+    pub(crate) media_type: &'static str,
+    pub(crate) sha256: String,
+    pub(crate) content: Vec<u8>,
 }
 
 impl std::fmt::Debug for Image {

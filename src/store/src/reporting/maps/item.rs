@@ -11,7 +11,8 @@ use std::ops::RangeInclusive;
 pub const ICONS: [&str; 10] =
     ["server", "database", "switch", "router", "firewall", "cloud", "building", "gauge", "group", "map"];
 /// The settings of an item. The first four select its object.
-pub const ITEM_KEYS: [&str; 10] = ["agent", "module", "group", "map", "label", "icon", "x", "y", "x2", "y2"];
+pub const ITEM_KEYS: [&str; 13] =
+    ["agent", "module", "group", "map", "label", "icon", "x", "y", "x2", "y2", "interface", "from", "to"];
 const MAX_LABEL_CHARS: usize = 100;
 
 /// What an item shows.
@@ -28,7 +29,7 @@ pub enum ItemKind {
     /// Text.
     #[default]
     Label,
-    /// A straight line.
+    /// A straight line, which may show a module. An end that has the position of an icon is attached to it.
     Line,
 }
 
@@ -50,20 +51,22 @@ impl ItemKind {
         [Agent, Module, Group, Map, Label, Line].into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Returns whether such an item shows the status of an object.
-    pub fn has_object(self) -> bool {
+    /// Returns whether such an item is drawn as an icon.
+    pub fn is_icon(self) -> bool {
         !matches!(self, ItemKind::Label | ItemKind::Line)
     }
 
     /// Infers the kind of a new item from the settings that it has.
     pub(super) fn infer(values: &SettingValues) -> Result<ItemKind, StoreError> {
+        if ["x2", "from", "to"].iter().any(|key| !value_of(values, key).is_empty()) {
+            return Ok(ItemKind::Line);
+        }
         Ok(match ["agent", "module", "group", "map"].map(|key| !value_of(values, key).is_empty()) {
             [true, false, false, false] => ItemKind::Agent,
             [_, true, false, false] => ItemKind::Module,
             [false, false, true, false] => ItemKind::Group,
             [false, false, _, true] => ItemKind::Map,
-            [false, false, false, false] if value_of(values, "x2").is_empty() => ItemKind::Label,
-            [false, false, false, false] => ItemKind::Line,
+            [false, false, false, false] => ItemKind::Label,
             _ => {
                 return Err(StoreError::invalid("an item shows only one agent, module, group or map"));
             }
@@ -130,9 +133,14 @@ pub(super) fn parse_number(
 }
 
 impl Item {
+    /// Returns whether the item shows the status of an object.
+    pub fn has_object(&self) -> bool {
+        self.kind.is_icon() || self.object != 0
+    }
+
     /// Returns whether the item's object was deleted.
     pub fn is_missing(&self) -> bool {
-        self.kind.has_object() && self.names == ObjectNames::default()
+        self.has_object() && self.names == ObjectNames::default()
     }
 
     /// Changes the label, the icon and the coordinates to those in `values`.
@@ -140,9 +148,9 @@ impl Item {
         let coordinate = |key, current| parse_number(values, key, 0..=MAX_COORDINATE, current);
         self.position = (coordinate("x", self.position.0)?, coordinate("y", self.position.1)?);
         let unused: &[&str] = match self.kind {
-            ItemKind::Line => &["label", "icon"],
-            ItemKind::Label => &["icon", "x2", "y2"],
-            _ => &["x2", "y2"],
+            ItemKind::Line => &["label", "icon", "group", "map"],
+            ItemKind::Label => &["icon", "x2", "y2", "interface", "from", "to"],
+            _ => &["x2", "y2", "interface", "from", "to"],
         };
         if let Some(key) = unused.iter().find(|key| !value_of(values, key).is_empty()) {
             return Err(invalid(
@@ -170,6 +178,9 @@ impl Item {
     pub(super) fn describe(&self) -> String {
         let (kind, (x, y), (x2, y2)) = (self.kind.name(), self.position, self.end);
         match self.kind {
+            ItemKind::Line if self.has_object() => {
+                format!("line from {x},{y} to {x2},{y2}, module {}", self.object)
+            }
             ItemKind::Line => format!("line from {x},{y} to {x2},{y2}"),
             ItemKind::Label => format!("label {:?} at {x},{y}", self.label),
             _ => {

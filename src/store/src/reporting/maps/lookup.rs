@@ -1,7 +1,7 @@
 //! Finds the objects of new items by name, with a fixed number of queries.
 
 use super::item::value_of;
-use super::{Item, ItemKind, Map, read_headers};
+use super::{Item, ItemKind, Map, interface, read_headers};
 use crate::StoreError;
 use crate::db::command::{CommandScope, json_ids};
 use crate::db::named_object::invalid;
@@ -78,7 +78,8 @@ impl Candidates {
     ) -> Result<Candidates, TxAbort> {
         let (scope, mut found) = (CommandScope::current().view, Candidates::default());
         let is_used = |key: &str| items.iter().any(|item| !value_of(item, key).is_empty());
-        if is_used("agent") {
+        let has_ends = is_used("from") || is_used("to");
+        if is_used("agent") || has_ends {
             found.agents = sqlx::query_as(AGENTS).bind_scope(&scope).fetch_all(&mut *c).await?;
             for (position, (id, _, name, alias)) in found.agents.iter().enumerate() {
                 for key in [format!("id:{id}"), normalize_name(name), normalize_name(alias)] {
@@ -86,15 +87,18 @@ impl Candidates {
                 }
             }
         }
-        if is_used("group") {
+        if is_used("group") || has_ends {
             found.groups = sqlx::query_as(GROUPS).bind_scope(&scope).fetch_all(&mut *c).await?;
         }
         if is_used("map") {
             found.maps = read_headers(c, &scope).await?;
         }
-        if is_used("module") {
+        if is_used("module") || is_used("interface") {
             let (mut ids, mut agents) = (Vec::new(), Vec::new());
-            for item in items.iter().filter(|item| !value_of(item, "module").is_empty()) {
+            for item in items
+                .iter()
+                .filter(|item| ["module", "interface"].iter().any(|key| !value_of(item, key).is_empty()))
+            {
                 // `to_item` reports the items that are skipped here.
                 match value_of(item, "agent") {
                     "" => ids.extend(value_of(item, "module").trim_start_matches("id:").parse::<u32>().ok()),
@@ -148,11 +152,81 @@ impl Candidates {
         select("map", name, maps.map(|map| (map.id, map.group_id.0, map.name.as_str(), map.name.as_str())))
     }
 
+    /// Returns the module that stands for an interface: its status, or else its traffic.
+    fn interface(&self, agent: &str, name: &str) -> Found {
+        let (id, _) = self.agent(agent)?;
+        let modules = self.modules.iter().filter(|row| row.2 == id).filter_map(|row| {
+            let (interface, measure) = interface::of_module(&row.3)?;
+            interface.eq_ignore_ascii_case(name).then_some((measure, (row.0, row.1)))
+        });
+        let why = format!("{agent:?} has no status or traffic module for {name:?}; specify a module instead");
+        modules.min().map(|(_, found)| found).ok_or_else(|| invalid("interface", &why))
+    }
+
+    /// Returns the position of the icon that has this label, shows this agent or group, or has this ID.
+    fn icon_position(&self, field: &str, name: &str, items: &[Item]) -> Result<(u16, u16), StoreError> {
+        let icons = items.iter().filter(|item| item.kind.is_icon());
+        let id = name.trim_start_matches("id:").parse::<u32>().ok();
+        let mut found: Vec<&Item> = icons.clone().filter(|item| Some(item.id) == id).collect();
+        if found.is_empty() {
+            found.extend(icons.clone().filter(|item| item.label == name));
+        }
+        if found.is_empty() && id.is_none() {
+            let objects = [(ItemKind::Agent, self.agent(name)), (ItemKind::Group, self.group(name))]
+                .map(|(kind, object)| (kind, object.ok().map(|(id, _)| id)));
+            found.extend(icons.filter(|item| objects.contains(&(item.kind, Some(item.object)))));
+        }
+        match found[..] {
+            [icon] => Ok(icon.position),
+            [] => Err(invalid(field, &format!("the map has no icon {name:?}; add it before the line"))),
+            _ => Err(invalid(
+                field,
+                &format!("several icons match {name:?}; specify a unique label or the item's ID"),
+            )),
+        }
+    }
+
+    /// Changes an item to the settings in `values`. A line can be attached to icons among `items`, and get a module.
+    pub(super) fn update(
+        &self,
+        item: &mut Item,
+        values: &SettingValues,
+        items: &[Item],
+    ) -> Result<(), StoreError> {
+        item.update(values)?;
+        if item.kind != ItemKind::Line {
+            return Ok(());
+        }
+        let [from, to, agent, module, interface] =
+            ["from", "to", "agent", "module", "interface"].map(|key| value_of(values, key));
+        for (key, name, point) in [("from", from, &mut item.position), ("to", to, &mut item.end)] {
+            if !name.is_empty() {
+                *point = self.icon_position(key, name, items)?;
+            }
+        }
+        if item.position == item.end && (from, to) != ("", "") {
+            return Err(invalid("to", "choose two different icons"));
+        }
+        (item.object, item.group) = match (agent, module, interface) {
+            ("", "", "") if values.contains_key("module") || values.contains_key("interface") => (0, 0),
+            ("", "", "") => (item.object, item.group),
+            (_, "", "") => {
+                return Err(invalid("agent", "a line also needs a module or an interface of this agent"));
+            }
+            (_, _, "") => self.module(agent, module)?,
+            ("", "", _) => return Err(invalid("agent", "specify the agent that has the interface")),
+            (_, "", _) => self.interface(agent, interface)?,
+            _ => return Err(invalid("interface", "specify either a module or an interface, not both")),
+        };
+        Ok(())
+    }
+
     /// Returns the item that `values` describe, without an ID and without its object's names.
     pub(super) fn to_item(
         &self,
         values: &SettingValues,
         default_position: (u16, u16),
+        items: &[Item],
     ) -> Result<Item, StoreError> {
         let (kind, get) = (ItemKind::infer(values)?, |key: &'static str| value_of(values, key));
         let (object, group) = match kind {
@@ -162,11 +236,14 @@ impl Candidates {
             ItemKind::Map => self.map(get("group"), get("map"))?,
             ItemKind::Label | ItemKind::Line => (0, 0),
         };
-        if kind == ItemKind::Line && get("y2").is_empty() {
-            return Err(invalid("y2", "a line needs both coordinates of its end"));
+        if kind == ItemKind::Line && get("to").is_empty() && [get("x2"), get("y2")].contains(&"") {
+            return Err(invalid("y2", "a line needs both coordinates of its end, or an icon in `to`"));
+        }
+        if !get("to").is_empty() && get("from").is_empty() && get("x").is_empty() {
+            return Err(invalid("from", "choose the icon at which the line starts"));
         }
         let mut item = Item { kind, object, group, position: default_position, ..Item::default() };
-        item.update(values)?;
+        self.update(&mut item, values, items)?;
         Ok(item)
     }
 }

@@ -1,15 +1,16 @@
 //! Commands that create and revoke share links, and their deletion together with an object or a user.
 
 use super::edits::update_revision;
-use super::{ShareLink, SharedObject, not_found, read};
+use super::{CHOSEN_LIMIT, ShareLink, SharedObject, not_found, read};
 use crate::admin::access::user_access;
+use crate::db::audit::values::Values;
 use crate::db::bulk::truncate;
 use crate::db::command::{CommandScope, GroupTargets};
 use crate::db::named_object::{Audited, invalid, parse_name, require_table};
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::{Applied, AuditAction, Command, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
 use async_trait::async_trait;
 use elpis_access::Permission;
 use sqlx::mysql::MySqlConnection;
@@ -27,7 +28,7 @@ statements! {
     ID_BY_HASH = "SELECT id FROM tshare_link WHERE token_hash=?";
     COUNT = "SELECT COUNT(*), COUNT(IF(object_type=? AND id_object=?, 1, NULL)) FROM tshare_link";
     INSERT = "INSERT INTO tshare_link (token_hash, object_type, id_object, label, id_user, user_registered, id_api_token, \
-        created_by, created, expires) VALUES (?,?,?,?,?,?,?,?,?,?)";
+        created_by, created, expires, group_limit) VALUES (?,?,?,?,?,?,?,?,?,?,?)";
     DELETE = "DELETE FROM tshare_link WHERE id=?";
     DELETE_OF_OBJECT = "DELETE FROM tshare_link WHERE object_type=? AND id_object=?";
     DELETE_OF_USER = "DELETE FROM tshare_link WHERE id_user=?";
@@ -81,6 +82,8 @@ pub struct CreateShareLink {
     pub hash: [u8; 32],
     /// The user whose view the link has. The caller must have checked that it may act for this user.
     pub user: String,
+    /// Whether the link is limited to the object's group and its subgroups.
+    pub is_group_only: bool,
     /// The name of the user's API token with which the link is created.
     pub api_token: Option<String>,
     /// The name to record as the creator.
@@ -134,6 +137,7 @@ impl CreateShareLink {
             sqlx::query(INSERT).bind(self.hash.as_slice()).bind(self.object.kind()).bind(self.object.id());
         let query = query.bind(label).bind(&self.user).bind(registered).bind(token.map(|(id, _)| id));
         let query = query.bind(truncate(&self.created_by, 150)).bind(created).bind(self.expires);
+        let query = query.bind(self.is_group_only.then(|| format!("{group}{CHOSEN_LIMIT}")));
         let id = u32::try_from(query.execute(&mut *c).await?.last_insert_id()).unwrap_or(0);
         update_revision(c, self.object, "").await?;
         Ok(id)
@@ -160,7 +164,11 @@ impl Command for CreateShareLink {
             None => Box::pin(self.insert(c, group, now)).await?,
         };
         let stored = read::by_id(c, id).await?.ok_or_else(|| not_found(id))?;
-        Ok(Applied::single(id, stored.link.audit(AuditAction::Added)))
+        let groups = if self.is_group_only { "only that of the object" } else { "all of the user" };
+        let settings = stored.link.settings().into_iter().chain([("groups", groups.to_owned())]);
+        let values: Values = settings.map(|(name, value)| (name.to_owned(), value)).collect();
+        let record = AuditChange::new(AuditAction::Added, ShareLink::KIND, id, &stored.link.label);
+        Ok(Applied::single(id, record.with_values(values)))
     }
 }
 

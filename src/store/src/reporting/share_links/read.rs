@@ -1,6 +1,6 @@
 //! Reads share links, decides what each of them may show, and records their use.
 
-use super::{LinkState, ShareLink, SharedObject};
+use super::{CHOSEN_LIMIT, LinkState, ShareLink, SharedObject};
 use crate::admin::api_tokens::{self, ApiToken};
 use crate::db::columns::Reader;
 use crate::db::group_limit::{GroupLimit, group_tree};
@@ -115,7 +115,7 @@ impl StoredLink {
             LinkState::TokenEnded
         } else if !scope.contains(link.group_id.0) {
             LinkState::NoAccess
-        } else if scope == allowed {
+        } else if scope == allowed || self.group_limit.is_some_and(|limit| limit.ends_with(CHOSEN_LIMIT)) {
             LinkState::Active
         } else {
             LinkState::Limited
@@ -181,6 +181,17 @@ impl Store {
 }
 
 impl ScopedStore {
+    /// Returns the names of the caller's groups that a link for `user` would show. `root` limits them to one group with
+    /// its subgroups. The caller must have checked that it may act for this user.
+    #[boxed]
+    pub async fn shared_groups(&self, user: &str, root: Option<GroupId>) -> Result<Vec<String>, StoreError> {
+        let allowed = self.store.user_access(user).await?.access.scope(Permission::View);
+        let groups = self.groups().await?;
+        let tree: Vec<(u32, u32)> = groups.iter().map(|group| (group.id.0, group.parent.0)).collect();
+        let scope = GroupLimit(root.map(|root| [root.0].into())).apply(&allowed, &tree);
+        Ok(groups.into_iter().filter(|group| scope.contains(group.id.0)).map(|group| group.name).collect())
+    }
+
     /// Lists the links to the objects that the caller may change, oldest first.
     #[boxed]
     pub async fn share_links(&self, now: i64) -> Result<Vec<ShareLink>, StoreError> {

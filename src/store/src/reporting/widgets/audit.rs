@@ -18,16 +18,7 @@ pub(crate) trait HasWidgets: Audited {
 /// Describes a widget for an audit record, which the caller also receives.
 fn describe(widget: &Widget) -> String {
     let Some(names) = &widget.names else { return "restricted".to_owned() };
-    let source = [
-        ("agent", &names.agent),
-        ("module", &names.module),
-        ("group", &names.group),
-        ("graph", &names.graph),
-    ];
-    let source = source
-        .into_iter()
-        .filter(|(_, value)| !value.is_empty())
-        .map(|(key, value)| format!("{key}={}", json!(value)));
+    let source = names.conditions().map(|(key, value)| format!("{key}={}", json!(value)));
     let options =
         widget.options.as_object().into_iter().flatten().map(|(key, value)| format!("{key}={value}"));
     options.chain(source).collect::<Vec<_>>().join(" ")
