@@ -77,12 +77,13 @@ fn dev_cluster_agent_reports_default_modules(dev: &DevCluster) {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     let list = ["module", "list", "--agent", host.trim()];
     dev.wait_for_json("the default modules have values", TIMEOUT, &list, |modules| {
-        ["cpu", "memory", "disk", "load", "uptime"].iter().all(|word| {
+        ["cpu", "memory", "disk", "load", "uptime", "i/o wait"].iter().all(|word| {
             modules.as_array().unwrap().iter().any(|module| {
                 module["name"].as_str().unwrap().to_lowercase().contains(word) && number(module).is_some()
             })
         })
     });
+    assert!(dev.json(&list).to_string().contains("Top processes by memory"));
     for module in dev.json(&list).as_array().unwrap() {
         assert_eq!(module["remark"], "", "{module}");
     }

@@ -5,9 +5,9 @@ use elpis_agent_config::{AbsoluteInterval, Config, Module, Runtime, Source};
 use std::time::Duration;
 
 const DEFAULT_METRICS: &str = if cfg!(windows) {
-    "CPU, memory, drives, disk and network rates, uptime and stopped services"
+    "CPU, memory, drives, disk and network rates, top processes, uptime and stopped services"
 } else {
-    "CPU, memory, file systems, disk and network rates, load, uptime and failed services"
+    "CPU, memory, file systems, disk and network rates, I/O delays, top processes, load, uptime and failed services"
 };
 
 /// Describes the default metrics, if they are enabled, and each module. Sources include command lines.

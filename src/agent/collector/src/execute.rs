@@ -65,9 +65,10 @@ pub(crate) fn default_metrics(metrics: &mut DefaultMetrics, overridden: &[String
     let collection = metrics.collect();
     let is_used = |name: &str| !overridden.contains(&name.to_lowercase());
     let measurements = collection.measurements.iter().filter(|measurement| is_used(&measurement.name));
+    let texts = collection.texts.iter().filter(|text| is_used(text.name));
     let failures = collection.failures.iter().filter(|failure| is_used(&failure.module));
     Outcome {
-        fragments: measurements.map(module_xml::measurement).collect(),
+        fragments: measurements.map(module_xml::measurement).chain(texts.map(module_xml::text)).collect(),
         problems: failures.map(|failure| format!("{}: {}", failure.module, failure.reason).into()).collect(),
         succeeded: true,
         ..Outcome::default()

@@ -5,7 +5,7 @@ use crate::report::{Fragment, Status};
 use crate::schedule::until_next_match;
 use base64::Engine;
 use elpis_agent_config::{AbsoluteInterval, Module, Source};
-use elpis_agent_system::defaults::Measurement;
+use elpis_agent_system::defaults::{Measurement, Text};
 use std::time::Duration;
 
 /// Beyond this number of log lines in one run, several lines share a value.
@@ -177,4 +177,10 @@ pub(crate) fn measurement(measurement: &Measurement) -> Fragment {
     tags.extend(warning.as_deref().map(|bound| ("min_warning", bound)));
     tags.extend((!measurement.unit.is_empty()).then_some(("unit", measurement.unit)));
     Fragment::module(&tags, &[&measurement.value.to_string()])
+}
+
+/// Writes a default module whose value is text.
+pub(crate) fn text(text: &Text) -> Fragment {
+    let tags = [("name", text.name), ("description", text.description), ("type", "generic_data_string")];
+    Fragment::module(&tags, &[&text.value])
 }

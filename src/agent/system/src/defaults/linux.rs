@@ -1,17 +1,23 @@
 //! The sources of the default modules on Linux.
 
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use nix::unistd::{SysconfVar, sysconf};
+
+use super::top_processes::{Table, Usage};
 use super::{
-    Collection, MEMORY, Measurement, Sample, UPTIME, add_file_systems, memory_usage, select, uptime,
-    used_percent,
+    Collection, MEMORY, Measurement, Sample, UPTIME, add_file_systems, io_delays, memory_usage, select,
+    uptime, used_percent,
 };
 use crate::counters::ByteCounters;
 use crate::probe::{ProbeError, systemd};
-use crate::procfs::{self, mounts, system};
+use crate::procfs::{self, mounts, process, system};
 
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The clock tick of `/proc` is the same on every supported architecture.
+const TICK_MS: u64 = 10;
 const SWAP: &str = "Swap usage";
 const LOAD: &str = "Load average";
 const FAILED_SERVICES: &str = "Failed services";
@@ -30,7 +36,33 @@ pub(super) fn sample() -> Sample {
             .map(|counters| keep(select::merge_nvme_paths(counters), "/sys/block", select::is_disk)),
         network: procfs::load("/proc/net/dev", system::network_counters)
             .map(|counters| keep(counters, "/sys/class/net", select::is_interface)),
+        io_delays: io_delays::read(),
+        processes: processes().map_err(|error| ProbeError::io("read", "/proc", &error)),
     }
+}
+
+/// `None` if other users' processes are hidden.
+fn processes() -> io::Result<Option<Table>> {
+    let page_bytes = sysconf(SysconfVar::PAGE_SIZE)?.map_or(4096, |bytes| bytes as u64);
+    let mut table = Table::new();
+    for pid in process::ids()? {
+        match process::stat(pid).and_then(|stat| Ok(stat.zip(process::resident_pages(pid)?))) {
+            Ok(Some((stat, (resident, shared)))) => {
+                let usage = Usage {
+                    name: stat.name,
+                    cpu_ms: stat.cpu_ticks.saturating_mul(TICK_MS),
+                    private_bytes: resident.saturating_sub(shared).saturating_mul(page_bytes),
+                    shared_bytes: shared.saturating_mul(page_bytes),
+                };
+                table.insert((pid.unsigned_abs().into(), stat.start_ticks), usage);
+            }
+            Ok(None) => {}
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
+            Err(error) => return Err(error),
+        }
+    }
+    // Process 1 always exists, so a list without it is filtered.
+    Ok(Some(table).filter(|table| table.keys().any(|(pid, _)| *pid == 1)))
 }
 
 /// Adds the modules that need no earlier sample.

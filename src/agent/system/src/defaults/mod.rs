@@ -3,9 +3,12 @@
 //! Module names identify the stored history on the server, so they must never change.
 
 #[cfg(unix)]
+mod io_delays;
+#[cfg(unix)]
 mod linux;
 #[cfg(unix)]
 mod select;
+mod top_processes;
 #[cfg(windows)]
 mod windows;
 
@@ -62,6 +65,15 @@ impl Measurement {
     }
 }
 
+/// A module whose value is text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Text {
+    pub name: &'static str,
+    pub description: &'static str,
+    /// Never empty.
+    pub value: String,
+}
+
 /// A module, or a group of modules, that could not be measured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -72,6 +84,7 @@ pub struct Failure {
 #[derive(Debug, Default, Clone, PartialEq)]
 pub struct Collection {
     pub measurements: Vec<Measurement>,
+    pub texts: Vec<Text>,
     pub failures: Vec<Failure>,
 }
 
@@ -79,10 +92,12 @@ impl Collection {
     fn add(&mut self, module: &str, result: Result<impl IntoIterator<Item = Measurement>, ProbeError>) {
         match result {
             Ok(measurements) => self.measurements.extend(measurements),
-            Err(error) => {
-                self.failures.push(Failure { module: module.to_owned(), reason: error.to_string() });
-            }
+            Err(error) => self.fail(module, &error),
         }
+    }
+
+    fn fail(&mut self, module: &str, error: &ProbeError) {
+        self.failures.push(Failure { module: module.to_owned(), reason: error.to_string() });
     }
 
     fn report_excess(&mut self, group: &str, count: usize) {
@@ -123,6 +138,9 @@ impl DefaultMetrics {
             let counters = now.as_ref().and_then(|now| Ok((earlier.as_ref()?, now))).map_err(Clone::clone);
             all.add(group, counters.map(|(earlier, now)| rates(labels, earlier, now, seconds)));
         }
+        #[cfg(unix)]
+        io_delays::add(&mut all, &earlier, &now);
+        top_processes::add(&mut all, &earlier.processes, &now.processes, seconds);
         platform::add_services(&mut all);
         self.previous = Some(now);
         all
@@ -135,6 +153,9 @@ struct Sample {
     cpu: Result<CpuTimes, ProbeError>,
     disks: Result<ByteCounters, ProbeError>,
     network: Result<ByteCounters, ProbeError>,
+    #[cfg(unix)]
+    io_delays: Result<io_delays::Counters, ProbeError>,
+    processes: top_processes::Snapshot,
 }
 
 fn cpu(earlier: &CpuTimes, now: &CpuTimes) -> Result<[Measurement; 1], ProbeError> {
@@ -165,7 +186,7 @@ fn add_file_systems(all: &mut Collection, paths: Result<Vec<String>, ProbeError>
     const GROUP: &str = "File systems";
     let mut paths = match paths {
         Ok(paths) => paths,
-        Err(error) => return all.failures.push(Failure { module: GROUP.into(), reason: error.to_string() }),
+        Err(error) => return all.fail(GROUP, &error),
     };
     all.report_excess(GROUP, paths.len());
     paths.truncate(MAX_DEVICES);
@@ -248,9 +269,10 @@ mod tests {
     #[test]
     fn the_first_collection_is_complete() {
         let collection = DefaultMetrics::new().collect();
-        for name in ["CPU usage", "Memory usage", "Load average", "Uptime", "Disk usage /"] {
+        for name in ["CPU usage", "I/O wait", "Memory usage", "Load average", "Uptime", "Disk usage /"] {
             assert_eq!(collection.measurements.iter().filter(|m| m.name == name).count(), 1, "{name}");
         }
+        assert!(collection.texts[1].value.ends_with("iB"), "{:?}", collection.texts);
         assert!(collection.measurements.iter().all(|m| m.value.is_finite() && m.value >= 0.0));
     }
 }

@@ -2,11 +2,12 @@
 
 use windows_sys::Win32::Foundation::{ERROR_INVALID_FUNCTION, ERROR_NOT_SUPPORTED};
 
+use super::top_processes::{Snapshot, Usage};
 use super::{Collection, MEMORY, Measurement, Sample, UPTIME, add_file_systems, memory_usage, uptime};
 use crate::counters::ByteCounters;
 use crate::probe::ProbeError;
 use crate::probe::windows::{resources, services};
-use crate::win32::{is_error, network, storage, system};
+use crate::win32::{is_error, network, processes, storage, system};
 
 const STOPPED_SERVICES: &str = "Stopped services";
 
@@ -16,6 +17,7 @@ pub(super) fn sample() -> Sample {
         cpu: resources::cpu_times(),
         disks: disk_counters(),
         network: network_counters(),
+        processes: process_table(),
     }
 }
 
@@ -33,6 +35,22 @@ pub(super) fn add_services(all: &mut Collection) {
         ..Measurement::new(STOPPED_SERVICES, "", description, count as f64)
     };
     all.add(STOPPED_SERVICES, services::stopped_automatic().map(|count| [measurement(count)]));
+}
+
+fn process_table() -> Snapshot {
+    let all = processes::list().map_err(|error| ProbeError::system("list the processes", &error))?;
+    // Process 0 accounts for the idle time, and a process without threads has exited.
+    let running = all.into_iter().filter(|process| process.id != 0 && process.threads > 0);
+    let entries = running.map(|process| {
+        let usage = Usage {
+            name: process.name,
+            cpu_ms: process.cpu_ticks / 10_000,
+            private_bytes: process.working_set_bytes,
+            shared_bytes: 0,
+        };
+        ((process.id, process.start_ticks), usage)
+    });
+    Ok(Some(entries.collect()))
 }
 
 fn drives() -> Result<Vec<String>, ProbeError> {

@@ -54,6 +54,17 @@ pub(crate) fn stat(pid: i32) -> io::Result<Option<Stat>> {
         .ok_or_else(|| io::Error::other(format!("/proc/{pid}/stat has an unknown format")))
 }
 
+/// The number of resident pages, and how many of them can be shared; `None` if the process is gone.
+pub(crate) fn resident_pages(pid: i32) -> io::Result<Option<(u64, u64)>> {
+    let Some(bytes) = read(pid, "statm", 256)? else { return Ok(None) };
+    let text = String::from_utf8_lossy(&bytes);
+    let field = |index: usize| text.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
+    field(1)
+        .zip(field(2))
+        .map(Some)
+        .ok_or_else(|| io::Error::other(format!("/proc/{pid}/statm has an unknown format")))
+}
+
 fn parse_stat(text: &str) -> Option<Stat> {
     let (pid, rest) = text.split_once(" (")?;
     // The name may itself contain spaces and parentheses.

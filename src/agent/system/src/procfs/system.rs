@@ -15,6 +15,11 @@ pub(crate) fn cpu_times(text: &str) -> Option<CpuTimes> {
     })
 }
 
+/// The part of the idle ticks in `/proc/stat` during which I/O was pending.
+pub(crate) fn io_wait_ticks(text: &str) -> Option<u64> {
+    text.strip_prefix("cpu ")?.split_ascii_whitespace().nth(4)?.parse().ok()
+}
+
 /// The value in KiB of a field of `/proc/meminfo` or `/proc/PID/status`.
 pub(crate) fn kib(text: &str, field: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
@@ -34,11 +39,25 @@ pub(crate) fn decimal(text: &str, index: usize) -> Option<f64> {
 
 /// Parses `/proc/diskstats`, whose sectors are always 512 bytes.
 pub(crate) fn disk_counters(text: &str) -> Option<ByteCounters> {
+    disk_statistics(text, |[_, _, read, _, _, _, written, _]| {
+        [read.saturating_mul(512), written.saturating_mul(512)]
+    })
+}
+
+/// The completed reads and writes in `/proc/diskstats`, and the milliseconds that they took.
+pub(crate) fn disk_requests(text: &str) -> Option<ByteCounters> {
+    disk_statistics(text, |[reads, _, _, read_ms, writes, _, _, write_ms]| {
+        [reads.saturating_add(writes), read_ms.saturating_add(write_ms)]
+    })
+}
+
+fn disk_statistics(text: &str, select: fn([u64; 8]) -> [u64; 2]) -> Option<ByteCounters> {
     text.lines()
         .map(|line| {
-            let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-            let bytes = |index: usize| Some(fields.get(index)?.parse::<u64>().ok()?.saturating_mul(512));
-            Some(((*fields.get(2)?).to_owned(), [bytes(5)?, bytes(9)?]))
+            let mut fields = line.split_ascii_whitespace().skip(2);
+            let name = fields.next()?.to_owned();
+            let counters: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
+            Some((name, select(*counters.first_chunk()?)))
         })
         .collect()
 }

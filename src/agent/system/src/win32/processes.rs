@@ -10,6 +10,7 @@ use super::check_code;
 
 /// Times are in units of 100 ns.
 pub(crate) struct Process {
+    pub id: u64,
     /// The program's file name, such as `sqlservr.exe`.
     pub name: String,
     pub threads: u32,
@@ -32,6 +33,7 @@ pub(crate) fn list() -> io::Result<Vec<Process>> {
         // The last three numbers of this field are the creation time, the user time and the kernel time.
         let time = |index: usize| u64::from_ne_bytes(entry.Reserved1.as_chunks().0[index]);
         processes.push(Process {
+            id: entry.UniqueProcessId as usize as u64,
             name: String::from_utf16_lossy(name),
             threads: entry.NumberOfThreads,
             working_set_bytes: entry.WorkingSetSize as u64,
