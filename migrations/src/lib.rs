@@ -81,6 +81,8 @@ mod tests {
         (57, "5259ce7a02cadf31c53436e6"),
         (58, "70eb4aec080bceb6f121bcd9"),
         (59, "049330b74000fbb7ffc7874a"),
+        (60, "8e6b5791ae26970efe5ba511"),
+        (61, "9a928616b92e10eb4157328a"),
     ];
 
     /// Like `RELEASED`, for the history database.

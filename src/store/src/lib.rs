@@ -136,6 +136,7 @@ pub use monitoring::alerts::{
 pub use monitoring::checklist::DataSources;
 pub use monitoring::downtimes::{AddDowntime, EndDowntime, EndOccurrence, ExtendDowntime, SetDowntime};
 pub use monitoring::events::commands::{EventStatus, UpdateEvents};
+pub use monitoring::events::summary::event_summary;
 pub use monitoring::events::{EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventNote, EventRow};
 pub use monitoring::expiring::ExpiringToken;
 pub use monitoring::graphs::module_events::ModuleEvent;
@@ -164,10 +165,12 @@ pub use monitoring::problems::{
 pub use monitoring::queries::{AgentRow, GroupRow, ModuleFilter, ModulePattern, ModuleRow, Overview};
 pub use monitoring::self_monitoring::{PastFailure, SelfMonitoringState, UndeliveredCount};
 pub use monitoring::undo::Undo;
-pub use monitoring::{agent_contacts, availability, custom_fields, derived, incidents, saved_graphs, traps};
+pub use monitoring::{
+    agent_contacts, availability, custom_fields, derived, incidents, problem_records, saved_graphs, traps,
+};
 pub use recovery::discard_secrets::DiscardUnreadable;
 pub use recovery::restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};
-pub use reporting::{dashboards, maps, report_schedules, reports, share_links, widgets};
+pub use reporting::{dashboards, maps, report_schedules, reports, share_links, status_pages, widgets};
 
 use elpis_monitor::{Agent, AgentInfo, AgentOverrides, Module, ModuleState};
 

@@ -6,6 +6,7 @@ mod renames;
 pub mod report_schedules;
 pub mod reports;
 pub mod share_links;
+pub mod status_pages;
 pub mod widgets;
 
 use crate::db::entity::Entity;
@@ -16,5 +17,6 @@ pub(crate) const ENTITIES: &[Entity] = &[
     report_schedules::ENTITY,
     reports::ENTITY,
     share_links::ENTITY,
+    status_pages::ENTITY,
     renames::ENTITY,
 ];

@@ -97,6 +97,7 @@ fn observed_flows(dev: &DevCluster, collection_point: u16) -> (BTreeSet<String>,
             ("spool", 7947),
             ("gate", 7948),
             ("sql", 7949),
+            ("status", 7950),
         ];
         standard_ports.extend(kinds.map(|(kind, port)| (node[kind].to_string(), port.to_string())));
         let name = node["name"].as_str().unwrap();
@@ -140,8 +141,11 @@ fn assert_flows_are_documented(dev: &DevCluster) {
     dev.run(&["sync", "add", "site", &address.to_string()]);
     dev.run(&["database", "sql-access", "new-password"]);
     dev.run(&["database", "sql-access", "set", "--enabled", "yes"]);
-    dev.wait_until("the SQL port is open", TIMEOUT, || {
-        observed_flows(dev, address.port()).0.contains("`console` 7949")
+    dev.run(&["agent", "add", "shop"]);
+    dev.run(&["status-page", "add", "shop", "--component", "shop", "--listener", "yes"]);
+    dev.wait_until("the optional ports are open", TIMEOUT, || {
+        let (listeners, _) = observed_flows(dev, address.port());
+        listeners.contains("`console` 7949") && listeners.contains("`console` 7950")
     });
     let documented = documented_flows();
     let services: BTreeSet<String> =

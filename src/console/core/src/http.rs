@@ -19,7 +19,7 @@ pub(crate) mod redirect;
 pub(crate) mod request_body;
 pub(crate) mod request_limits;
 pub(crate) mod retry;
-pub(crate) mod router;
+pub mod router;
 pub mod routing;
 pub mod security_headers;
 pub mod serve;

@@ -17,6 +17,8 @@ pub struct ConsoleConfig {
     pub redirect_listen: Option<SocketAddr>,
     /// The port for SQL clients, at the IP address of `listen`. It is open only while SQL access is enabled.
     pub sql_port: u16,
+    /// The address of the status listener; `None` = port 7950 at the IP address of `listen`.
+    pub status_listen: Option<SocketAddr>,
     /// The API requests per second that each user and each token may send over TLS; 0 = unlimited.
     pub api_rate_limit: u32,
     /// Whether each request over TLS is logged.
@@ -61,6 +63,11 @@ impl ConsoleConfig {
     /// The default of [`ConsoleConfig::sql_port`].
     pub const DEFAULT_SQL_PORT: u16 = 7949;
 
+    /// Returns the address of the listener that serves nothing but status pages.
+    pub fn status_address(&self) -> SocketAddr {
+        self.status_listen.unwrap_or(SocketAddr::new(self.listen.ip(), 7950))
+    }
+
     /// Returns the default configuration for a node with the given socket and data directory.
     pub fn new(socket: PathBuf, data: PathBuf) -> ConsoleConfig {
         ConsoleConfig {
@@ -68,6 +75,7 @@ impl ConsoleConfig {
             listen: SocketAddr::from(([0, 0, 0, 0], 443)),
             redirect_listen: None,
             sql_port: ConsoleConfig::DEFAULT_SQL_PORT,
+            status_listen: None,
             api_rate_limit: ConsoleConfig::DEFAULT_API_RATE_LIMIT,
             has_access_log: true,
             admin_password: data.join("admin.password"),

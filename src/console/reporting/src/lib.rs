@@ -1,4 +1,4 @@
-//! Console features for dashboards, maps and reports.
+//! Console features for dashboards, maps, reports and status pages.
 #![forbid(unsafe_code)]
 #![allow(missing_debug_implementations)] // only the console uses these types
 
@@ -8,6 +8,7 @@ mod report_schedules;
 mod reports;
 mod share_links;
 mod shared_pages;
+mod status_pages;
 mod widgets;
 
 use elpis_console_core::feature::Feature;
@@ -20,4 +21,5 @@ pub static FEATURES: &[&Feature] = &[
     &report_schedules::FEATURE,
     &share_links::FEATURE,
     &shared_pages::FEATURE,
+    &status_pages::FEATURE,
 ];

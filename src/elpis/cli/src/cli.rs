@@ -30,6 +30,7 @@ pub(crate) mod machine;
 mod maps;
 mod mibs;
 mod monitor;
+pub(crate) mod names;
 mod on_call;
 mod paging;
 mod plugins;
@@ -47,6 +48,7 @@ mod share_links;
 mod sign_in;
 mod snmp;
 mod sql;
+mod status_pages;
 mod sync;
 mod templates;
 mod traps;
@@ -100,6 +102,7 @@ pub(crate) use share_links::ShareCommand;
 pub(crate) use sign_in::{SessionCommand, SignInCommand, UserSignInCommand};
 pub(crate) use snmp::{SnmpBrowse, SnmpCommand};
 pub(crate) use sql::{SqlAccessCommand, SqlFormat, SqlOptions};
+pub(crate) use status_pages::{StatusPageCommand, StatusPageOptions};
 pub(crate) use sync::SyncCommand;
 pub(crate) use templates::TemplateCommand;
 pub(crate) use traps::{
@@ -130,6 +133,9 @@ pub(crate) struct Cli {
     pub(crate) globals: GlobalOptions,
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// The names that were given in place of IDs. The command must not run before they are looked up.
+    #[arg(skip)]
+    pub(crate) names: Vec<elpis_api::common::LookupQuery>,
 }
 
 /// Options that every command accepts.
@@ -144,6 +150,9 @@ pub(crate) struct GlobalOptions {
     /// Print JSON
     #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) json: bool,
+    /// Print tables in full, even if they do not fit the terminal
+    #[arg(long, global = true, help_heading = "Global options")]
+    pub(crate) wide: bool,
     /// Connect as a viewer, so that every change is rejected
     #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) read_only: bool,
@@ -277,6 +286,9 @@ pub(crate) enum Command {
     /// Manage links that show a dashboard or map without a sign-in
     #[command(subcommand)]
     Share(ShareCommand),
+    /// Publish status pages for customers, and post incident updates on them
+    #[command(subcommand)]
+    StatusPage(StatusPageCommand),
     /// Fetch reports from collection points in isolated networks
     #[command(subcommand)]
     Sync(SyncCommand),
@@ -418,21 +430,36 @@ pub(crate) struct TentacleTarget {
 
 /// Returns the complete command-line definition, with the grouped help and the names of earlier releases.
 fn command() -> clap::Command {
-    help::group_commands(remote::resolve_clashes(compat::add_aliases(
-        generated::add_commands(Cli::command()),
-    )))
+    command_with_ids(&names::Ids::new())
+}
+
+fn command_with_ids(ids: &names::Ids) -> clap::Command {
+    let command = names::accept(generated::add_commands(Cli::command()), ids);
+    help::group_commands(remote::resolve_clashes(compat::add_aliases(command)))
 }
 
 /// Parses a command line whose first word is the program's name.
 pub(crate) fn try_parse<T: Into<OsString> + Clone>(
     words: impl IntoIterator<Item = T>,
 ) -> Result<Cli, clap::Error> {
-    let mut command = command();
+    try_parse_with_ids(words, &names::Ids::new())
+}
+
+/// Like [`try_parse`], after the names in the command line have been looked up.
+pub(crate) fn try_parse_with_ids<T: Into<OsString> + Clone>(
+    words: impl IntoIterator<Item = T>,
+    ids: &names::Ids,
+) -> Result<Cli, clap::Error> {
+    let mut command = command_with_ids(ids);
     let mut matches = command.try_get_matches_from_mut(words)?;
+    let names = names::given(&matches);
     let parsed = match generated::parse(&matches) {
-        Ok(Some(call)) => GlobalOptions::from_arg_matches(&matches)
-            .map(|globals| Cli { globals, command: Command::Generated(call) }),
-        Ok(None) => Cli::from_arg_matches_mut(&mut matches),
+        Ok(Some(call)) => GlobalOptions::from_arg_matches(&matches).map(|globals| Cli {
+            globals,
+            command: Command::Generated(call),
+            names,
+        }),
+        Ok(None) => Cli::from_arg_matches_mut(&mut matches).map(|cli| Cli { names, ..cli }),
         Err(error) => Err(error),
     };
     parsed.map_err(|error| error.format(&mut command))

@@ -62,6 +62,7 @@ mod sign_in;
 mod snmp;
 mod sql;
 pub(crate) mod status;
+mod status_pages;
 mod sync;
 mod table;
 mod templates;
@@ -154,6 +155,7 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::Synthetic(command) => block_on(derived::run(&locate()?, scope, command))?,
         Command::Prediction(command) => block_on(derived::run(&locate()?, scope, command))?,
         Command::Graph(command) => block_on(saved_graphs::run(&locate()?, scope, command))?,
+        Command::StatusPage(command) => block_on(status_pages::run(&locate()?, scope, command))?,
         Command::Share(command) => block_on(share_links::run(&locate()?, scope, command))?,
         Command::Map(command) => block_on(maps::run(&locate()?, scope, command))?,
         Command::Incident(command) => block_on(incidents::run(&locate()?, scope, command))?,

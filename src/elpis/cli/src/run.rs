@@ -50,8 +50,8 @@ const EXIT_USAGE: u8 = 2;
 
 pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     let Some(options) = options else {
-        eprintln!(
-            "elpis: `elpis node` requires --data, --name and the node's addresses; see `elpis node --help`"
+        crate::output::print_error(
+            "elpis: `elpis node` requires --data, --name and the node's addresses; see `elpis node --help`",
         );
         return ExitCode::from(EXIT_USAGE);
     };
@@ -61,7 +61,7 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
             Some(role) => roles.push(role),
             None => {
                 let known = Role::ALL.map(Role::as_str).join(", ");
-                eprintln!("elpis: unknown role {name}; valid roles: {known}");
+                crate::output::print_error(&format!("elpis: unknown role {name}; valid roles: {known}"));
                 return ExitCode::from(EXIT_USAGE);
             }
         }
@@ -79,7 +79,7 @@ pub(crate) fn node(options: Option<NodeDaemon>) -> ExitCode {
     let users = match service_users(options.own_users) {
         Ok(users) => users,
         Err(error) => {
-            eprintln!("elpis: {error:#}");
+            crate::output::print_error(&format!("elpis: {error:#}"));
             return ExitCode::FAILURE;
         }
     };
@@ -213,7 +213,7 @@ pub(crate) fn plugin_server(options: &PluginServerOptions) -> ExitCode {
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("elpis: plugin server: {error:#}");
+            crate::output::print_error(&format!("elpis: plugin server: {error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -243,7 +243,7 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
     match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("elpis: no command was run: {error:#}");
+            crate::output::print_error(&format!("elpis: no command was run: {error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -282,7 +282,9 @@ pub(crate) fn data_server(options: DataServerOptions) -> ExitCode {
 
 pub(crate) fn network_server(options: NetworkServerOptions) -> ExitCode {
     if options.no_run_list {
-        eprintln!("elpis: --no-run-list no longer has any effect here; pass it to `elpis data-server`");
+        crate::output::print_error(
+            "elpis: --no-run-list no longer has any effect here; pass it to `elpis data-server`",
+        );
     }
     let mut config = NetworkConfig::new(options.socket);
     if let Some(socket) = options.plugin_socket {
@@ -321,6 +323,7 @@ pub(crate) fn console(options: ConsoleOptions) -> ExitCode {
     config.has_screen = options.has_screen;
     config.notice = options.notice;
     config.redirect_listen = options.redirect_listen;
+    config.status_listen = options.status_listen;
     config.sql_port = options.sql_port;
     config.api_rate_limit = options.api_rate_limit;
     config.has_access_log = !options.no_access_log;

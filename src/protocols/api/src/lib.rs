@@ -72,6 +72,7 @@ pub mod share_links;
 pub mod sign_in;
 pub mod snmp;
 pub mod sql;
+pub mod status_pages;
 pub mod sync;
 pub mod templates;
 pub mod time;

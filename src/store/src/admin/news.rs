@@ -88,7 +88,7 @@ impl Record for NewsItem {
     }
 }
 
-fn parse_text(input: &str) -> Result<String, String> {
+pub(crate) fn parse_text(input: &str) -> Result<String, String> {
     let text = check_length(input.replace("\r\n", "\n").trim(), MAX_TEXT_CHARS)?;
     if text.contains(|c: char| c.is_control() && c != '\n' && c != '\t') {
         return Err("the text must not contain control characters".to_owned());

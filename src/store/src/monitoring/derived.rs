@@ -3,7 +3,7 @@
 
 mod command;
 mod inputs;
-mod names;
+pub(crate) mod names;
 mod renames;
 mod scope;
 mod view;
@@ -16,7 +16,7 @@ use crate::DbRole::{Console, Worker};
 use crate::StoreError;
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
-use elpis_derived::Kind;
+pub use elpis_derived::Kind;
 
 /// Name of the job that calculates derived modules.
 pub const DERIVED_JOB: &str = "derived";

@@ -9,6 +9,7 @@ use crate::auth::{require_permission, sign_in};
 use crate::compat;
 use crate::feature::Page;
 use crate::health::healthz;
+use crate::lookup::accept_names;
 use crate::ui::{ErrorPage, assets, dismiss, error_page, outage, set_theme};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
@@ -29,7 +30,10 @@ fn api_routes(app: &Arc<App>, local: bool) -> Router<Arc<App>> {
     let mut router = Router::new();
     for operation in operations.filter(|operation| local || !operation.local) {
         for path in compat::all_paths(operation.path) {
-            router = router.route(path, require_permission(app, operation, &[], (operation.handler)()));
+            router = router.route(
+                path,
+                require_permission(app, operation, &[], accept_names(app, path, operation.handler)),
+            );
         }
     }
     router.layer(DefaultBodyLimit::max(MAX_BODY_BYTES)).layer(middleware::map_response(rejection_as_json))
@@ -39,8 +43,10 @@ fn page_routes(app: &Arc<App>, pages: impl Iterator<Item = &'static Page>) -> Ro
     let mut router = Router::new();
     for page in pages {
         for path in compat::all_paths(page.path) {
-            router =
-                router.route(path, require_permission(app, page.operation, page.actions, (page.handler)()));
+            router = router.route(
+                path,
+                require_permission(app, page.operation, page.actions, accept_names(app, path, page.handler)),
+            );
         }
     }
     router
@@ -75,7 +81,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .route("/healthz", get(healthz))
         .route("/metrics", get(all_metrics))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES));
-    Router::new()
+    let routes = Router::new()
         .merge(pages)
         .merge(api_routes(&app, false))
         .route("/api/v1/session", get(sign_in::session))
@@ -84,7 +90,13 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .layer(middleware::from_fn_with_state(app.clone(), api_rate_limit::enforce))
         .layer(middleware::from_fn_with_state(app.clone(), sign_in::auth_middleware))
         .layer(middleware::from_fn_with_state(app.clone(), error_page::render_errors))
-        .layer(middleware::from_fn(retry::retry_reads))
+        .layer(middleware::from_fn(retry::retry_reads));
+    for_tls_port(app, routes)
+}
+
+/// Adds what every TLS port has: metrics, security headers and the access log.
+pub fn for_tls_port(app: Arc<App>, routes: Router<Arc<App>>) -> Router {
+    routes
         .layer(middleware::from_fn_with_state(app.clone(), record_metrics))
         .layer(middleware::from_fn_with_state(app.clone(), security_headers::add))
         .layer(middleware::from_fn_with_state(app.clone(), access_log::record))

@@ -3,6 +3,7 @@
 
 use super::body_deadline::DeadlineBody;
 use super::connection_limit::ConnectionLimit;
+use crate::app::App;
 use crate::auth::Principal;
 use crate::auth::providers::ClientCertificates;
 use axum::body::Body;
@@ -10,6 +11,7 @@ use axum::{Extension, Router};
 use elpis_access::Access;
 use elpis_node_api::{ClusterMap, NodeClient};
 use elpis_regex::Budget;
+use futures_util::future::BoxFuture;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -144,6 +146,18 @@ pub(crate) async fn tls_by_role(
 /// Returns whether this node has the console role.
 pub fn has_console_role(link: &NodeClient, map: &ClusterMap) -> bool {
     map.has_role(link.welcome().node, elpis_node_api::Role::Console)
+}
+
+/// Opens a further port with the console's certificate. The returned future serves it until `stop` is cancelled.
+pub fn tls_at(
+    app: &App,
+    address: SocketAddr,
+    routes: Router,
+    stop: CancellationToken,
+) -> std::io::Result<BoxFuture<'static, ()>> {
+    let config = app.cert_resolver.server_config(None, &[b"http/1.1"]).map_err(std::io::Error::other)?;
+    let (_, config) = watch::channel(Arc::new(config));
+    Ok(Box::pin(tls(elpis_tls::listener::bind(address)?, config, routes, stop)))
 }
 
 /// Serves TLS until shutdown.

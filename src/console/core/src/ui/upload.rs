@@ -14,8 +14,8 @@ pub async fn read_file(
     max_bytes: usize,
 ) -> Result<(String, Vec<u8>), ApiError> {
     let invalid = |error: MultipartError| {
-        let mib = max_bytes >> 20;
-        let text = format!("file: the upload is too large or incomplete; choose a file of up to {mib} MiB");
+        let size = elpis_monitor::format::format_size(max_bytes as f64);
+        let text = format!("file: the upload is too large or incomplete; choose a file of up to {size}");
         ApiError::new(error.status(), text)
     };
     let (mut token, mut files) = (String::new(), Vec::new());

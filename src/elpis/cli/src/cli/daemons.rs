@@ -286,6 +286,10 @@ pub(crate) struct ConsoleOptions {
     /// Port for read-only SQL clients, at the IP address of --listen. It is open only while SQL access is enabled
     #[arg(long, value_name = "PORT", env = "ELPIS_SQL_PORT", default_value_t = elpis_console::ConsoleConfig::DEFAULT_SQL_PORT)]
     pub(crate) sql_port: u16,
+    /// Address that serves nothing but status pages, over TLS; by default port 7950 at the IP address of --listen. It is
+    /// open only while a page has the setting `listener`
+    #[arg(long, value_name = "IP:PORT", env = "ELPIS_STATUS_LISTEN")]
+    pub(crate) status_listen: Option<SocketAddr>,
     /// API requests per second that each user and each token may send; 0 = unlimited
     #[arg(long, value_name = "N", env = "ELPIS_API_RATE_LIMIT", default_value_t = elpis_console::ConsoleConfig::DEFAULT_API_RATE_LIMIT)]
     pub(crate) api_rate_limit: u32,

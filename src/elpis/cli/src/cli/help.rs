@@ -27,6 +27,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "dashboard",
             "map",
             "share",
+            "status-page",
             "group",
             "sync",
             "alert",

@@ -39,6 +39,7 @@ operations! {
     SetGeneral = "settings set";
     SetPasswordPolicy = "password-policy set";
     SetSqlAccess = "database sql-access set";
+    SetStatusPage = "status-page set";
     SetHistory = "history set";
     TestHistory = "history test";
     SetUpAlerts = "alert setup";
@@ -64,9 +65,11 @@ operations! {
 
 fn fields(operation: &str) -> Vec<Field> {
     let fields = elpis_console::operations::by_name(operation).map(Operation::fields).unwrap_or_default();
-    // Required fields are declared as separate arguments.
+    // Required fields and the list of components are declared as separate arguments.
     let is_setting = |field: &Field| {
-        matches!(field.location, ParamLocation::Body | ParamLocation::Settings) && !field.required
+        matches!(field.location, ParamLocation::Body | ParamLocation::Settings)
+            && !field.required
+            && field.name != "components"
     };
     fields.into_iter().filter(is_setting).collect()
 }

@@ -1,5 +1,7 @@
 //! Converts between the inputs of a definition and the names that users write.
 
+mod lookup;
+
 use super::inputs;
 use crate::Scope;
 use crate::db::command::{CommandScope, find_group, json_ids};
@@ -80,7 +82,7 @@ fn splits(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The visible objects that a list of names may refer to.
-struct Candidates {
+pub(crate) struct Candidates {
     /// ID, name, alias and group.
     agents: Vec<(u32, String, String, u32)>,
     /// The ID and name of each agent's modules.
@@ -90,8 +92,16 @@ struct Candidates {
 }
 
 impl Candidates {
-    async fn read(c: &mut MySqlConnection, names: &[&str]) -> Result<Candidates, sqlx::Error> {
+    pub(crate) async fn read(c: &mut MySqlConnection, names: &[&str]) -> Result<Candidates, sqlx::Error> {
         let view = CommandScope::current().view;
+        Candidates::read_within(c, view, names).await
+    }
+
+    async fn read_within(
+        c: &mut MySqlConnection,
+        view: Scope,
+        names: &[&str],
+    ) -> Result<Candidates, sqlx::Error> {
         let mut keys: Vec<&str> =
             names.iter().flat_map(|name| splits(name)).map(|(agent, _)| agent).collect();
         let has_modules = !keys.is_empty();
@@ -157,7 +167,7 @@ impl Candidates {
         }
     }
 
-    fn find(&self, kind: Kind, text: &str) -> Result<Input, String> {
+    pub(crate) fn find(&self, kind: Kind, text: &str) -> Result<Input, String> {
         if let Some(module) = self.module(text)? {
             return Ok(Input::Module(module));
         }

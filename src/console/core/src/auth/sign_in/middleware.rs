@@ -132,9 +132,18 @@ impl Target {
 }
 
 fn is_public(path: &str) -> bool {
-    ["/static/", "/p/", "/manual/", "/agent/", "/sso/", push_urls::PATH_PREFIX, share_links::PATH_PREFIX]
-        .iter()
-        .any(|prefix| path.starts_with(prefix))
+    [
+        "/static/",
+        "/status/",
+        "/p/",
+        "/manual/",
+        "/agent/",
+        "/sso/",
+        push_urls::PATH_PREFIX,
+        share_links::PATH_PREFIX,
+    ]
+    .iter()
+    .any(|prefix| path.starts_with(prefix))
         || matches!(path, "/manual" | "/sign-in" | "/healthz" | "/theme" | "/dismiss" | outage::NOTICE_PATH)
         || matches!(path, SOCKET_PATH | RELAY_PATH)
 }

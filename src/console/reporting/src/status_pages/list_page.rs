@@ -1,0 +1,87 @@
+//! The list of status pages, and their deletion.
+
+use super::{ADD, DELETE, NAV_ENTRY, PAGE, console_path, public_path, publisher};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::deletion_dialog::DeletionDialog;
+use elpis_console_core::ui::layout::LiveUpdate;
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
+use elpis_store::status_pages::{DeleteStatusPage, StatusPage};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+pub(super) fn banner_badge(app: &App, page: &StatusPage) -> Markup {
+    let (level, text) = publisher::banner(app, &page.name);
+    labelled_badge(level.state(), text)
+}
+
+fn columns(app: &App) -> Vec<Column<'_, StatusPage>> {
+    vec![
+        Column::new("title", "Title", |page: &StatusPage| page.title.clone())
+            .markup(|page| html! { a href=(console_path(&page.name, "manage")) { (page.title) } })
+            .primary(),
+        Column::new("status", "Status", |page: &StatusPage| publisher::banner(app, &page.name).1.to_owned())
+            .markup(|page| banner_badge(app, page)),
+        Column::new("address", "Public address", |page: &StatusPage| public_path(&page.name))
+            .markup(|page| html! { a href=(public_path(&page.name)) { (public_path(&page.name)) } }),
+        Column::new("", "Components", |page: &StatusPage| page.components.len().to_string())
+            .numeric()
+            .hide_on_phone(),
+    ]
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let pages = view.caller.store(&app)?.status_pages().await?;
+    let list = List::new("page", columns(&app)).empty(html! {
+        strong { "No status pages" }
+        "A status page shows customers the checks, services and hosts that you choose, and nothing else."
+    });
+    let page = list.paginate(&query, pages);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head {
+            h1 { "Status pages" }
+            span.sub { "visible without a sign-in" }
+            @if view.may(&ADD) { div.tools.end { a.button.main href="/status-pages/new" { "Add status page" } } }
+        }
+        section.panel.stacked-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Status pages", NAV_ENTRY, &LiveUpdate::Refresh(10), &body))
+}
+
+pub(super) async fn confirm_deletion(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Response, ErrorPage> {
+    let page = view.caller.store(&app)?.status_page(&name).await?;
+    view.require_in(&DELETE, page.group_id)?;
+    let dialog = DeletionDialog {
+        title: &format!("Delete the status page {}?", page.title),
+        consequence: "Its address, its feed and the reports about it stop working. Its incident updates are deleted.",
+        button: "Delete status page",
+        action: &console_path(&page.name, "delete"),
+        back: &console_path(&page.name, "manage"),
+    };
+    Ok(dialog.render(&view, NAV_ENTRY))
+}
+
+pub(super) async fn delete(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    publisher::delete(&view.caller, &app, DeleteStatusPage(name).into()).await?;
+    Ok(flash::redirect_with(PAGE, "deleted"))
+}
