@@ -179,9 +179,10 @@ fn generate() -> Result<(), String> {
         Ok(libraries) => format!("Ok({libraries})"),
         Err(Error::Unavailable(reason)) => {
             println!(
-                "cargo::warning=building without xterm.js and noVNC, so remote sessions will not work in the browser: \
-                 {reason}. To include them, install npm and build with network access, or set {SOURCE_VARIABLE} to a \
-                 directory with the archives of the packages in src/console/browser-libraries/libraries.txt"
+                "cargo::warning=building without uPlot, xterm.js and noVNC, so graphs will be static and remote sessions \
+                 will not work in the browser: {reason}. To include them, install npm and build with network access, \
+                 or set {SOURCE_VARIABLE} to a directory with the archives of the packages in \
+                 src/console/browser-libraries/libraries.txt"
             );
             format!("Err({reason:?})")
         }

@@ -1,4 +1,4 @@
-//! xterm.js and noVNC, which the console serves for remote sessions. The build script obtains the versions that
+//! uPlot for graphs, and xterm.js and noVNC for remote sessions. The build script obtains the versions that
 //! `libraries.txt` pins, so none of their code is in the source tree.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

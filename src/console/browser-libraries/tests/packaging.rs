@@ -12,7 +12,7 @@ use std::process::Command;
 fn packaging_finds_the_notices_only_in_a_binary_with_the_libraries() {
     let without = Command::new("./notices").arg("/bin/sh").output().unwrap();
     assert!(!without.status.success());
-    assert!(String::from_utf8_lossy(&without.stderr).contains("built without xterm.js and noVNC"));
+    assert!(String::from_utf8_lossy(&without.stderr).contains("built without uPlot, xterm.js and noVNC"));
 
     let own = Command::new("./notices").arg(std::env::current_exe().unwrap()).output().unwrap();
     let printed = String::from_utf8(own.stdout).unwrap();

@@ -2,13 +2,15 @@
 
 mod agent_page;
 pub(crate) mod api;
-mod chart;
-pub mod compact;
+pub mod batch;
+pub mod chart;
 mod comparison;
 pub(crate) mod controls;
 pub mod export;
 pub mod page;
+pub mod picker;
 pub(crate) mod query;
+pub mod range;
 pub(crate) mod service;
 
 use elpis_access::Permission::View;

@@ -119,18 +119,6 @@ impl ScopedStore {
             => Result<(Vec<(i64, Value)>, bool)>;
     }
 
-    /// Returns the small graphs of numeric modules for their agent's page, in the same order.
-    #[boxed]
-    pub async fn agent_graphs(
-        &self,
-        rows: &[&ModuleRow],
-        span: (i64, i64),
-        now: i64,
-    ) -> Result<Vec<ModuleHistory>> {
-        let modules = self.require_modules_in_scope(rows.iter().copied())?;
-        self.store.sample_reader().agent_graphs(&modules, span, now).await
-    }
-
     /// Calls [`SampleReader::module_histories`](crate::SampleReader::module_histories) if the modules are in the scope.
     #[boxed]
     pub async fn module_histories(&self, rows: &[&ModuleRow], window: Window) -> Result<Vec<ModuleHistory>> {

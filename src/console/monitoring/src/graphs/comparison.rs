@@ -25,8 +25,6 @@ pub(super) enum Placement {
 
 pub(super) struct AddedModule {
     pub(super) row: ModuleRow,
-    /// The CSS class of the module's series.
-    pub(super) class: String,
     pub(super) placement: Placement,
 }
 
@@ -39,7 +37,7 @@ impl AddedModule {
 pub(super) struct Comparison {
     pub(super) added: Vec<AddedModule>,
     left_unit: AxisUnit,
-    pub(super) right_unit: Option<AxisUnit>,
+    right_unit: Option<AxisUnit>,
     /// The picker, with its entry and the error if no module was added.
     form: FormState,
     /// The modules that match an ambiguous entry, with their labels.
@@ -144,7 +142,7 @@ impl Comparison {
         if placement == Placement::RightAxis {
             self.right_unit = Some(AxisUnit::of(&row.module));
         }
-        self.added.push(AddedModule { row, class: format!("with-{}", self.added.len() + 1), placement });
+        self.added.push(AddedModule { row, placement });
     }
 
     fn third_unit_reason(&self, module: &Module) -> String {
@@ -173,7 +171,7 @@ impl Comparison {
         let ids = || options.added_modules.iter().copied();
         html! { div.pad.compare {
             form method="get" data-submit-on-pick {
-                (hidden_fields(&options.time_params())) (hidden_fields(&options.overlay_params()))
+                (hidden_fields(&options.range.params())) (hidden_fields(&options.overlay_params()))
                 (self.form.field("add", "Compare with another module").placeholder("Agent or module name").required().picker(Picker::Module))
                 button.button { "Add to graph" }
             }

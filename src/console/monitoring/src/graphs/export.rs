@@ -1,14 +1,15 @@
 //! Converts the histories of modules to the charts of reports. Performs no I/O.
 
 use elpis_api::reports::{ReportChart, ReportPoint, ReportSeries};
+use elpis_monitor::format::format_quantity;
 use elpis_monitor::graph::Point;
 use elpis_pdf::{Axis, LineChart};
 use elpis_reports::graphs::axis::{AxisUnit, Scale, time_ticks};
 use elpis_reports::graphs::series::Series;
 use elpis_reports::labels::module_label;
-use elpis_reports::value::format_with_unit;
 use elpis_store::{ModuleHistory, ModuleRow};
 use jiff::tz::TimeZone;
+use maud::{Markup, html};
 
 /// Returns one chart for each unit of the modules.
 pub fn charts(modules: &[(ModuleRow, ModuleHistory)]) -> Vec<ReportChart> {
@@ -19,10 +20,13 @@ pub fn charts(modules: &[(ModuleRow, ModuleHistory)]) -> Vec<ReportChart> {
             AxisUnit::Number(unit) => (unit, false),
         };
         let point = |Point { from, to, min, mean, max }| ReportPoint { from, to, min, average: mean, max };
+        // The points of a report are intervals of equal length, however few samples there are.
+        let mut history = history.clone();
+        history.graph.samples = None;
         let series = ReportSeries {
             agent: row.agent_alias.clone(),
             module: row.module.name.clone(),
-            points: Series::of_row("", row, history).points.into_iter().map(point).collect(),
+            points: Series::of_row(row, &history).points.into_iter().map(point).collect(),
         };
         match charts.iter_mut().find(|chart| chart.unit == unit && chart.boolean == boolean) {
             Some(chart) => chart.series.push(series),
@@ -59,7 +63,7 @@ pub fn line_chart(chart: &ReportChart, span: (i64, i64), zone: &TimeZone) -> Lin
     let Scale { low, high, ticks } = Scale::fit(&unit, averages, 4);
     let line = |series: &ReportSeries| {
         let extremes = series.points.iter().map(|point| (point.min, point.max));
-        let format = |value| format_with_unit(value, &chart.unit);
+        let format = |value| format_quantity(value, &chart.unit);
         let remark = match extremes.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) {
             None => " (no data)".to_owned(),
             Some(_) if chart.boolean => String::new(),
@@ -75,6 +79,11 @@ pub fn line_chart(chart: &ReportChart, span: (i64, i64), zone: &TimeZone) -> Lin
         y: Axis { min: low, max: high, ticks },
         series: chart.series.iter().map(line).collect(),
     }
+}
+
+/// Renders a legend's sample of the line with this CSS class.
+pub fn swatch(class: &str) -> Markup {
+    html! { svg aria-hidden="true" { line class=(class) x2="24" y1="4" y2="4" {} } }
 }
 
 #[cfg(test)]

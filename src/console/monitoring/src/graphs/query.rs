@@ -1,29 +1,17 @@
 //! PURE: The options of a module's graph. All of them are encoded in the URL, so that a view can be shared.
 
-use elpis_api::time::TimeInput;
+use super::chart::Chart;
+use super::controls::url;
+use super::range::{RangeQuery, TimeRange};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::{View, ellipsize};
 use elpis_monitor::graph::MAX_WINDOW_S;
-use elpis_monitor::time::{Unit, offset_at, parse_duration_in};
-use jiff::civil::DateTime;
-use jiff::tz::{Disambiguation, TimeZone};
+use elpis_monitor::time::offset_at;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// Preset time ranges that end now: length in seconds, and label.
-pub(super) const PRESET_RANGES: [(i64, &str); 8] = [
-    (3600, "1 h"),
-    (6 * 3600, "6 h"),
-    (86_400, "24 h"),
-    (7 * 86_400, "7 d"),
-    (30 * 86_400, "30 d"),
-    (90 * 86_400, "90 d"),
-    (365 * 86_400, "1 y"),
-    (5 * 365 * 86_400, "5 y"),
-];
-const RANGE_HINT: &str = "Choose 1 h, 6 h, 24 h, 7 d, 30 d, 90 d, 1 y or 5 y, or specify a start and an end";
-const MIN_RANGE_S: u32 = 60;
+const DEFAULT_RANGE_S: i64 = 6 * 3600;
 /// Maximum length of the module picker's entry, in characters.
 const MAX_SEARCH_LEN: usize = 200;
 const WEEK_S: i64 = 7 * 86_400;
@@ -33,12 +21,8 @@ pub(super) const MAX_ADDED_MODULES: usize = 8;
 /// The graph's query parameters, not yet validated.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct GraphQuery {
-    /// Length of a time range that ends now.
-    span: Option<String>,
-    /// Start of the time range, such as Unix seconds or the value of a browser's date field:
-    /// `2026-12-24T03:10`.
-    from: Option<String>,
-    to: Option<String>,
+    #[serde(flatten)]
+    range: RangeQuery,
     thresholds: Option<String>,
     unknown: Option<String>,
     /// The default for both `events` and `alerts`.
@@ -82,28 +66,34 @@ pub(super) const OVERLAYS: [(Overlay, &str, bool); 7] = [
 /// The validated graph options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GraphOptions {
-    pub(super) span: (i64, i64),
-    /// Length of the time range in seconds, if the range ends now.
-    pub(super) length: Option<i64>,
+    pub(crate) range: TimeRange,
     overlays: BTreeSet<Overlay>,
     pub(super) added_modules: Vec<u32>,
     /// The entry of the module picker; empty if there is none.
     pub(super) module_to_add: String,
-    /// The viewer's time zone, in which times are entered and shown.
-    pub(super) zone: TimeZone,
-    /// The submitted start and end with the reason why they were rejected. The default range is shown instead.
-    pub(super) rejected_range: Option<(String, String, String)>,
 }
 
 impl GraphQuery {
     /// Returns the query for a saved graph, which has its own modules and a default range of `range_s` seconds.
-    pub(crate) fn for_saved_graph(self, range_s: u32) -> GraphQuery {
-        let span = self.span.or_else(|| Some(range_s.to_string()));
-        GraphQuery { span, with: None, add: None, ..self }
+    pub(crate) fn for_saved_graph(mut self, range_s: u32) -> GraphQuery {
+        self.range.span.get_or_insert_with(|| range_s.to_string());
+        GraphQuery { with: None, add: None, ..self }
     }
 
+    /// Returns the options of a file, which has no picker to explain an invalid range.
     pub(super) fn to_options(&self, clock: &ClusterClock) -> Result<GraphOptions, ApiError> {
-        let (span, length) = self.time_range(clock)?;
+        self.with_range(self.range.parse(clock, DEFAULT_RANGE_S)?)
+    }
+
+    pub(crate) fn to_page_options(&self, view: &View) -> Result<GraphOptions, ApiError> {
+        self.to_limited_options(view, MAX_WINDOW_S)
+    }
+
+    pub(super) fn to_limited_options(&self, view: &View, max_s: i64) -> Result<GraphOptions, ApiError> {
+        self.with_range(self.range.resolve(view, DEFAULT_RANGE_S, max_s)?)
+    }
+
+    fn with_range(&self, range: TimeRange) -> Result<GraphOptions, ApiError> {
         let mut with: Vec<u32> = Vec::new();
         for id in self.with.iter().flat_map(|ids| ids.split(',')).map(str::trim).filter(|id| !id.is_empty()) {
             let id = id.parse().map_err(|_| {
@@ -123,8 +113,7 @@ impl GraphQuery {
             self.switch(*overlay).map_or(*default, |value| value == "on")
         };
         Ok(GraphOptions {
-            span,
-            length,
+            range,
             overlays: OVERLAYS.into_iter().filter(is_on).map(|(overlay, ..)| overlay).collect(),
             added_modules: with,
             module_to_add: self
@@ -135,26 +124,7 @@ impl GraphQuery {
                 .chars()
                 .take(MAX_SEARCH_LEN)
                 .collect(),
-            zone: clock.zone.clone(),
-            rejected_range: None,
         })
-    }
-
-    /// Returns the options in the viewer's time zone. An invalid range from the date inputs is not an error, so that the
-    /// page can show the reason next to them.
-    pub(crate) fn to_page_options(&self, view: &View) -> Result<GraphOptions, ApiError> {
-        let clock = ClusterClock { now: view.now, zone: view.zone.clone() };
-        let (from, to) = (self.from.clone().unwrap_or_default(), self.to.clone().unwrap_or_default());
-        match self.time_range(&clock) {
-            Err(error)
-                if parse_date_input(&from).is_some()
-                    && (to.is_empty() || parse_date_input(&to).is_some()) =>
-            {
-                let options = GraphQuery { from: None, to: None, ..self.clone() }.to_options(&clock)?;
-                Ok(GraphOptions { rejected_range: Some((from, to, error.message)), ..options })
-            }
-            _ => self.to_options(&clock),
-        }
     }
 
     fn switch(&self, overlay: Overlay) -> Option<&String> {
@@ -168,48 +138,6 @@ impl GraphQuery {
             Overlay::LiveRefresh => self.live.as_ref(),
         }
     }
-
-    fn time_range(&self, clock: &ClusterClock) -> Result<((i64, i64), Option<i64>), ApiError> {
-        let now = clock.now;
-        // A date input cannot say which occurrence of a repeated hour is meant, so the range includes both.
-        let input = |param: &Option<String>, choice| {
-            let text = param.clone().unwrap_or_default();
-            let time = parse_date_input(&text)
-                .and_then(|time| clock.zone.to_ambiguous_timestamp(time).disambiguate(choice).ok());
-            TimeInput(time.map_or(text, |time| time.to_string()))
-        };
-        let (from, to) = (input(&self.from, Disambiguation::Earlier), input(&self.to, Disambiguation::Later));
-        match clock.parse_range(&from, &to)? {
-            (None, None) => {}
-            (Some(from), to) => {
-                let to = to.unwrap_or(now);
-                if from < 0 || to <= from || to - from > MAX_WINDOW_S {
-                    return Err(ApiError::bad_request(format!(
-                        "Invalid time range: the start must be before the end, and the range can span \
-                         at most five years. {RANGE_HINT}."
-                    )));
-                }
-                return Ok(((from, to), None));
-            }
-            _ => return Err(ApiError::bad_request(format!("Invalid time range. {RANGE_HINT}."))),
-        }
-        let span = match self.span.as_deref() {
-            None => 6 * 3600,
-            Some(param) => {
-                let range = MIN_RANGE_S..=u32::try_from(MAX_WINDOW_S).unwrap_or(u32::MAX);
-                let span = parse_duration_in(param, Unit::Seconds, range);
-                i64::from(span.map_err(|why| {
-                    ApiError::bad_request(format!("Invalid time range: {why}. {RANGE_HINT}."))
-                })?)
-            }
-        };
-        Ok(((now - span, now), Some(span)))
-    }
-}
-
-/// Parses the value of a browser's input for a date and a time.
-fn parse_date_input(text: &str) -> Option<DateTime> {
-    DateTime::strptime("%Y-%m-%dT%H:%M", text).ok()
 }
 
 impl GraphOptions {
@@ -235,40 +163,36 @@ impl GraphOptions {
         params
     }
 
-    pub(super) fn time_params(&self) -> Vec<(&'static str, String)> {
-        match self.length {
-            Some(length) => vec![("span", length.to_string())],
-            None => vec![("from", self.span.0.to_string()), ("to", self.span.1.to_string())],
-        }
-    }
-
     /// Returns the query string, including the leading `?`.
     pub(crate) fn query_string(&self) -> String {
-        let parts = self.time_params().into_iter().chain(self.overlay_params());
-        let parts: Vec<String> = parts.map(|(name, value)| format!("{name}={value}")).collect();
-        format!("?{}", parts.join("&"))
+        url(&self.range, &self.overlay_params())
     }
 
-    /// Returns the same options with a time range of `length` seconds that ends now.
-    pub(super) fn with_length(&self, length: i64) -> GraphOptions {
-        GraphOptions { length: Some(length), ..self.clone() }
+    /// Removes the shading that is switched off.
+    pub(super) fn apply_to(&self, chart: &mut Chart) {
+        if !self.shows(Overlay::Thresholds) {
+            chart.thresholds.clear();
+        }
+        if !self.shows(Overlay::Unknown) {
+            chart.unknown.clear();
+        }
     }
 
     /// Returns how many weeks earlier the comparison period is. It has the same weekdays and does not overlap
     /// this time range.
     pub(super) fn comparison_weeks(&self) -> i64 {
-        (self.span.1 - self.span.0 + WEEK_S - 1) / WEEK_S
+        (self.range.seconds() + WEEK_S - 1) / WEEK_S
     }
 
     /// Returns how many seconds earlier the comparison period starts, at the same time of day.
     pub(super) fn comparison_shift_s(&self) -> i64 {
-        let (from, weeks_s) = (self.span.0, self.comparison_weeks() * WEEK_S);
-        weeks_s + offset_at(&self.zone, from - weeks_s) - offset_at(&self.zone, from)
+        let (from, weeks_s) = (self.range.span.0, self.comparison_weeks() * WEEK_S);
+        weeks_s + offset_at(&self.range.zone, from - weeks_s) - offset_at(&self.range.zone, from)
     }
 
     /// Returns the auto-refresh interval in seconds, or 0 for a fixed time range or if live refresh is off.
     pub(crate) fn refresh_s(&self) -> u32 {
-        match self.length.filter(|_| self.shows(Overlay::LiveRefresh)) {
+        match self.range.length.filter(|_| self.shows(Overlay::LiveRefresh)) {
             None => 0,
             Some(length) if length <= 86_400 => 5,
             Some(length) if length <= 30 * 86_400 => 60,
@@ -280,6 +204,7 @@ impl GraphOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jiff::tz::TimeZone;
 
     const NOW: i64 = 1_800_000_000;
 

@@ -11,11 +11,3 @@ pub(crate) fn warnings(series: &ModuleHistory) -> impl Iterator<Item = &'static 
         .then_some("too many values: the end of the time range is missing; choose a shorter range");
     unreachable.into_iter().chain(truncated)
 }
-
-/// Ends the unknown periods at `now`, so that the future is not shown as unknown.
-pub(super) fn end_unknown_at(history: &mut ModuleHistory, now: i64) {
-    history.unknown.retain_mut(|(begin, end)| {
-        *end = now.min(*end);
-        begin < end
-    });
-}

@@ -16,7 +16,6 @@ use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash};
 use elpis_monitor::ModuleId;
 use elpis_monitor::time::format_duration;
 use elpis_reports::labels::{group_label, module_label};
-use elpis_reports::value::format_value;
 use elpis_store::ModuleRow;
 use elpis_store::saved_graphs::{DeleteGraph, SavedGraph};
 use maud::{Markup, html};
@@ -96,11 +95,11 @@ fn module_table(view: &View, rows: &[&ModuleRow]) -> Markup {
     html! { section.panel {
         header { h2 { "Modules" } }
         table {
-            thead { tr { th { "Status" } th { "Module" } th.num { "Last value" } } }
+            thead { tr { th { "Status" } th { "Module" } th.num { "Current value" } } }
             tbody { @for row in rows { tr {
                 td { @if row.module.disabled { span.muted { "disabled" } } @else { (view.module_status(row)) } }
                 td.name { a href={"/modules/" (row.module.id)} { (module_label(&row.module.name, &row.agent_alias)) } }
-                td.num { (format_value(&row.module, &row.state.data)) }
+                td.num { (row.module.display_value(&row.state.data)) }
             } } }
         }
     } }

@@ -1,8 +1,7 @@
 //! PURE: The value axes and the time axis of a chart.
 
 use crate::labels::format_in_zone;
-use crate::value::format_with_unit;
-use elpis_monitor::format::{ellipsize, format_number};
+use elpis_monitor::format::{ellipsize, format_number, scale_unit};
 use elpis_monitor::time::offset_at;
 use elpis_monitor::{Module, ValueKind};
 use jiff::Timestamp;
@@ -62,6 +61,9 @@ impl Scale {
         };
         let (min, max) = values
             .fold((f64::INFINITY, f64::NEG_INFINITY), |(min, max), value| (min.min(value), max.max(value)));
+        // Ticks are round in the unit that is shown, such as GiB for a module in bytes.
+        let (divisor, unit) = scale_unit(min.abs().max(max.abs()), unit);
+        let (min, max) = (min / divisor, max / divisor);
         let (low, high, step) = match unit == "%" && min >= 0.0 && max <= 100.0 {
             true => (0.0, 100.0, round_step(100.0 / f64::from(intervals))),
             false => round_range(min, max, intervals),
@@ -69,12 +71,24 @@ impl Scale {
         let high = if unit == "%" && max <= 100.0 { high.min(100.0) } else { high };
         let values =
             (0..12).map(|n| low + f64::from(n) * step).take_while(|value| *value <= high + step * 0.01);
-        let mut ticks: Vec<_> = values.map(|value| (value, format_number(value))).collect();
-        if let Some((value, label)) = ticks.last_mut() {
-            *label = format_with_unit(*value, &ellipsize(unit, 12));
+        let mut ticks: Vec<_> = values.map(|value| (value * divisor, tick_label(value, step))).collect();
+        if let Some((_, label)) = ticks.last_mut().filter(|_| !unit.is_empty()) {
+            *label = format!("{label}\u{a0}{}", ellipsize(unit, 12));
         }
-        Scale { low, high, ticks }
+        Scale { low: low * divisor, high: high * divisor, ticks }
     }
+}
+
+/// Formats a tick with the digits that tell it from its neighbours, which may be more than a measurement has.
+fn tick_label(value: f64, step: f64) -> String {
+    if !(1e-6..1e15).contains(&step) {
+        return format_number(value);
+    }
+    let prefixes = [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")];
+    let (size, prefix) =
+        prefixes.into_iter().find(|(size, _)| value.abs() >= f64::max(*size, 1e4)).unwrap_or((1.0, ""));
+    // Adding zero removes the sign of a negative zero.
+    format!("{}{prefix}", (value / size * 1e7).round() / 1e7 + 0.0)
 }
 
 /// Returns round bounds around `min` and `max`, and the step between ticks.
@@ -164,6 +178,18 @@ mod tests {
             |values: [f64; 2]| Scale::fit(&AxisUnit::Number("%".to_owned()), values.into_iter(), 4).high;
         assert_eq!([[0.0, 100.0], [3.0, 7.0], [-5.0, 100.0]].map(high), [100.0; 3]);
         assert!(high([0.0, 100.5]) > 100.5);
+    }
+
+    #[test]
+    fn value_ticks_are_round_and_distinct_in_the_shown_unit() {
+        for (unit, values, expected) in [
+            ("s", [0.01, 0.055], "0, 20, 40, 60\u{a0}ms"),
+            ("B", [0.0, 4e9], "0, 1, 2, 3, 4\u{a0}GiB"),
+            ("", [12_300.0, 12_480.0], "12.3k, 12.4k, 12.5k"),
+        ] {
+            let ticks = Scale::fit(&AxisUnit::Number(unit.to_owned()), values.into_iter(), 4).ticks;
+            assert_eq!(Vec::from_iter(ticks.into_iter().map(|(_, label)| label)).join(", "), expected);
+        }
     }
 
     #[test]

@@ -7,27 +7,24 @@ use elpis_store::{ModuleHistory, ModuleRow};
 /// One series of a chart: a module's values, possibly from another period for comparison.
 #[derive(Default)]
 pub struct Series {
-    /// The CSS class that styles the series.
-    pub class: String,
     /// The values. Where a point does not begin at the end of the previous one, the line has a gap.
     pub points: Vec<Point>,
     /// The value at the end of the time range.
     pub last: Option<f64>,
-    pub is_on_right_axis: bool,
 }
 
 impl Series {
-    pub fn new(class: &str, module: &Module, history: &ModuleHistory) -> Series {
+    pub fn new(module: &Module, history: &ModuleHistory) -> Series {
         let all = history.graph.points();
         let points = if module.is_text() { all.to_vec() } else { measured_points(all, &history.unknown) };
         let reaches_end = points.last().map(|point| point.to) == all.last().map(|point| point.to);
         let last = history.graph.last.filter(|_| reaches_end);
-        Series { class: class.to_owned(), points, last, is_on_right_axis: false }
+        Series { points, last }
     }
 
     /// Like [`Series::new`], but the series of a disabled module ends at its last sample.
-    pub fn of_row(class: &str, row: &ModuleRow, history: &ModuleHistory) -> Series {
-        let mut series = Series::new(class, &row.module, history);
+    pub fn of_row(row: &ModuleRow, history: &ModuleHistory) -> Series {
+        let mut series = Series::new(&row.module, history);
         if row.module.disabled {
             let end = row.state.utimestamp.saturating_add(1);
             series.points.retain(|point| point.from < end);

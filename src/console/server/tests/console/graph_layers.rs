@@ -1,5 +1,6 @@
 //! Tests for the axes, overlays and time zones of graphs, an agent's Graphs tab, and the threshold form.
 
+use crate::news_and_links::assert_contains;
 use crate::support::driver::Driver;
 use crate::support::fixtures::fill;
 use crate::support::node::World;
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 
 /// Starts a console whose agent 1 sent nothing from four to two hours ago. Its modules 20 to 39 have a sample every five
 /// minutes for the rest of the last day. Also returns the current time.
-async fn start_with_outage() -> (World, i64) {
+pub(crate) async fn start_with_outage() -> (World, i64) {
     let world = World::start().await;
     fill(&world, 2).await;
     let now = world.now();
@@ -19,6 +20,8 @@ async fn start_with_outage() -> (World, i64) {
             "INSERT INTO tsample_row SELECT m.seq, {now}-300*t.seq, 0, IF(m.seq=36, 9, 1)*ROUND(50+49*SIN(t.seq/9+m.seq)) \
              FROM seq_20_to_39 m, seq_1_to_288 t WHERE t.seq NOT BETWEEN 25 AND 49"
         ),
+        "UPDATE tagent_module SET id_type_module=2 WHERE id_agent_module IN (34, 35)".to_owned(),
+        "UPDATE tsample_row SET data=(data>3) WHERE id_agent_module IN (34, 35)".to_owned(),
         format!(
             "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \
              (1, 0, {now}-14400, 'going_unknown', 5, 'no data'), (1, 0, {now}-7200, 'going_down_normal', 2, 'back'), \
@@ -83,7 +86,7 @@ async fn adds_modules_on_two_axes() {
     let (world, now) = start_with_outage().await;
     let mut web = WebClient::signed_in(&world).await;
     for (query, status, expected) in [
-        ("add=36", 200, "(ms), right axis"),
+        ("add=36", 200, " (right axis)"),
         ("add=app-002+memory", 200, "Remove Memory used on app-002"),
         ("add=memory", 200, "Several modules match"),
         ("add=nothing", 200, "No module matches"),
@@ -106,19 +109,30 @@ async fn adds_modules_on_two_axes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agent_tab_pages_small_graphs() {
-    let (world, _) = start_with_outage().await;
+    let (world, now) = start_with_outage().await;
     let mut web = WebClient::signed_in(&world).await;
     let response = web.get("/agents/id:1/graphs").await;
     println!("20 graphs: {}, {} bytes", response.header("server-timing"), response.text.len());
     let page = response.text;
     assert_eq!(
-        [page.matches("small-plot").count(), page.matches("class=\"gap\"").count()],
+        [page.matches("<elpis-graph").count(), page.matches("class=\"gap\"").count()],
         [20, 20],
         "{page}"
     );
     assert!(!page.contains("no earlier data"), "{page}");
     let day = web.get("/agents/id:1/graphs?span=86400&q=cpu").await.text;
-    assert!(day.contains("CPU load: from 1 to 99 %") && day.matches("small-plot").count() == 1, "{day}");
+    assert_eq!(day.matches("<elpis-graph").count(), 1, "{day}");
+    assert_contains(
+        &day,
+        &["min</i> <b>1\u{a0}%", "max</i> <b>99\u{a0}%", "graph-now", "?span=3600&amp;q=cpu"],
+    );
+    // A past range has its own statistics, here of the samples 71 and 66, and no current value or state.
+    let sql =
+        format!("UPDATE tsample_row SET data=IF(utimestamp={now}-600, 71, 66) WHERE utimestamp>={now}-600");
+    world.db.execute(&sql).await.unwrap();
+    let past = web.get(&format!("/agents/id:1/graphs?from={}&to={}&q=cpu", now - 600, now - 100)).await.text;
+    assert_contains(&past, &["min</i> <b>66\u{a0}%", "avg</i> <b>69\u{a0}%", "max</i> <b>71\u{a0}%"]);
+    assert!(!past.contains("graph-now"), "{past}");
     for sql in [
         "INSERT INTO tagent_module (id_agent_module, id_agent, position, id_type_module, id_module, name) \
          SELECT 1000+seq, 1, 100+seq, IF(seq=41, 3, 1), 1, CONCAT('zone ', seq) FROM seq_1_to_41",
@@ -128,7 +142,7 @@ async fn agent_tab_pages_small_graphs() {
     }
     let second = web.get("/agents/id:1/graphs?page=1").await.text;
     assert!(second.contains("51–60 of 60 numeric modules") && second.contains(">zone 31<"), "{second}");
-    assert_eq!(web.get("/agents/id:1/graphs?span=90d").await.status, 400);
+    assert_contains(&web.get("/agents/id:1/graphs?span=90d").await.text, &["Last 31 d", "at most 31 d"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -174,11 +188,11 @@ async fn picks_and_removes_a_module_in_the_browser() {
     driver.wait_until("one suggestion", std::time::Duration::from_secs(9), options, |ids| ids == "36").await;
     driver.click("#suggestions li").await;
     driver.wait_text("right axis").await;
-    driver.click("#other-time summary").await;
     driver.run("scrollTo(0, 0)").await;
     take_screenshots(&driver, "module").await;
     driver.click(".compare a.button").await;
-    let axes = "return document.querySelectorAll('.right-axis').length";
+    let axes =
+        "return document.querySelector('elpis-graph')?.chart?.axes.filter((axis) => axis.side === 1).length";
     driver
         .wait_until("the right axis is gone", std::time::Duration::from_secs(9), axes, |count| count == 0)
         .await;

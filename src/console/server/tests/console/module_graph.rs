@@ -1,5 +1,6 @@
 //! Tests for a module's history: the time series API and the graph page.
 
+use crate::graph_interaction::{hover, point_in_plot};
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -128,7 +129,7 @@ async fn graph_page_shows_all_selected_layers() {
     for part in [
         "it is &lt;b&gt;full",
         "Alert: kim was told",
-        "class=\"band\"",
+        "class=\"curve \"",
         "Data table",
         "href=\"?span=157680000\"",
     ] {
@@ -137,6 +138,8 @@ async fn graph_page_shows_all_selected_layers() {
     assert!(
         !plain.contains("class=\"p95\"") && !plain.contains("curve before") && !plain.contains(" style=")
     );
+
+    assert!(web.get("/modules/20?span=30d").await.text.contains("class=\"band\""));
 
     // All options at once. Every link preserves all of them.
     let all_layers = "p95=on&before=on&with=21";
@@ -237,12 +240,7 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
             }
         }
     }
-    // Expand the form for choosing a custom time range.
-    driver.run("document.querySelector('#other-time').scrollIntoView({ block: 'center' })").await;
-    driver.click("#other-time summary").await;
-    driver.screenshot("390-other-time").await;
     driver.set_viewport(1440, 1000).await;
-    driver.screenshot("1440-other-time").await;
     driver.goto(&format!("{base}/modules/20?span=604800&p95=on")).await;
     driver.wait_text("Times are in").await;
     // Returns the type, width and color count of the saved image. A blank image has one color, and an
@@ -255,14 +253,8 @@ async fn dragging_zooms_the_graph_and_keeps_its_layers() {
     let saved = driver.run_async(save).await;
     assert_eq!((&saved[0], &saved[1]), (&"image/png".into(), &2080.into()), "{saved}");
     assert!(saved[2].as_u64().unwrap() > 20, "{saved}");
-    let drag = "const svg = document.querySelector('svg[data-from]'), r = svg.getBoundingClientRect(); svg.setPointerCapture = () => {}; \
-        const at = (kind, x) => svg.dispatchEvent(new PointerEvent(kind, { clientX: r.left + r.width * x, clientY: r.top + 50, pointerId: 1 })); \
-        at('pointerdown', .25); at('pointermove', .5); const read = document.querySelector('.read').textContent; at('pointerup', .5); return read";
-    let readout = driver.run(drag).await;
-    assert!(
-        readout.as_str().unwrap().contains('%'),
-        "the readout should show the value under the pointer: {readout}"
-    );
+    hover(&driver, 0.5, "%").await;
+    driver.drag_between(point_in_plot(&driver, 0.25).await, point_in_plot(&driver, 0.5).await).await;
     driver
         .wait_until(
             "the graph zooms to a shorter time range",

@@ -10,10 +10,8 @@ use elpis_monitor::graph::{Graph, GraphBuilder, MAX_CARRY_OVER_S, Window, unknow
 use elpis_monitor::{Module, SampleRun, SampleSink};
 use std::collections::HashMap;
 
-/// The number of buckets in the graphs on an agent's page.
-const AGENT_BUCKETS: u32 = 72;
-/// The number of buckets in the graphs of widgets.
-const WIDGET_BUCKETS: u32 = 144;
+/// The number of buckets in graphs of which a page has several.
+const SMALL_GRAPH_BUCKETS: u32 = 144;
 
 statements! {
     AGENT_INTERVALS = "SELECT a.id_agent, a.`interval` FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
@@ -95,37 +93,18 @@ impl SampleReader<'_> {
         self.add_unknown_periods(modules, window, graphs).await
     }
 
-    /// Returns the graphs of numeric modules for their agent's page.
-    pub(crate) async fn agent_graphs(
-        &self,
-        modules: &[&Module],
-        span: (i64, i64),
-        now: i64,
-    ) -> Result<Vec<ModuleHistory>, StoreError> {
-        self.small_graphs(modules, Window::new(span, now, AGENT_BUCKETS).map_err(StoreError::invalid)?).await
-    }
-
-    /// Returns the graphs of numeric modules for widgets.
+    /// Returns small graphs of numeric modules. They have no room to say that their end is missing, so that is an error.
     pub(crate) async fn module_graphs(
         &self,
         modules: &[&Module],
         span: (i64, i64),
         now: i64,
     ) -> Result<Vec<ModuleHistory>, StoreError> {
-        self.small_graphs(modules, Window::new(span, now, WIDGET_BUCKETS).map_err(StoreError::invalid)?).await
-    }
-
-    /// Small graphs always show buckets, and have no room to say that their end is missing.
-    async fn small_graphs(
-        &self,
-        modules: &[&Module],
-        window: Window,
-    ) -> Result<Vec<ModuleHistory>, StoreError> {
-        let mut histories = self.module_histories(modules, window).await?;
+        let window = Window::new(span, now, SMALL_GRAPH_BUCKETS).map_err(StoreError::invalid)?;
+        let histories = self.module_histories(modules, window).await?;
         if histories.iter().any(|history| history.truncated) {
             return Err(scan_timeout());
         }
-        histories.iter_mut().for_each(|history| history.graph.samples = None);
         Ok(histories)
     }
 
