@@ -18,6 +18,7 @@ pub(crate) mod modules;
 pub(crate) mod notifications;
 pub(crate) mod on_call;
 pub(crate) mod overview;
+pub mod problem_records;
 pub(crate) mod problems;
 pub(crate) mod queries;
 pub mod saved_graphs;
@@ -36,6 +37,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     custom_fields::ENTITY,
     derived::ENTITY,
     incidents::ENTITY,
+    problem_records::ENTITY,
     saved_graphs::ENTITY,
     traps::ENTITY,
     alerts::ENTITY,
@@ -60,7 +62,7 @@ const CORE: Entity = Entity {
             agents::states::STATEMENTS, cache::STATEMENTS, problems::modules::STATEMENTS,
             modules::names::STATEMENTS, suggestions::STATEMENTS, scoped::STATEMENTS,
             self_monitoring::OTHER_MODULES, notifications::log::STATEMENTS, agents::create::sql_texts(),
-            events::sql_texts(), modules::commands::UPDATE, modules::renames::STATEMENTS;
+            events::summary::STATEMENTS, events::sql_texts(), modules::commands::UPDATE, modules::renames::STATEMENTS;
     },
     ..Entity::EMPTY
 };

@@ -33,6 +33,7 @@ mod operating;
 mod pinning;
 mod plugin_failover;
 mod plugins;
+mod problem_history;
 mod push;
 mod released;
 mod remote_sessions;

@@ -21,7 +21,7 @@ pub struct EventQuery {
     pub to: TimeInput,
     /// Filter by type: states, alerts, cluster or agents.
     pub kind: Option<String>,
-    /// Filter by severity: critical, warning, minor, normal or notice.
+    /// Filter by severity: critical, warning, unknown (or minor), normal or notice.
     pub severity: Option<String>,
     /// Only events that contain this text.
     pub search: Option<String>,
@@ -39,6 +39,15 @@ pub fn severity_name(severity: u8) -> &'static str {
         2 => "normal",
         5 => "minor",
         _ => "notice",
+    }
+}
+
+/// Returns the severity that people read. The events of missing data are stored as minor.
+pub fn severity_label(severity: u8, event_type: &str) -> &'static str {
+    match event_type {
+        "going_unknown" => "unknown",
+        "going_down_normal" => "normal",
+        _ => severity_name(severity),
     }
 }
 
@@ -67,6 +76,8 @@ pub struct Event {
     /// Description of the event.
     #[serde(rename = "event")]
     pub text: String,
+    /// Description for people, with the unit or the error. Its wording may change.
+    pub summary: String,
     /// The users' notes, oldest first.
     pub notes: Vec<EventNote>,
     /// Whether the event exists only in the history database, where it is read-only.

@@ -1,4 +1,6 @@
-//! Current problems and their acknowledgements.
+//! Problems and their acknowledgements.
+
+pub mod records;
 
 use crate::time::TimeInput;
 use schemars::JsonSchema;
@@ -41,8 +43,18 @@ pub struct Problem {
     pub modules: usize,
     /// The module's status, or `alert_fired` if the status is normal.
     pub status: String,
-    /// Start of the problem, in Unix seconds.
+    /// When the problem got its current status, in Unix seconds.
     pub since: i64,
+    /// Time of the first failing sample, in Unix seconds.
+    pub began: i64,
+    /// ID of the problem's record, which remains valid after it is resolved; null = it has none.
+    pub record: Option<String>,
+    /// Name of the problem, for people.
+    pub title: String,
+    /// The error, or else the value and its threshold, for people.
+    pub cause: String,
+    /// The latest note, with or without an acknowledgement; may be empty.
+    pub latest_note: String,
     /// Last value, as it was reported.
     pub value: String,
     /// Last value, formatted with its unit.

@@ -3,6 +3,7 @@
 
 use crate::data::export::SelectingTargets;
 use crate::interner::Interner;
+use crate::problems::{Recorded, Silence};
 use elpis_monitor::alert::AgentAlerts;
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, AgentMode, AgentOverrides, ClockSkewTracker, Context, Event, GapTracker,
@@ -26,6 +27,7 @@ pub(crate) struct CachedModule {
     /// [`CachedModule::to_module`].
     pub(crate) settings: Arc<Module>,
     pub(crate) state: ModuleState,
+    pub(crate) recorded: Recorded,
     /// State that only report-fed modules need.
     pub(crate) report_state: ReportState,
     pub(crate) applicable_rules: ApplicableRules,
@@ -44,6 +46,7 @@ impl CachedModule {
             agent,
             position,
             settings,
+            recorded: Recorded::at_load(state.status),
             state,
             report_state: ReportState::default(),
             applicable_rules: ApplicableRules::default(),
@@ -134,6 +137,8 @@ pub(crate) struct CachedAgent {
     pub(crate) parent_name: String,
     /// Time of the last report (cluster time, Unix seconds).
     pub(crate) last_report: i64,
+    /// The current period without reports, if modules have turned unknown in it.
+    pub(crate) silence: Option<Silence>,
     /// The minutes (Unix seconds / 60) of the last recorded report and check response.
     contact_minutes: (i64, i64),
     /// Time of the single "no data" event that covers all of the agent's modules, in Unix seconds. 0 if there
@@ -173,6 +178,12 @@ impl CachedAgent {
             loaded_modules.into_iter().map(|(module, state)| CachedModule::new(module, state, interner)),
         );
         modules.sort_unstable_by_key(|cached| cached.id);
+        for ((id, _), _) in alerts.states.iter().filter(|(_, state)| state.is_open()) {
+            let index = modules.binary_search_by_key(id, |cached| cached.id).ok();
+            if let Some(cached) = index.and_then(|index| modules.get_mut(index)) {
+                cached.recorded = Recorded::Unverified;
+            }
+        }
         let last = ReportTime { reported: agent.last_remote_contact, received: agent.last_contact };
         let last = Some(last).filter(|last| last.reported > 0);
         // If modules have gone unknown since the agent stopped reporting, the previous owner has already
@@ -185,6 +196,7 @@ impl CachedAgent {
             if gap_start < since && modules.iter().any(went_unknown_in_gap) { gap_start } else { 0 };
         let mut cached = CachedAgent {
             last_report: agent.last_contact,
+            silence: Silence::at_load(&modules, agent.last_contact),
             contact_minutes: (0, 0),
             shard: agent.shard().number(),
             agent,
@@ -376,6 +388,7 @@ impl AgentCache {
             (fresh.info, fresh.clock_skew, fresh.parent_name, fresh.remark_events) =
                 (cached.info, cached.clock_skew, cached.parent_name, cached.remark_events);
             (fresh.no_data_event_at, fresh.last_gap) = (cached.no_data_event_at, cached.last_gap);
+            fresh.silence = cached.silence;
             let stored = std::mem::replace(&mut fresh.alerts, cached.alerts);
             // A module with a higher id may have been created since the agent was read.
             let ids = &fresh.modules;
@@ -409,7 +422,8 @@ impl AgentCache {
                                 || before.disabled
                                 || before.check != after.check
                                 || interval_s != effective_interval(&cached.agent, before));
-                        (new.state, new.report_state) = (old.state, old.report_state);
+                        (new.state, new.report_state, new.recorded) =
+                            (old.state, old.report_state, old.recorded);
                         if is_rescheduled {
                             elpis_monitor::check::push::expect_from_now(&mut new.state);
                         }

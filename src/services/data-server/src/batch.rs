@@ -10,6 +10,7 @@ use elpis_monitor::{
 use elpis_store::admission::{AdmissionChanges, HeldReport, PendingDetails, ReportedText};
 use elpis_store::agent_contacts::ContactMinutes;
 use elpis_store::availability::StatusHistoryChanges;
+use elpis_store::problem_records::ProblemChanges;
 use elpis_store::{AgentUpdate, Batch, Flush, LastSamples, ModuleUpdate, Row, ServerKind, States, Writer};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -52,6 +53,8 @@ pub struct BatchBuilder {
     pub sample_counts: elpis_store::SampleCounts,
     /// The additions to the status history.
     pub status_history: StatusHistoryChanges,
+    /// The problems that began, changed or ended.
+    pub problems: ProblemChanges,
     /// The minutes in which agents were in contact.
     pub contact_minutes: ContactMinutes,
     /// The alert states and notifications to write.
@@ -69,6 +72,7 @@ impl BatchBuilder {
             && self.events.is_empty()
             && self.states.is_empty()
             && self.reports.is_empty()
+            && self.problems.is_empty()
             && self.alerts.is_empty()
             && self.admission.is_empty()
     }
@@ -89,9 +93,9 @@ impl BatchBuilder {
         self.rows.len() + self.late_rows.len() + self.sample_marks.len() + self.states.len()
     }
 
-    /// Returns the number of events, alert states and notifications to write.
+    /// Returns the number of events, problems, alert states and notifications to write.
     pub fn alert_row_count(&self) -> usize {
-        self.events.len() + self.alerts.states.len() + self.alerts.notifications.len()
+        self.events.len() + self.problems.len() + self.alerts.states.len() + self.alerts.notifications.len()
     }
 
     /// Adds the outcome of a sample or a timer check, and returns the module's new state.
@@ -301,6 +305,7 @@ impl BatchBuilder {
             agent_infos: self.infos.into_iter().collect(),
             events: self.events,
             status_history: self.status_history,
+            problems: self.problems,
             contact_minutes: self.contact_minutes,
             clear_forced: self.clear_forced.into_iter().collect(),
             alerts: self.alerts,

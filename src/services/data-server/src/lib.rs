@@ -17,6 +17,7 @@ mod interner;
 mod lag;
 mod loader;
 mod module_copies;
+mod problems;
 mod session;
 mod shard_load;
 pub mod shards;

@@ -55,6 +55,8 @@ pub struct Batch {
     pub events: Vec<Event>,
     /// The additions to the status history.
     pub status_history: crate::monitoring::availability::StatusHistoryChanges,
+    /// The problems that began, changed or ended.
+    pub problems: crate::monitoring::problem_records::ProblemChanges,
     /// The minutes in which agents were in contact.
     pub contact_minutes: crate::monitoring::agent_contacts::ContactMinutes,
     /// The modules whose forced run this batch records.
@@ -91,6 +93,7 @@ impl Batch {
             agent_infos: Vec::new(),
             events: Vec::new(),
             status_history: crate::monitoring::availability::StatusHistoryChanges::default(),
+            problems: crate::monitoring::problem_records::ProblemChanges::default(),
             contact_minutes: crate::monitoring::agent_contacts::ContactMinutes::default(),
             clear_forced: Vec::new(),
             schedules: Vec::new(),
@@ -115,6 +118,7 @@ impl Batch {
             && self.agent_infos.is_empty()
             && self.events.is_empty()
             && self.status_history.is_empty()
+            && self.problems.is_empty()
             && self.contact_minutes.is_empty()
             && self.clear_forced.is_empty()
             && self.alerts.is_empty()
@@ -244,8 +248,11 @@ pub enum Committed {
 impl Store {
     /// Writes a batch atomically, in one transaction.
     pub async fn commit(&self, b: &Batch) -> Result<Committed, CommitError> {
-        let is_idempotent =
-            b.counts.is_empty() && b.events.is_empty() && b.alerts.is_empty() && b.admission.is_empty();
+        let is_idempotent = b.counts.is_empty()
+            && b.events.is_empty()
+            && b.problems.is_empty()
+            && b.alerts.is_empty()
+            && b.admission.is_empty();
         if !(b.is_keyed() || is_idempotent && b.exports.is_empty()) {
             return Err(CommitError::NotCommitted(StoreError::invalid(
                 "a batch with counts or events needs report keys or a flush, so that it is applied \

@@ -1,6 +1,7 @@
 //! Event search, across the main database and the archived events in the history database.
 
 pub(crate) mod commands;
+pub(crate) mod summary;
 
 use crate::admin::history::query_history;
 use crate::db::columns::Reader;
@@ -121,6 +122,9 @@ pub struct EventRow {
     pub utimestamp: i64,
     pub ack_utimestamp: i64,
     pub text: String,
+    /// The text as people read it.
+    #[serde(skip)]
+    pub summary: String,
     pub data: String,
     /// The status of the module.
     pub module_status: Status,
@@ -210,7 +214,8 @@ fn matching<'q>(
     f: &EventFilter,
     tail: &str,
 ) -> Result<Query<'q, MySql, MySqlArguments>, StoreError> {
-    let severities = stored_values("severity", &f.severity, &EVENT_SEVERITIES)?;
+    let severity = if f.severity == "unknown" { "minor" } else { f.severity.as_str() };
+    let severities = stored_values("severity", severity, &EVENT_SEVERITIES)?;
     let types = stored_values("kind", &f.kind, &EVENT_KINDS)?;
     let (agent, module) = (f.agent.map(|id| id.0), f.module.map(|id| id.0));
     let of_agents = if f.agents.is_some() { OF_AGENTS } else { "" };
@@ -275,6 +280,7 @@ async fn events(
     if !scope.is_all() {
         add_names(c, scope, &mut rows).await?;
     }
+    summary::add_details(c, &mut rows).await?;
     let ids = serde_json::Value::from(rows.iter().map(|row| row.id).collect::<Vec<u64>>()).to_string();
     let notes: Vec<(u64, String, i64, String)> =
         match sqlx::query_as(EVENT_NOTES).bind(ids).fetch_all(&mut *c).await {
@@ -291,7 +297,7 @@ async fn events(
 
 fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
     let mut r = Reader::new(row);
-    Ok(EventRow {
+    let event = EventRow {
         id: r.take()?,
         agent: AgentId(r.take()?),
         module: ModuleId(r.take()?),
@@ -308,7 +314,9 @@ fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
         module_status: r.status()?,
         notes: Vec::new(),
         archived: false,
-    })
+        summary: String::new(),
+    };
+    Ok(EventRow { summary: summary::event_summary(&event.text, "", ""), ..event })
 }
 
 /// Fills in the agent and module names of events by their ids, if the agent is now in the scope.
@@ -378,7 +386,10 @@ impl Store {
             return Ok(EventList { rows, queried_history: true, history_unavailable: true });
         };
         archived.iter_mut().for_each(|row| row.archived = true);
-        read!(self, "reading agent and module names", |c| add_names(c, self.scope(), &mut archived).await)?;
+        read!(self, "reading agent and module names", |c| {
+            add_names(c, self.scope(), &mut archived).await?;
+            Ok(summary::add_details(c, &mut archived).await?)
+        })?;
         if f.offset > 0 {
             rows = read!(self, "reading events", |c| events(c, self.scope(), f, merged).await)?;
         }

@@ -65,7 +65,7 @@ statements! {
         " ORDER BY m.id DESC LIMIT ?");
     VISIBLE_NOTIFICATION = concat!("SELECT 1 FROM tmessage m WHERE m.id=? AND ", is_visible!("m"));
     LIST_FOR_MODULES = concat!(notification_select!(), "JOIN JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
-        ON v.id=m.id_agent_module WHERE ", is_visible!("m"), " ORDER BY m.id DESC LIMIT ?");
+        ON v.id=m.id_agent_module WHERE m.queued_ms<? AND ", is_visible!("m"), " ORDER BY m.id DESC LIMIT ?");
     /// Notifications that have failed, need review, or have been undelivered for long enough to count as a
     /// problem.
     STUCK = concat!("SELECT COALESCE(a.name, ''), COUNT(*), SUBSTRING_INDEX(MAX(m.result), '; output: ', 1) FROM tmessage m \
@@ -79,6 +79,8 @@ statements! {
 pub struct NotificationFilter {
     /// Only notifications about these modules; empty = all.
     pub modules: Vec<ModuleId>,
+    /// With `modules`: only notifications queued before this time, in Unix milliseconds.
+    pub queued_before_ms: Option<i64>,
     /// Only notifications in this state; empty = all.
     pub state: String,
     /// Only notifications with a lower ID than this.
@@ -244,7 +246,15 @@ impl Store {
             } else {
                 let ids: Vec<u32> = filter.modules.iter().map(|module| module.0).collect();
                 let ids = serde_json::Value::from(ids).to_string();
-                scope.bind(sqlx::query(LIST_FOR_MODULES).bind(ids)).bind(limit).fetch_all(&mut *c).await
+                scope
+                    .bind(
+                        sqlx::query(LIST_FOR_MODULES)
+                            .bind(ids)
+                            .bind(filter.queued_before_ms.unwrap_or(i64::MAX)),
+                    )
+                    .bind(limit)
+                    .fetch_all(&mut *c)
+                    .await
             };
             let rows = match rows {
                 Err(error) if is_schema_outdated(&error) => Vec::new(),

@@ -6,7 +6,7 @@ pub(crate) mod ack_link;
 pub(crate) mod collect;
 pub(crate) mod commands;
 pub(crate) mod deliveries;
-mod filter;
+pub(crate) mod filter;
 pub(crate) mod modules;
 
 pub use deliveries::{Coverage, DeliveryStatus, ProblemDelivery};
@@ -14,14 +14,15 @@ pub use filter::{PROBLEM_SEVERITIES, ProblemFilter};
 
 use crate::admin::groups::Group;
 use crate::db::pool::read;
-use crate::db::scoped::{BindScope, agent_in_scope, in_scope};
+use crate::db::scoped::{BindScope, agent_in_scope, in_scope, scoped_reads};
 use crate::db::statements::statements;
 use crate::db::tags::{self, TaggedModules};
 use crate::monitoring::agents::states::AgentState;
 use crate::monitoring::alerts::channel_access::limiting_group;
+use crate::monitoring::problem_records::RecordKey;
 use crate::monitoring::queries::rows::{self, FiredCounts, ModuleRow, Overview};
 use crate::monitoring::queries::{FAILING_BEFORE_UNKNOWN, listed, module_select};
-use crate::{NotificationFilter, NotificationRow, Scope, Store, StoreError, boxed};
+use crate::{NotificationFilter, NotificationRow, Scope, ScopedStore, Store, StoreError, boxed};
 use collect::{Collector, collect};
 use elpis_monitor::alert::{
     AlertingConfig, CascadeNode, Condition, Downtime, Rule, find_suppressing_ancestor,
@@ -95,7 +96,7 @@ pub struct Problem {
     pub module: String,
     /// The module's status.
     pub status: Status,
-    /// When the problem began, in Unix seconds.
+    /// When the problem got its current status, in Unix seconds. See also [`Problem::began`].
     pub since: i64,
     /// When the status of one of its modules last changed, in Unix seconds.
     pub changed_at: i64,
@@ -119,6 +120,12 @@ pub struct Problem {
     pub deliveries: Vec<ProblemDelivery>,
     /// Whether the alert rules notify anyone of the problem.
     pub coverage: Coverage,
+    /// The problem's record, unless a data server of an earlier version has noticed it.
+    pub record: Option<RecordKey>,
+    /// The latest note.
+    pub note: String,
+    /// Whether the module is calculated from others.
+    pub is_derived: bool,
 }
 
 /// Whether a problem needs attention.
@@ -161,6 +168,11 @@ impl Problem {
     /// makes this a problem.
     pub fn status_name(&self) -> &'static str {
         if self.is_alert_only() { RollupStatus::AlertFired.as_str() } else { self.status.as_str() }
+    }
+
+    /// Returns the time of the first failing sample, in Unix seconds.
+    pub fn began(&self) -> i64 {
+        self.record.map_or(self.since, |key| key.began)
     }
 
     fn is_alert_only(&self) -> bool {
@@ -366,6 +378,20 @@ impl Store {
         self.problem_page(&states, now, filter, query).await
     }
 
+    /// Returns the first `limit` problems of one agent. `now` is cluster time.
+    #[boxed]
+    pub async fn agent_problems(
+        &self,
+        agent: AgentId,
+        now: i64,
+        limit: u32,
+    ) -> Result<ProblemPage, StoreError> {
+        let states = self.enabled_agent_states(now).await?;
+        let states: Vec<AgentState> = states.iter().filter(|one| one.id == agent).copied().collect();
+        let query = ProblemQuery { offset: 0, limit, by_attention: true, skip_log: true };
+        self.problem_page(&states, now, &ProblemFilter::default(), query).await
+    }
+
     /// Like [`Store::matching_problems`], but also returns an [overview](Store::overview) that ignores fired alerts.
     #[boxed]
     pub async fn problems_with_overview(
@@ -410,6 +436,7 @@ impl Store {
         }
         if !problems.is_empty() {
             self.add_values(&mut problems).await?;
+            self.add_records(&mut problems).await?;
             self.add_deliveries(&mut problems, &agents, &alerting).await?;
             if !query.skip_log {
                 self.add_notifications(&mut problems).await?;
@@ -443,6 +470,7 @@ impl Store {
                 Some(alert) => alert.condition.clone(),
                 None => module.describe_threshold(state.status),
             };
+            problem.is_derived = module.is_derived;
             problem.remark.clone_from(&state.last_error);
         }
         for problem in no_data {
@@ -498,5 +526,12 @@ impl Store {
         modules.sort_unstable();
         modules.dedup();
         Ok(modules)
+    }
+}
+
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        agent_problems(agent: AgentId, now: i64, limit: u32) -> Result<ProblemPage, StoreError>;
     }
 }

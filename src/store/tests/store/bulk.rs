@@ -93,7 +93,7 @@ async fn checks_of_many_agents_are_added_and_changed_together() {
     f.db.execute("UPDATE tmodule_state SET status=1").await.unwrap();
     let (user, note) = ("kim".to_owned(), String::new());
     f.run(40, &Acknowledge { modules: modules[1..].to_vec(), user, note, until: 0 }).await;
-    assert_eq!(f.run(30, &Unacknowledge(modules)).await.affected.len(), AGENTS - 1);
+    assert_eq!(f.run(30, &Unacknowledge { modules, user: "kim".into() }).await.affected.len(), AGENTS - 1);
     assert_eq!(f.count("tproblem").await, 0);
 
     let names = ["127.1.0.77".to_owned(), "absent".to_owned()];

@@ -332,7 +332,7 @@ async fn problems_events_and_downtimes_are_handled_only_in_the_scope() {
     f.db.execute(states).await.unwrap();
     let acknowledge = |t: Tenant| Acknowledge { modules: vec![t.module], ..Acknowledge::default() };
     f.assert_scoped(acknowledge).await;
-    f.assert_scoped(|t| Unacknowledge(vec![t.module])).await;
+    f.assert_scoped(|t| Unacknowledge { modules: vec![t.module], user: "kim".into() }).await;
     for tenant in [f.own, f.seen, f.secret] {
         f.admin(&acknowledge(tenant)).await;
         f.admin(&AddDowntime {

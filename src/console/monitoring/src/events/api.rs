@@ -73,6 +73,7 @@ fn to_event(row: EventRow) -> Event {
         module: row.module_name,
         status: row.status,
         text: row.text,
+        summary: row.summary,
         notes: notes.collect(),
         archived: row.archived,
     }

@@ -4,7 +4,7 @@ use super::MARK;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use elpis_api::events::severity_name;
+use elpis_api::events::{severity_label, severity_name};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::sign_in::{CsrfForm, safe_redirect_path};
 use elpis_console_core::http::error::ApiError;
@@ -179,7 +179,7 @@ fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u
             .markup(|row| view.exact_time(row.utimestamp)),
         Column::new("", "Severity", |row: &EventRow| severity_name(row.severity).to_owned()).markup(severity),
         Column::new("", "Event", |row: &EventRow| row.text.clone()).primary().class("text").markup(|row| {
-            html! { (ellipsize(&row.text, 400)) @for note in &row.notes { small { (note.user) ": " (note.note) } } }
+            html! { span title=(ellipsize(&row.text, 400)) { (ellipsize(&row.summary, 400)) } @for note in &row.notes { small { (note.user) ": " (note.note) } } }
         }),
         Column::new("", "Agent", |row: &EventRow| row.agent_alias.clone()).class("name").markup(|row| {
             html! { @if !row.agent_alias.is_empty() { a href={"/agents/id:" (row.agent)} { (row.agent_alias) } } }
@@ -190,7 +190,7 @@ fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u
         Column::new("", "Status", |row: &EventRow| status_name(row).to_owned()).class("nowrap muted").hide_on_phone(),
     ];
     let filters = html! {
-        (query.select("severity", "Severity", "Any severity", EVENT_SEVERITIES.map(|(name, _)| (name, name))))
+        (query.select("severity", "Severity", "Any severity", EVENT_SEVERITIES.map(|(name, _)| (name, if name == "minor" { "unknown" } else { name }))))
         (query.select("kind", "Type", "Any type", EVENT_KINDS.map(|(name, _)| (name, name))))
         (form.field("agent", "Agent").inline().placeholder("Any agent").picker(Picker::Agent))
         div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
@@ -227,7 +227,7 @@ fn status_name(row: &EventRow) -> &'static str {
 
 /// Renders an event's severity as a status badge.
 fn severity(row: &EventRow) -> Markup {
-    let name = severity_name(row.severity);
+    let name = severity_label(row.severity, &row.event_type);
     let state = match name {
         "minor" => "unknown",
         "notice" => "not_init",
@@ -295,7 +295,7 @@ pub(crate) fn compact_list(view: &View, rows: &[EventRow]) -> Markup {
     html! {
         @if rows.is_empty() { div.empty { "No events." } }
         @else { table { tbody { @for row in rows { tr {
-            td { (severity(row)) div { (ellipsize(&row.text, 160)) } }
+            td { (severity(row)) div { (ellipsize(&row.summary, 160)) } }
             td.num.muted { (view.relative_time(row.utimestamp)) }
         } } } } }
     }

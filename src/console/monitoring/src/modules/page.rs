@@ -4,6 +4,7 @@
 use super::{RUN, SET, thresholds};
 use crate::graphs::page::ModuleGraph;
 use crate::graphs::query::GraphQuery;
+use crate::problems::panels::ModuleProblem;
 use crate::{alerts, availability, derived, events, module_alerts, notifications, problems};
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -22,7 +23,7 @@ use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, format, url_enc
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::tags::is_tag_line;
 use elpis_monitor::{ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
-use elpis_reports::value::{first_counter_sample, format_value};
+use elpis_reports::value::first_counter_sample;
 use elpis_store::pinning::Pin;
 use elpis_store::{
     CompoundAlert, EventFilter, EventRow, ModuleAlert, ModuleRow, NotificationFilter, NotificationRow,
@@ -81,6 +82,9 @@ struct PageData<'a> {
     policy: Markup,
     /// The panel with the definition of a derived module, or the schedule of a push check.
     definition: Markup,
+    problem: ModuleProblem,
+    /// The panel with the resolved problems.
+    resolved: Markup,
 }
 
 pub(crate) async fn show(
@@ -148,7 +152,13 @@ pub(super) async fn render(
     };
     let policy =
         Box::pin(elpis_console_collection::policies::origin::module_panel(view, &store, row)).await?;
+    let problem = Box::pin(ModuleProblem::load(view, &store, row)).await?;
+    let resolved =
+        Box::pin(problems::panels::resolved(view, &store, row.module.agent, Some(id), "Resolved problems"))
+            .await?;
     let data = PageData {
+        problem,
+        resolved,
         policy,
         row,
         plot,
@@ -174,7 +184,7 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
     let row = data.row;
     let module = &row.module;
     html! {
-        (page_header(view, row, "module"))
+        (header_with(view, row, "module", &data.problem))
         (downtime)
         @if view.is_delayed(row) {
             p.note {
@@ -209,6 +219,7 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
                         } } }
                     }
                 }
+                (data.resolved)
                 @if view.may_in(&SET, row.group) { (threshold_form) }
             }
             div.stack {
@@ -227,6 +238,15 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
 
 /// Renders the header shared by all pages of a module. `tab` is the active tab.
 pub(super) fn page_header(view: &View, row: &ModuleRow, tab: &str) -> Markup {
+    header_with(view, row, tab, &ModuleProblem::default())
+}
+
+fn header_with(
+    view: &View,
+    row: &ModuleRow,
+    tab: &str,
+    ModuleProblem { began, buttons, notice }: &ModuleProblem,
+) -> Markup {
     let module = &row.module;
     let module_url = format!("/modules/{}", module.id);
     html! {
@@ -235,22 +255,21 @@ pub(super) fn page_header(view: &View, row: &ModuleRow, tab: &str) -> Markup {
             h1 { (ellipsize(&module.name, 200)) }
             @if view.is_delayed(row) { (format::emphasized_badge("delayed", "delayed")) span.sub { "last known status:" } }
             (format::emphasized_badge(row.state.status.as_str(), format::state_label(row.state.status.as_str())))
-            @if row.state.last_status_change > 0 { span.sub { "for " (view.relative_time(row.state.last_status_change)) } }
+            @if let Some(began) = began { span.sub { "problem open for " (view.relative_time(*began)) } }
+            @else if row.state.last_status_change > 0 { span.sub { "for " (view.relative_time(row.state.last_status_change)) } }
             @if row.fired { (badge("alert_fired")) }
             @if module.disabled { span.sub { "disabled" } }
-            @if (row.fired || matches!(row.state.status, Status::Critical | Status::Warning | Status::Unknown)) && view.may_in(&problems::ACK, row.group) {
-                form.end method="post" action="/problems/ack" {
-                    (view.csrf()) input type="hidden" name="id" value=(module.id); input type="hidden" name="back" value=(module_url);
-                    button.button.main data-ack disabled[!view.writable] { "Acknowledge" }
-                }
-            }
-            @if module.is_polled() && view.may_in(&RUN, row.group) {
-                form.end method="post" action={(module_url) "/run"} {
-                    (view.csrf())
-                    button.button disabled[!view.writable] title="Run this check once, immediately" { "Run now" }
+            div.tools.end {
+                (buttons)
+                @if module.is_polled() && view.may_in(&RUN, row.group) {
+                    form method="post" action={(module_url) "/run"} {
+                        (view.csrf())
+                        button.button disabled[!view.writable] title="Run this check once, immediately" { "Run now" }
+                    }
                 }
             }
         }
+        (notice)
         @if view.may_in(&SET, row.group) {
             nav.tabs aria-label="Module pages" {
                 a href=(module_url) aria-current=[(tab == "module").then_some("page")] { "Graph and thresholds" }
@@ -275,9 +294,9 @@ fn state_explanation(view: &View, row: &ModuleRow) -> Markup {
                     Status::NotInit => { "No data received yet" }
                     Status::Unknown if !state.last_error.is_empty() => { (ellipsize(&state.last_error, 300)) }
                     Status::Unknown => { "No data received for more than twice the module's interval" }
-                    _ if threshold.is_empty() && state.status == Status::Normal => { "The last value, " (format_value(module, &state.data)) ", does not cross any threshold" }
-                    _ if threshold.is_empty() => { "The last value is " (format_value(module, &state.data)) }
-                    _ => { "The last value is " (format_value(module, &state.data)) "; threshold: " (threshold) }
+                    _ if threshold.is_empty() && state.status == Status::Normal => { "The last value, " (module.display_value(&state.data)) ", does not cross any threshold" }
+                    _ if threshold.is_empty() => { "The last value is " (module.display_value(&state.data)) }
+                    _ => { "The last value is " (module.display_value(&state.data)) "; threshold: " (threshold) }
                 }
                 small { @if sampled_at > 0 { "last sample " (view.relative_time(sampled_at)) " ago" } @else { "waiting since the module was created" } }
             }

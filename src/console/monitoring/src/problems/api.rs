@@ -1,5 +1,6 @@
 //! API handlers that list, acknowledge and unacknowledge current problems.
 
+use super::describe::Description;
 use super::service::snooze_end;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -59,6 +60,7 @@ fn to_problem(problem: &Problem) -> elpis_api::problems::Problem {
         result: one.result.clone(),
     };
     let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let Description { name, cause, .. } = Description::of_open(problem);
     let owner = problem.acknowledgement.as_ref();
     let notified: Vec<_> = problem.notifications.iter().map(to_notification).collect();
     elpis_api::problems::Problem {
@@ -70,6 +72,11 @@ fn to_problem(problem: &Problem) -> elpis_api::problems::Problem {
         modules: problem.modules.len(),
         status: problem.status_name().to_owned(),
         since: problem.since,
+        began: problem.began(),
+        record: problem.record.map(|key| key.to_string()),
+        title: name,
+        cause,
+        latest_note: problem.note.clone(),
         value: problem.value.0.clone(),
         formatted_value: problem.value.1.clone(),
         threshold: problem.threshold.clone(),
@@ -147,6 +154,6 @@ pub(crate) async fn unacknowledge(
 ) -> ApiResult {
     let id = parse_module_id(&id)?;
     let modules = caller.store(&app)?.modules_of_problems(&[id], app.now()).await?;
-    caller.execute(&app, &Unacknowledge(modules)).await?;
+    caller.execute(&app, &Unacknowledge { modules, user: caller.name().to_owned() }).await?;
     Ok(json_response(&Unacknowledged { id: id.0, acknowledged_by: None }))
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 type Fields = [(String, String)];
 
-fn value<'a>(form: &'a Fields, name: &str) -> &'a str {
+pub(super) fn value<'a>(form: &'a Fields, name: &str) -> &'a str {
     form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value)
 }
 
@@ -92,7 +92,22 @@ pub(crate) async fn acknowledge(
         }
         return Ok(flash::redirect_with_text(&view, back, &bulk_summary(open.len(), &skipped)));
     }
-    let modules = store.modules_of_problems(&selected_ids(&form)?, view.now).await?;
+    let ids = selected_ids(&form)?;
+    let existing = match ids.first() {
+        Some(id) => store.acknowledgement(*id, view.now).await?,
+        None => None,
+    };
+    let (note, until) = match existing {
+        Some(ack) if value(&form, "take_over") == "yes" => (ack.note, ack.until),
+        // The page was rendered before that acknowledgement.
+        Some(ack) if ack.user != user => {
+            let text =
+                format!("Nothing was changed, because {} has already acknowledged this problem.", ack.user);
+            return Ok(flash::redirect_with_text(&view, back, &text));
+        }
+        _ => (note, until),
+    };
+    let modules = store.modules_of_problems(&ids, view.now).await?;
     view.caller.execute(&app, &Acknowledge { modules, user, note, until }).await?;
     Ok(match until {
         0 => flash::redirect_with(back, "acknowledged"),
@@ -110,6 +125,6 @@ pub(crate) async fn unacknowledge(
     CsrfForm(form): CsrfForm<Vec<(String, String)>>,
 ) -> Result<Response, ErrorPage> {
     let modules = view.caller.store(&app)?.modules_of_problems(&selected_ids(&form)?, view.now).await?;
-    view.caller.execute(&app, &Unacknowledge(modules)).await?;
+    view.caller.execute(&app, &Unacknowledge { modules, user: view.caller.name().to_owned() }).await?;
     Ok(flash::redirect_with(safe_redirect_path(Some(value(&form, "back"))), "released"))
 }

@@ -5,9 +5,6 @@ use elpis_console_core::ui::layout::View;
 use elpis_store::{Attention, Coverage, DeliveryStatus, Problem, ProblemDelivery};
 use maud::{Markup, html};
 
-/// Maximum number of notified channels to list in a row.
-const MAX_LISTED_CHANNELS: usize = 3;
-
 /// Returns the channels that were notified or attempted, and those that are scheduled, earliest first.
 fn split(problem: &Problem) -> (Vec<&ProblemDelivery>, Vec<&ProblemDelivery>) {
     problem.deliveries.iter().partition(|delivery| delivery.status != DeliveryStatus::Scheduled)
@@ -31,43 +28,45 @@ fn describe(view: &View, delivery: &ProblemDelivery) -> String {
     }
 }
 
-/// Explains why a problem has no notifications.
-fn why_nobody(problem: &Problem) -> &'static str {
+/// Explains why a problem has no notifications, briefly and in full.
+fn why_nobody(problem: &Problem) -> (&'static str, &'static str) {
     match problem.coverage {
-        Coverage::NoRule => "no rule covers this problem",
-        Coverage::Muted => "alerts are muted",
-        Coverage::NoChannel => "the rule has no channels",
+        Coverage::NoRule => ("no rule", "no rule covers this problem"),
+        Coverage::Muted => ("muted", "alerts are muted"),
+        Coverage::NoChannel => ("no channel", "the rule has no channels"),
         Coverage::Covered => match problem.attention() {
-            Attention::Acknowledged => "the problem is acknowledged",
-            Attention::Suppressed => "notifications are suppressed",
-            Attention::Unacknowledged if problem.alerts.is_empty() => "the rule has not fired yet",
-            Attention::Unacknowledged => "the rule has not queued a notification",
+            Attention::Acknowledged => ("acknowledged", "the problem is acknowledged"),
+            Attention::Suppressed => ("suppressed", "notifications are suppressed"),
+            Attention::Unacknowledged if problem.alerts.is_empty() => {
+                ("not fired yet", "the rule has not fired yet")
+            }
+            Attention::Unacknowledged => ("none queued", "the rule has not queued a notification"),
         },
     }
 }
 
+/// Renders one line, with failures first. Its tooltip and the problem's page have the rest.
 pub(super) fn cell(view: &View, problem: &Problem) -> Markup {
     let (attempted, scheduled) = split(problem);
-    html! {
-        @for delivery in attempted.iter().take(MAX_LISTED_CHANNELS) { div {
-            (ellipsize(&delivery.channel, 60))
-            small.undelivered[delivery.status < DeliveryStatus::Sent] { (describe(view, delivery)) }
-        } }
-        @if attempted.len() > MAX_LISTED_CHANNELS { div.muted { "and " (attempted.len() - MAX_LISTED_CHANNELS) " more" } }
-        @if let Some(next) = scheduled.first() { div {
-            "Next: " (ellipsize(&next.channel, 60))
-            @let others = scheduled.iter().skip(1).filter(|other| other.at == next.at).count();
-            @if others > 0 { " and " (others) " more" }
-            small { (describe(view, next)) }
-        } }
-        @if problem.deliveries.is_empty() { div { span.muted { "Nobody notified" } small { (why_nobody(problem)) } } }
-    }
+    html! { span title=(text(view, problem)) {
+        @if let Some((first, others)) = attempted.split_first() {
+            @let has_failed = first.status < DeliveryStatus::Sent;
+            span.undelivered[has_failed] {
+                @if has_failed { "Not delivered: " }
+                (ellipsize(&first.channel, 60))
+            }
+            @if !others.is_empty() { " +" (others.len()) }
+            @if !has_failed && scheduled.is_empty() { " " small { (describe(view, first)) } }
+        }
+        @if let Some(next) = scheduled.first() { " " small { "Next: " (ellipsize(&next.channel, 60)) " " (short_time(view, next.at)) } }
+        @if problem.deliveries.is_empty() { small { "Nobody: " (why_nobody(problem).0) } }
+    } }
 }
 
 /// Returns the column's complete content as text.
 pub(super) fn text(view: &View, problem: &Problem) -> String {
     if problem.deliveries.is_empty() {
-        return format!("nobody: {}", why_nobody(problem));
+        return format!("nobody: {}", why_nobody(problem).1);
     }
     let line = |delivery: &ProblemDelivery| format!("{} ({})", delivery.channel, describe(view, delivery));
     problem.deliveries.iter().map(line).collect::<Vec<_>>().join(", ")

@@ -1,5 +1,6 @@
 //! The Problems page: one row per cause, with who acknowledged it and which channel was notified.
 
+use super::grouping::RootCauses;
 use super::{overview, table};
 use crate::problems::connect::ConnectButtons;
 use crate::{alerts, checklist, downtimes};
@@ -58,16 +59,17 @@ pub(crate) async fn show(
     let ProblemPage { problems: rows, counts, unfiltered, invalid_rules } = found;
     let agents = rows.iter().map(|one| (one.agent, one.group_id)).collect();
     let connect = Box::pin(ConnectButtons::load(&view, &store, agents)).await?;
+    let derived: Vec<_> = rows.iter().filter(|one| one.is_derived).map(|one| one.id()).collect();
+    let causes =
+        if derived.is_empty() { RootCauses::new() } else { store.root_causes(&derived, view.now).await? };
     let is_monitoring = view.fault.is_none();
     let body = html! {
         div.head {
             h1 { (headline(is_monitoring, monitors_anything, unfiltered)) }
             span.sub { (agent_summary(unfiltered.agents, overview.agents.values().sum())) }
-            @if view.may(&downtimes::ADD) || view.may(&checks::ADD) { div.tools.end {
-                @if view.may(&downtimes::ADD) { a.button href="/downtimes/new" data-dialog { "Schedule downtime" } }
-                @if view.may(&checks::ADD) { a.button href="/checks/add" { "Add a check" } }
-            } }
+            @if view.may(&downtimes::ADD) { a.button.end.less href="/downtimes/new" data-dialog { "Schedule downtime" } }
         }
+        (tabs(&query))
         (notices)
         @for (rule, reason) in &invalid_rules {
             p.note.bad role="alert" {
@@ -82,9 +84,9 @@ pub(crate) async fn show(
         // Problems that need attention come before the checklist.
         @if unfiltered.unacknowledged == 0 { (checklist) }
         div.stack {
-            section.panel.problem-list aria-label="Problems" {
+            section.panel.problem-rows.problem-list aria-label="Problems" {
                 @if unfiltered.problems == 0 { (no_problems(&view, monitors_anything)) }
-                @else { (table::render(&view, &query, &groups, &ListPage { rows, total }, &counts, &connect)) }
+                @else { (table::render(&view, &query, &groups, &ListPage { rows, total }, &counts, &causes, &connect)) }
             }
             @if unfiltered.unacknowledged > 0 { (checklist) }
             (overview::render(&view, &overview))
@@ -96,6 +98,18 @@ pub(crate) async fn show(
         &LiveUpdate::Refresh(5),
         &body,
     ))
+}
+
+/// Renders the tabs of both lists, and the switch that shows the filters on a phone.
+pub(super) fn tabs(query: &ListQuery) -> Markup {
+    html! { div.problem-tabs {
+        nav.tabs aria-label="Open or resolved" {
+            @for (path, label) in [("/", "Open"), ("/problems/resolved", "Resolved")] {
+                a href=(path) aria-current=[(path == query.path()).then_some("page")] { (label) }
+            }
+        }
+        details #problem-filters open[query.is_filtered()] { summary { "Filters" } }
+    } }
 }
 
 /// Returns the title of the browser tab, which starts with the number of unacknowledged problems.
@@ -151,11 +165,11 @@ fn no_problems(view: &View, monitors_anything: bool) -> Markup {
                 @if view.may_view_system() { div.tools { a.button href="/cluster" { "View cluster" } } }
             } @else if !monitors_anything {
                 strong { "No modules yet" } "Configure an agent to send reports"
-                @if view.may(&checks::ADD) { ", or " a href="/checks/add" { "add a check" } } "."
+                @if view.may(&checks::ADD) { ", or " a href="/add" { "add a URL or a host" } } "."
                 div.tools { (elpis_console_collection::discovery::scan_button(view)) }
             } @else {
                 strong { "No problems" } "All modules that have data are within their thresholds."
-                div.tools { a.button href="/events" { "View events" } }
+                div.tools { a.button href="/problems/resolved" { "View resolved problems" } }
             }
         }
     }

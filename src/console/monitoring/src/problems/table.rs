@@ -1,26 +1,18 @@
 //! The list of problems: its filters, its rows, and its CSV export.
 
-use super::{ACK, UNACK, notified};
-use crate::problems::connect::ConnectButtons;
-use crate::{downtimes, traps};
+use super::connect::ConnectButtons;
+use super::describe::Description;
+use super::grouping::{Place, RootCauses, arrange};
+use super::{ACK, actions, notified};
 use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
 use elpis_console_core::ui::tags;
-use elpis_console_core::ui::{badge, ellipsize, labelled_badge, url_encode};
-use elpis_monitor::alert::name_list::entry_for;
-use elpis_monitor::format::natural_cmp;
-use elpis_reports::labels::group_label;
-use elpis_reports::value::reformat_value;
+use elpis_console_core::ui::{badge, ellipsize, labelled_badge};
+use elpis_monitor::format::{group_label, natural_cmp};
 use elpis_store::{Attention, Group, PROBLEM_SEVERITIES, Problem, ProblemFilter};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
-
-/// On a phone, a longer value gets a line of its own.
-const MAX_SHORT_VALUE_CHARS: usize = 16;
-/// The snooze durations offered, with their labels.
-const SNOOZE_OPTIONS: [(&str, &str); 3] =
-    [("30 min", "For 30 minutes"), ("2 h", "For 2 hours"), ("8 h", "For 8 hours")];
 
 pub(super) fn filter(query: &ListQuery) -> ProblemFilter {
     let [search, severity, group, state, tag] =
@@ -36,15 +28,21 @@ fn attention_label(attention: Attention) -> &'static str {
     }
 }
 
-/// Describes the list. Its columns are those of the export: the page has its own table, with sections and phone cards.
-pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> List<'a, Problem> {
+pub(super) fn severity_and_group_filters(query: &ListQuery, groups: &[Group]) -> Markup {
     let mut groups: Vec<(&str, &str)> =
         groups.iter().map(|one| (&*one.name, group_label(&one.name))).collect();
     groups.sort_by(|a, b| natural_cmp(a.1, b.1));
-    let filters = html! {
-        (tags::filter_input(query))
+    html! {
         (query.select("severity", "Severity", "Any severity", PROBLEM_SEVERITIES.map(|name| (name, state_label(name)))))
         (query.select("group", "Group", "All groups", groups))
+    }
+}
+
+/// Describes the list. Its columns are those of the export: the page has its own table, with sections.
+pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> List<'a, Problem> {
+    let filters = html! {
+        (tags::filter_input(query))
+        (severity_and_group_filters(query, groups))
         (query.select("state", "State", "Any state", Attention::ALL.map(|one| (one.as_str(), attention_label(one)))))
     };
     let columns = vec![
@@ -64,6 +62,7 @@ pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> L
             one.acknowledgement.as_ref().map(|ack| ack.note.clone()).unwrap_or_default()
         }),
         Column::new("", "Suppressed by", |one: &Problem| suppression(view, one)),
+        Column::new("", "Error", |one: &Problem| one.remark.clone()),
     ];
     let bulk_fields = html! {
         input type="hidden" name="back" value=(view.return_url());
@@ -87,6 +86,7 @@ pub(super) fn render(
     groups: &[Group],
     page: &ListPage<Problem>,
     counts: &BTreeMap<Attention, usize>,
+    causes: &RootCauses,
     connect: &ConnectButtons,
 ) -> Markup {
     let list = list(view, query, groups);
@@ -98,18 +98,18 @@ pub(super) fn render(
         (list.filter_form(query))
         @if page.rows.is_empty() { div.empty { strong { "No matching problems" } a href="/" { "Show all" } } }
         @if page.rows.len() > suppressed.len() {
-            table.cards {
+            table {
                 thead { tr {
                     @if is_selectable { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
-                    th { "Severity" } th { "Problem" } th { "Value" } th { "Duration" } th { "Notified" }
-                    @if !connect.is_empty() { th { span.vh { "Remote session" } } }
-                    th { "Acknowledged by" }
+                    th.state { "Severity" } th.agent { "Agent" } th { "Problem" } th.since { "Duration" } th.told { "Notified" } th.handling { "Owner" }
                 } }
                 @for attention in [Attention::Unacknowledged, Attention::Acknowledged] {
                     @let rows = rows_in(attention);
                     @if !rows.is_empty() { tbody {
-                        tr { th colspan=(6 + u8::from(is_selectable) + u8::from(!connect.is_empty())) scope="rowgroup" { (attention_label(attention)) " " span { (count(attention)) } } }
-                        @for problem in rows { (row(view, problem, is_selectable, connect)) }
+                        @if attention == Attention::Acknowledged {
+                            tr.section { th colspan=(6 + u8::from(is_selectable)) scope="rowgroup" { (attention_label(attention)) " " span { (count(attention)) } } }
+                        }
+                        @for (place, problem) in arrange(&rows, causes) { (row(view, problem, place, is_selectable, connect)) }
                     } }
                 }
             }
@@ -118,8 +118,11 @@ pub(super) fn render(
         @if !suppressed.is_empty() { details #held open[query.is_filtered() || query.offset() > 0] {
             summary.pager { (labelled_badge("held", &format!("{} suppressed", count(Attention::Suppressed)))) " (no notifications are sent)" }
             table { tbody { @for one in suppressed { tr {
-                td { (badge(one.status_name())) } td.name { (name(one)) } td.text { (ellipsize(&suppression(view, one), 200)) } td.num.less { (view.relative_time(one.since)) }
-                @if !connect.is_empty() { td.connect.less { (connect.render(one.agent, &one.agent_alias)) } }
+                td.state { (badge(one.status_name())) } td.agent { (agent_link(one)) } td.name { (Description::of_open(one).link()) }
+                td.since { (view.relative_time(one.began())) }
+                @let reason = ellipsize(&suppression(view, one), 200);
+                td.told.reason title=(reason) { (reason) }
+                @if !connect.is_empty() { td.handling { (connect.render(one.agent, &one.agent_alias)) } }
             } } } }
             p.pad { a href="/downtimes" { "View downtimes" } }
         } }
@@ -127,7 +130,7 @@ pub(super) fn render(
     }
 }
 
-fn suppression(view: &View, problem: &Problem) -> String {
+pub(super) fn suppression(view: &View, problem: &Problem) -> String {
     match (problem.downtime_end.map(|end| notified::short_time(view, end)), &*problem.suppressed_by) {
         (Some(end), "downtime") => format!("downtime until {end}"),
         (Some(end), reason) => format!("downtime until {end}: {reason}"),
@@ -135,71 +138,33 @@ fn suppression(view: &View, problem: &Problem) -> String {
     }
 }
 
-fn name(problem: &Problem) -> Markup {
-    html! {
-        @if problem.module.is_empty() { a href={"/agents/id:" (problem.agent)} { "no data from " (problem.agent_alias) } }
-        @else { a href={"/modules/" (problem.id())} title=(problem.module) { (ellipsize(&problem.module, 120)) " on " (problem.agent_alias) } }
-    }
+fn agent_link(problem: &Problem) -> Markup {
+    html! { a href={"/agents/id:" (problem.agent)} title={(problem.agent_alias) " in " (group_label(&problem.group))} { (problem.agent_alias) } }
 }
 
-fn row(view: &View, problem: &Problem, has_selection_column: bool, connect: &ConnectButtons) -> Markup {
-    let modules = match problem.modules.len() {
-        1 => "1 module".to_owned(),
-        count => format!("all {count} modules"),
-    };
+fn row(
+    view: &View,
+    problem: &Problem,
+    place: Place,
+    has_selection_column: bool,
+    connect: &ConnectButtons,
+) -> Markup {
+    let description = Description::of_open(problem);
     html! {
-        tr class=(problem.status_name()) {
-            @if has_selection_column { td.mark { @if view.may_in(&ACK, problem.group_id) { input type="checkbox" name="id" value=(problem.id()) form="selection" aria-label={"Select " (ellipsize(problem.subject(), 80)) " on " (problem.agent_alias)}; } } }
+        tr.(problem.status_name()).continued[place != Place::First].affected[place == Place::Affected] {
+            @if has_selection_column { td.mark { @if view.may_in(&ACK, problem.group_id) { input type="checkbox" name="id" value=(problem.id()) form="selection" aria-label={"Select " (ellipsize(&description.title, 120))}; } } }
             td.state { (badge(problem.status_name())) }
-            td.name {
-                (name(problem))
-                small { (group_label(&problem.group)) @if problem.module.is_empty() { " · " (modules) } }
-                @for alert in problem.alerts.iter().take(3) { small { "Rule " (ellipsize(&alert.rule, 60)) " · " (alert.priority) " priority" } }
-                @if !problem.remark.is_empty() { small { (ellipsize(&problem.remark, 160)) } }
-            }
-            td.val.long[problem.value.1.chars().count() > MAX_SHORT_VALUE_CHARS] { span.over title=(ellipsize(&problem.value.0, 300)) { (reformat_value(&problem.value.0, &problem.value.1)) } small { (problem.threshold) } }
-            td.since { (view.relative_time(problem.since)) }
-            td.told { (notified::cell(view, problem)) }
-            @if !connect.is_empty() { td.connect { (connect.render(problem.agent, &problem.agent_alias)) } }
-            td.acts-cell { (acknowledgement_cell(view, problem)) (traps::clear::button(view, problem)) }
-        }
-    }
-}
-
-fn acknowledgement_cell(view: &View, problem: &Problem) -> Markup {
-    let id = problem.id();
-    let hidden = html! {
-        (view.csrf()) input type="hidden" name="id" value=(id); input type="hidden" name="back" value=(view.return_url());
-    };
-    html! {
-        @match &problem.acknowledgement {
-            Some(ack) => { div.acts {
-                span.have {
-                    strong { (ack.user) }
-                    @if !ack.note.is_empty() { small title=(ack.note) { "“" (ellipsize(&ack.note, 120)) "”" } }
-                    @if ack.until > 0 { small { "snoozed until " (notified::short_time(view, ack.until)) } }
-                    @else if ack.note.is_empty() { small { "until resolved" } }
+            td.agent { @if place == Place::First { (agent_link(problem)) } @else { span { (problem.agent_alias) } } }
+            td.name { div {
+                span {
+                    @if place == Place::Affected { small { span aria-hidden="true" { "↳ " } "affects " } }
+                    (description.link())
                 }
-                @if view.may_in(&UNACK, problem.group_id) { form method="post" action="/problems/unack" { (hidden) button.button disabled[!view.writable] { "Unacknowledge" } } }
+                @if !problem.note.is_empty() { small.latest-note title=(problem.note) { "“" (ellipsize(&problem.note, 120)) "”" } }
             } }
-            None if view.may_in(&ACK, problem.group_id) => { form.acts method="post" action="/problems/ack" {
-                (hidden)
-                button.button.soft data-ack disabled[!view.writable] { "Acknowledge" }
-                details.menu.with-note id={"note-" (id)} { summary.button { "Note" } div {
-                    label { "Note for other operators" input type="text" name="note" maxlength="1000" autocomplete="off"; }
-                    p { button.button.main disabled[!view.writable] { "Acknowledge with note" } }
-                    hr;
-                    a href={"/incidents/from-problems?id=" (id)} { "Add to incident" }
-                } }
-                details.menu id={"snooze-" (id)} { summary.button data-snooze { "Snooze" } div {
-                    @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) disabled[!view.writable] { (label) } }
-                    @if view.may_in(&downtimes::ADD, problem.group_id) {
-                        hr;
-                        a href={"/downtimes/new?agent=" (url_encode(&entry_for(&problem.agent_name))) "&module=" (url_encode(&entry_for(&problem.module)))} data-dialog { "Schedule downtime…" }
-                    }
-                } }
-            } }
-            None => { span.muted { "none" } }
+            td.since { (view.relative_time(problem.began())) }
+            td.told { (notified::cell(view, problem)) }
+            td.handling { (actions::cell(view, problem, &description.title, &connect.render(problem.agent, &problem.agent_alias))) }
         }
     }
 }

@@ -43,7 +43,7 @@ pub(super) async fn submit(
 pub(crate) fn button(view: &View, problem: &Problem) -> Markup {
     html! {
         @if is_alert_module_name(&problem.module) && view.may_in(&CLEAR_ALERT, problem.group_id) {
-            form.acts method="post" action={"/problems/" (problem.id()) "/clear"} {
+            form method="post" action={"/problems/" (problem.id()) "/clear"} {
                 (view.csrf())
                 input type="hidden" name="back" value=(view.return_url());
                 button.button disabled[!view.writable] { "Clear trap alert" }

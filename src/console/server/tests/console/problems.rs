@@ -118,7 +118,7 @@ async fn shows_who_was_notified_who_is_next_and_what_no_rule_covers() {
     let delay_s = escalating[1]["at"].as_i64().unwrap() - escalating[0]["at"].as_i64().unwrap();
     assert_eq!(delay_s, 900, "the escalation of an earlier problem should be ignored");
     for (search, expected) in [
-        ("cpu+app", "Kim<small class=\"\">sent at"),
+        ("cpu+app", "Kim (sent at"),
         ("cpu+app", "Next: Robin"),
         ("memory+app", "failed: 550 mailbox is full"),
         ("store", "no rule covers this problem"),
@@ -171,10 +171,10 @@ async fn acknowledges_with_a_note_in_a_browser() {
     driver.goto(&base).await;
     driver.sign_in(&world.password().await).await;
     driver.wait_text("3 unacknowledged problems").await;
-    driver.click("#note-41 summary").await;
-    driver.fill("#note-41 input", "Restarting the service").await;
+    driver.click("#actions-41 summary").await;
+    driver.fill("#actions-41 [name=note]", "Restarting the service").await;
     capture(&driver, "note").await;
-    driver.click("#note-41 button").await;
+    driver.click("#actions-41 button").await;
     driver.wait_text("“Restarting the service”").await;
     assert_eq!(driver.run("return document.title").await, "(2) Problems · Elpis");
 

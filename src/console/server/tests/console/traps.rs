@@ -426,6 +426,7 @@ async fn clears_a_trap_alert_in_a_browser() {
     add_alert(&world).await;
     driver.goto(&format!("https://{}", world.listen)).await;
     driver.sign_in(&world.password().await).await;
+    driver.click("#actions-43 summary").await;
     driver.wait_text("Clear trap alert").await;
     crate::problems::capture(&driver, "trap-alert").await;
     driver.click("form[action$=clear] button").await;

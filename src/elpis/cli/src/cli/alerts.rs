@@ -46,14 +46,12 @@ pub(crate) enum Alert {
     Notification(AlertNotification),
     /// List the rules that apply to a module, and whether each has fired
     Status {
-        /// Module ID
-        #[arg(value_parser = super::monitor::id)]
+        /// AGENT/MODULE, or the module's ID
         module: u64,
     },
     /// Enable or disable a rule for one module, or put it on standby, for example `elpis alert mode 12 Critical standby`
     Mode {
-        /// Module ID
-        #[arg(value_parser = super::monitor::id)]
+        /// AGENT/MODULE, or the module's ID
         module: u64,
         /// Name of the rule
         rule: String,
@@ -63,16 +61,14 @@ pub(crate) enum Alert {
     },
     /// Fire a rule for a module once, whatever its state: all its channels get a trigger, then its resolve
     Force {
-        /// Module ID
-        #[arg(value_parser = super::monitor::id)]
+        /// AGENT/MODULE, or the module's ID
         module: u64,
         /// Name of the rule
         rule: String,
     },
     /// Show who would be notified of a problem with a module. Nothing is sent
     Recipients {
-        /// Module ID
-        #[arg(value_parser = super::monitor::id)]
+        /// AGENT/MODULE, or the module's ID
         module: u64,
     },
     #[command(flatten)]
@@ -168,8 +164,20 @@ pub(crate) struct NotificationFilter {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Problem {
-    /// List current problems by severity and age, with acknowledgements and notified channels
+    /// List open problems by severity and age, with their causes, notes and notified channels
     List {
+        /// List resolved problems instead, latest end first
+        #[arg(long, conflicts_with_all = ["tag", "state"])]
+        resolved: bool,
+        /// With --resolved: only problems of this agent
+        #[arg(long, requires = "resolved")]
+        agent: Option<String>,
+        /// With --resolved: only problems that ended after this time: "2026-12-26 22:00", "12h ago"
+        #[arg(long, value_name = "TIME", requires = "resolved")]
+        from: Option<String>,
+        /// With --resolved: only problems that began before this time
+        #[arg(long, value_name = "TIME", requires = "resolved")]
+        to: Option<String>,
         /// Only problems whose module, agent or acknowledgement contains all these words
         #[arg(long, value_name = "TEXT")]
         search: Option<String>,
@@ -188,9 +196,22 @@ pub(crate) enum Problem {
         #[command(flatten)]
         page: PageOptions,
     },
+    /// Show an open or resolved problem with its timeline and what else changed
+    Show {
+        /// Record ID, or a module (AGENT/MODULE or its ID) for its open or latest problem
+        record: String,
+    },
+    /// Add a note to an open or resolved problem, without acknowledging it
+    Note {
+        /// Record ID, or a module (AGENT/MODULE or its ID) for its open or latest problem
+        record: String,
+        /// Text of the note
+        text: String,
+    },
     /// Acknowledge a problem. Notifications stop until it is resolved or gets worse
     Ack {
-        #[arg(required = true, value_parser = super::monitor::id)]
+        /// AGENT/MODULE, or the problem's ID
+        #[arg(required = true)]
         ids: Vec<u64>,
         /// Note for other operators
         #[arg(long, default_value = "")]
@@ -204,7 +225,8 @@ pub(crate) enum Problem {
     },
     /// Unacknowledge problems, so that notifications resume
     Unack {
-        #[arg(required = true, value_parser = super::monitor::id)]
+        /// AGENT/MODULE, or the problem's ID
+        #[arg(required = true)]
         ids: Vec<u64>,
     },
 }

@@ -60,15 +60,19 @@ pub(super) async fn event(cluster: &ClusterClient, scope: &GlobalOptions, comman
 /// Prepares an event for a table: adds the names of its severity and state, and appends the latest note to its text.
 fn add_display_fields(row: &mut Value) -> Result<()> {
     let event: events::Event = parse(row)?;
-    row["criticity"] = events::severity_name(event.criticity).into();
+    row["criticity"] = events::severity_label(event.criticity, &event.event_type).into();
     row["state"] = json!(match event.status {
         0 => "new",
         1 => "validated",
         _ => "in_process",
     });
-    if let Some(note) = event.notes.last() {
-        row["event"] = format!("{} [{}: {}]", event.text, note.user, note.note).into();
-    }
+    // Scripts match the stored text, and consoles of earlier releases send no summary.
+    let text =
+        if crate::output::is_terminal() && !event.summary.is_empty() { event.summary } else { event.text };
+    row["event"] = match event.notes.last() {
+        Some(note) => format!("{text} [{}: {}]", note.user, note.note).into(),
+        None => text.into(),
+    };
     Ok(())
 }
 

@@ -1,14 +1,17 @@
 //! `elpis problem …`.
 
+use super::agents::agent_filter;
 use super::api::{parse, with_query};
-use super::problem_table;
 use super::table::{print_list, print_outcome};
+use super::{problem_table, time};
 use crate::cli::{GlobalOptions, Problem};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
 use elpis_api::cluster::Health;
+use elpis_api::problems::records::{ProblemNoteRequest, ResolvedQuery};
 use elpis_api::problems::{self, AckRequest, Acknowledged, ProblemListQuery};
+use elpis_api::url_encode;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -16,7 +19,49 @@ use std::collections::HashSet;
 pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, command: Problem) -> Result<()> {
     let path = |id: u64| format!("/api/v1/problems/{id}/ack");
     match command {
-        Problem::List { search, severity, group, tag, state, page } => {
+        Problem::List { resolved: true, agent, from, to, search, severity, group, page, .. } => {
+            let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
+            let agent = agent_filter(cluster, agent).await?;
+            let query = ResolvedQuery {
+                search,
+                severity,
+                group,
+                agent,
+                from: from.into(),
+                to: to.into(),
+                ..ResolvedQuery::default()
+            };
+            let if_empty = if query == ResolvedQuery::default() {
+                "no resolved problems"
+            } else {
+                "no matching problems"
+            };
+            let mut records =
+                page.fetch_log(cluster, &with_query("/api/v1/problems/resolved", &query), 10_000).await?;
+            if !scope.json {
+                records
+                    .as_array_mut()
+                    .into_iter()
+                    .flatten()
+                    .try_for_each(problem_table::add_record_fields)?;
+            }
+            print_list(scope, &records, problem_table::RESOLVED_COLUMNS, page.empty_message(if_empty));
+        }
+        Problem::Show { record } => {
+            let detail = cluster
+                .call_api(Method::GET, &format!("/api/v1/problems/{}", url_encode(&record)), None)
+                .await?;
+            match scope.json {
+                true => output::print_json(&detail),
+                false => output::print_line(&problem_table::detail_lines(&parse(&detail)?).join("\n")),
+            }
+        }
+        Problem::Note { record, text } => {
+            let path = format!("/api/v1/problems/{}/notes", url_encode(&record));
+            let body = json!(ProblemNoteRequest { note: text });
+            print_outcome(scope, &cluster.call_api(Method::POST, &path, Some(&body)).await?, "note added");
+        }
+        Problem::List { search, severity, group, tag, state, page, .. } => {
             let filter =
                 ProblemListQuery { search, severity, group, state, tag, ..ProblemListQuery::default() };
             let if_empty =
@@ -24,28 +69,11 @@ pub(super) async fn problem(cluster: &ClusterClient, scope: &GlobalOptions, comm
             let mut problems = fetch_all_problems(cluster, filter).await?;
             problems.as_array_mut().into_iter().for_each(|rows| page.select(rows));
             if !scope.json {
-                problems
-                    .as_array_mut()
-                    .into_iter()
-                    .flatten()
-                    .try_for_each(problem_table::add_display_fields)?;
+                problems.as_array_mut().into_iter().flatten().try_for_each(|row| {
+                    problem_table::add_display_fields(row, jiff::Timestamp::now().as_second())
+                })?;
             }
-            let columns = [
-                "id",
-                "status",
-                "agent",
-                "module",
-                "shown",
-                "limit",
-                "priority",
-                "timestamp",
-                "acknowledged_by",
-                "suppressed_by",
-                "told",
-                "next",
-                "remark",
-            ];
-            print_list(scope, &problems, &columns, page.empty_message(if_empty));
+            print_list(scope, &problems, problem_table::open_columns(), page.empty_message(if_empty));
             // A console of an earlier version does not have this route.
             if let Ok(health) = cluster.call_api(Method::GET, "/api/v1/health", None).await
                 && let Ok(Health { monitoring: false, reason }) = parse(&health)

@@ -99,11 +99,11 @@ async fn long_notifications_fit_each_service_and_keep_the_acknowledge_link() {
     for name in SERVICES {
         for case in &cases {
             let body = request(name, case).await.body;
-            assert!(body.contains(ACK_URL) && body.contains("/modules/1"), "{name}: {body}");
+            assert!(body.contains(ACK_URL) && body.contains("/problems/1-1795000000"), "{name}: {body}");
         }
     }
     let discord = request("discord", &cases[0]).await.json();
-    let listed = text(&discord["content"]).matches("/modules/").count();
+    let listed = text(&discord["content"]).matches("/problems/").count();
     assert!(
         listed > 1 && text(&discord["content"]).contains(&format!("\nand {} more\n", 300 - listed)),
         "{discord}"

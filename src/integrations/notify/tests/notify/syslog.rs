@@ -29,7 +29,7 @@ async fn each_change_is_a_datagram_in_order() {
                 && record.contains(&format!(" north elpis - alert - \u{feff}{text}")),
             "{record}"
         );
-        assert!(length <= 2_048 && record.ends_with("/modules/12"), "{length}: {record}");
+        assert!(length <= 2_048 && record.ends_with("/problems/12-1795000000"), "{length}: {record}");
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) use aggregates::{AggregateRequests, AggregateResult};
 use crate::agent_cache::{AgentCache, ApplicableRules, CachedAgent, CachedModule};
 use crate::batch::BatchBuilder;
 use crate::context::InitialAlerting;
+use crate::problems;
 use crate::unknown_detection::UnknownFindings;
 use aggregates::AggregateQueue;
 use elpis_availability::recording::changes_for_sample;
@@ -146,7 +147,7 @@ impl Alerts {
                 self.evaluate(agent, index, Cause::Sample { previous }, eval, batch);
             }
             Some(cause) => self.evaluate(agent, index, cause, eval, batch),
-            None => {}
+            None => self.track_problem(agent, index, false, eval.0.now, batch),
         }
         if has_changed {
             self.recheck_dependents(agent, index);
@@ -242,6 +243,34 @@ impl Alerts {
     }
 
     fn evaluate(
+        &mut self,
+        agent: &mut CachedAgent,
+        index: usize,
+        cause: Cause<'_>,
+        eval: EvalContext<'_>,
+        batch: &mut BatchBuilder,
+    ) {
+        let is_sample = matches!(cause, Cause::Sample { .. });
+        self.evaluate_rules(agent, index, cause, eval, batch);
+        self.track_problem(agent, index, is_sample, eval.0.now, batch);
+    }
+
+    fn track_problem(
+        &mut self,
+        agent: &mut CachedAgent,
+        index: usize,
+        is_sample: bool,
+        now: i64,
+        batch: &mut BatchBuilder,
+    ) {
+        if problems::end_silence(agent, now, &mut batch.problems) {
+            // A module that stays unknown is now a problem of its own.
+            self.changed_agents.insert(agent.agent.id);
+        }
+        problems::track(agent, index, is_sample, now, &mut batch.problems);
+    }
+
+    fn evaluate_rules(
         &mut self,
         agent: &mut CachedAgent,
         index: usize,

@@ -72,7 +72,10 @@ async fn renotifies_when_acknowledgement_ends_and_resolves_once() {
     })
     .await;
     store.run_command(&operator, &acknowledge(0), now()).await.unwrap();
-    store.run_command(&operator, &Unacknowledge(vec![module]), now()).await.unwrap();
+    store
+        .run_command(&operator, &Unacknowledge { modules: vec![module], user: "kim".into() }, now())
+        .await
+        .unwrap();
     wait_until("the notification after the unacknowledgement", async || {
         query_number(&fixture.db, COUNT_TRIGGERS).await == 3
     })

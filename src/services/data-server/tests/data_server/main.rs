@@ -23,6 +23,7 @@ mod outage;
 mod overload;
 mod performance_data;
 mod pinning;
+mod problem_records;
 mod snmp_batching;
 mod sources;
 mod status_history;

@@ -199,6 +199,7 @@ impl<'a> Prepared<'a> {
         events::insert(c, &self.b.events).await?;
         Box::pin(self.b.status_history.write(c)).await?;
         crate::monitoring::alerts::write(c, &self.b.alerts).await?;
+        self.b.problems.write(c).await?;
         self.b.admission.write(c).await?;
         Box::pin(self.b.exports.write(c)).await?;
         Ok(())

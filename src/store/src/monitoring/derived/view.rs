@@ -174,9 +174,9 @@ impl TreeBuilder<'_> {
     }
 }
 
-/// Returns the definitions of a service and of all services below it.
-fn nested_services(mut all: Definitions, root: ModuleId) -> Definitions {
-    let (mut found, mut pending) = (Definitions::new(), vec![root]);
+/// Returns the definitions of services and of all services below them.
+fn nested_services(mut all: Definitions, roots: &[ModuleId]) -> Definitions {
+    let (mut found, mut pending) = (Definitions::new(), roots.to_vec());
     while let Some(id) = pending.pop() {
         if let Some(definition) = all.remove(&id).filter(|definition| definition.kind() == Kind::Service) {
             pending.extend(definition.modules());
@@ -193,7 +193,7 @@ async fn read_tree(
     downtimes: &[alert::Downtime],
     now: i64,
 ) -> Result<ServiceTree, sqlx::Error> {
-    let definitions = nested_services(inputs::definitions(c).await?, id);
+    let definitions = nested_services(inputs::definitions(c).await?, &[id]);
     let snapshot = inputs::snapshot(c, &definitions, Vec::new(), now).await?;
     if !snapshot.modules.get(&id).is_some_and(|module| scope.contains(module.group)) {
         return Ok(Vec::new());
@@ -216,6 +216,24 @@ async fn read_tree(
     };
     builder.expand(id, 1, true);
     Ok(builder.rows)
+}
+
+async fn read_root_causes(
+    c: &mut MySqlConnection,
+    scope: &Scope,
+    ids: &[ModuleId],
+    now: i64,
+) -> Result<HashMap<ModuleId, Vec<Member>>, sqlx::Error> {
+    let definitions = nested_services(inputs::definitions(c).await?, ids);
+    let snapshot = inputs::snapshot(c, &definitions, Vec::new(), now).await?;
+    let results =
+        evaluate(&definitions, &inputs::graph(c, &definitions, &snapshot).await?.levels(), &snapshot);
+    let causes = |id: &ModuleId| {
+        snapshot.modules.get(id).filter(|module| scope.contains(module.group))?;
+        let visible = results.get(id)?.root_causes.iter().filter(|member| scope.contains(member.group));
+        Some((*id, visible.cloned().collect()))
+    };
+    Ok(ids.iter().filter_map(causes).collect())
 }
 
 async fn read(
@@ -250,6 +268,22 @@ impl Store {
             .pop()))
     }
 
+    /// Returns the root causes of those of the modules that are services, the most severe first.
+    #[boxed]
+    pub async fn root_causes(
+        &self,
+        ids: &[ModuleId],
+        now: i64,
+    ) -> Result<HashMap<ModuleId, Vec<Member>>, StoreError> {
+        read!(self, "reading the root causes of services", |c| Ok(read_root_causes(
+            c,
+            self.scope(),
+            ids,
+            now
+        )
+        .await?))
+    }
+
     /// Evaluates a service, and returns its members at all levels. Empty if the service is disabled or in a cycle.
     #[boxed]
     pub async fn service_tree(&self, id: ModuleId, now: i64) -> Result<ServiceTree, StoreError> {
@@ -272,6 +306,7 @@ impl ScopedStore {
         Store, |store| store;
         derived_modules(kind: Kind) -> Result<Vec<DerivedModule>, StoreError>;
         derived_module(id: ModuleId) -> Result<Option<DerivedModule>, StoreError>;
+        root_causes(ids: &[ModuleId], now: i64) -> Result<HashMap<ModuleId, Vec<Member>>, StoreError>;
         service_tree(id: ModuleId, now: i64) -> Result<ServiceTree, StoreError>;
     }
 }

@@ -5,6 +5,7 @@ use crate::db::changes::write::record_change;
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, json_ids};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
+use crate::monitoring::problem_records::{ProblemUpdate, UpdateKind, log_for_modules};
 use async_trait::async_trait;
 use elpis_monitor::setting::check_length;
 use elpis_monitor::{Agent, AgentId, Event, EventType, GroupId, ModuleId, Severity, Status};
@@ -46,6 +47,12 @@ struct ProblemModule {
     status: Status,
     /// Whether the module currently meets a rule's condition.
     has_alert: bool,
+}
+
+impl ProblemModule {
+    fn subject(&self) -> (AgentId, ModuleId, Status) {
+        (self.agent.id, self.module, self.status)
+    }
 }
 
 async fn read_problems(c: &mut MySqlConnection, modules: &[ModuleId]) -> Result<Vec<ProblemModule>, TxAbort> {
@@ -157,6 +164,10 @@ impl Command for Acknowledge {
             });
         }
         crate::db::events::insert(c, &events).await?;
+        let (user, note) = (self.user.clone(), note.to_owned());
+        let update = ProblemUpdate { at: now, kind: UpdateKind::Acknowledged, user, note, until: self.until };
+        let subjects: Vec<_> = problems.iter().map(ProblemModule::subject).collect();
+        log_for_modules(c, &subjects, &update).await?;
         record_agent_changes(c, &problems).await?;
         let affected = |one: &ProblemModule| {
             AuditChange::new(AuditAction::Changed, "problem", one.module.0, &one.name)
@@ -168,7 +179,12 @@ impl Command for Acknowledge {
 
 /// Unacknowledges problems, so that their channels are notified again.
 #[derive(Clone, Debug)]
-pub struct Unacknowledge(pub Vec<ModuleId>);
+pub struct Unacknowledge {
+    /// The problems' modules.
+    pub modules: Vec<ModuleId>,
+    /// The user who unacknowledges.
+    pub user: String,
+}
 
 #[async_trait]
 impl Command for Unacknowledge {
@@ -179,8 +195,8 @@ impl Command for Unacknowledge {
         GroupTargets::CheckedByCommand
     }
 
-    async fn apply(&self, c: &mut MySqlConnection, _: i64) -> Result<Applied<()>, TxAbort> {
-        let problems = read_problems(c, &self.0).await?;
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let problems = read_problems(c, &self.modules).await?;
         let ids = json_ids(problems.iter().map(|one| one.module.0));
         let acknowledged: Vec<u32> =
             sqlx::query_scalar(LOCK_ACKNOWLEDGED).bind(ids).fetch_all(&mut *c).await?;
@@ -188,6 +204,14 @@ impl Command for Unacknowledge {
         let ids = json_ids(acknowledged.iter().copied());
         sqlx::query(UNACKNOWLEDGE).bind(&ids).execute(&mut *c).await?;
         sqlx::query(RESET_FIRINGS).bind(&ids).execute(&mut *c).await?;
+        let subjects: Vec<_> = problems
+            .iter()
+            .filter(|one| acknowledged.contains(&one.module.0))
+            .map(ProblemModule::subject)
+            .collect();
+        let (kind, user) = (UpdateKind::Unacknowledged, self.user.clone());
+        log_for_modules(c, &subjects, &ProblemUpdate { at: now, kind, user, ..ProblemUpdate::default() })
+            .await?;
         let affected = problems
             .iter()
             .filter(|one| acknowledged.contains(&one.module.0))

@@ -32,7 +32,7 @@ pub(super) struct Matcher<'a> {
     tags: TagCondition,
 }
 
-fn check_choice(field: &str, input: &str, valid: &[&str]) -> Result<(), StoreError> {
+pub(crate) fn check_choice(field: &str, input: &str, valid: &[&str]) -> Result<(), StoreError> {
     if input.is_empty() || valid.contains(&input) {
         return Ok(());
     }
@@ -40,7 +40,7 @@ fn check_choice(field: &str, input: &str, valid: &[&str]) -> Result<(), StoreErr
 }
 
 /// Returns the named group and its descendants.
-fn subtree(groups: &[Group], name: &str) -> Result<HashSet<GroupId>, StoreError> {
+pub(crate) fn subtree(groups: &[Group], name: &str) -> Result<HashSet<GroupId>, StoreError> {
     let root = groups.iter().find(|group| group.name == name).ok_or_else(|| {
         StoreError::NotFound(format!("group {name:?}; `elpis group list` shows all groups"))
     })?;

@@ -71,6 +71,12 @@ impl AgentAlerts {
         self.states.get(&key)
     }
 
+    /// Returns since when the condition of a module's earliest open alert has been met, in Unix seconds.
+    pub fn open_since(&self, module: ModuleId) -> Option<i64> {
+        let open = self.states_of(module).map(|(_, state)| state).filter(|state| state.is_open());
+        open.map(|state| state.detail.as_ref().map_or(state.begin, |detail| detail.began)).min()
+    }
+
     pub(super) fn states_of(&self, module: ModuleId) -> impl Iterator<Item = (&AlertKey, &AlertState)> {
         self.states.range((module, 0)..=(module, u32::MAX))
     }

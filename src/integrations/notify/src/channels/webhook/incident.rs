@@ -86,7 +86,7 @@ pub(super) fn pagerduty(notification: &Notification, routing_key: &str, resolve:
     if let Some(began) = began.and_then(|began| Timestamp::from_second(began).ok()) {
         payload["timestamp"] = began.to_string().into();
     }
-    let console = notification.link(item.map_or(0, |item| item.module));
+    let console = item.map_or_else(|| notification.link(0), |item| notification.problem_link(item));
     let links = [("Open in Elpis", &console), ("Acknowledge in Elpis", &notification.ack_url)];
     let links = links
         .iter()

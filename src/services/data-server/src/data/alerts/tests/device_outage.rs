@@ -1,6 +1,7 @@
 //! The notifications for a switch whose checks run at their real slots.
 
 use super::world::World;
+use crate::problems::Recorded;
 use elpis_monitor::check::definition;
 use elpis_monitor::schedule::current_slot;
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleState, Status, ValueKind};
@@ -95,6 +96,30 @@ fn an_outage_notifies_once_and_so_does_its_end() {
             let sent = switch.run(Device::OnlyPing, seconds);
             let [(name, Fired)] = &sent[..] else { panic!("{sent:?}") };
             assert_eq!(switch.run(Device::Up, 1000), [(name.clone(), Recovered)]);
+        }
+    }
+}
+
+#[test]
+fn an_outage_has_one_record() {
+    let open = |switch: &Switch| -> Vec<String> {
+        let modules = switch.world.cache.get(AgentId(1)).unwrap().modules.iter();
+        modules
+            .filter(|one| matches!(one.recorded, Recorded::Open { .. }))
+            .map(|one| one.settings.name.clone())
+            .collect()
+    };
+    for first_id in [1, 100, 200, 300] {
+        let mut switch = Switch::new(first_id, 2);
+        for device in [Device::Off, Device::OnlyPing] {
+            switch.run(device, 700);
+            let cause = open(&switch);
+            assert!(cause.len() == 1 && (device == Device::Off) == (cause[0] == "Ping"), "{cause:?}");
+            for _ in 0..1000 {
+                switch.run(Device::Up, 1);
+                assert!(open(&switch).iter().all(|name| cause.contains(name)), "{:?}", open(&switch));
+            }
+            assert!(open(&switch).is_empty());
         }
     }
 }

@@ -1,0 +1,86 @@
+//! The name and the cause of a problem, as people read them.
+
+use elpis_console_core::ui::ellipsize;
+use elpis_monitor::format::reformat_value;
+use elpis_monitor::{AgentId, ModuleId, Status};
+use elpis_store::Problem;
+use elpis_store::problem_records::{ProblemRecord, RecordKey, display_name};
+use maud::{Markup, html};
+
+/// The texts that open and resolved problems have in common.
+pub(super) struct Description {
+    /// The name without the agent.
+    pub(super) name: String,
+    /// The name with the agent.
+    pub(super) title: String,
+    /// The error, or else the value and its threshold.
+    pub(super) cause: String,
+    url: String,
+    has_record: bool,
+}
+
+fn cause(status: Status, (data, plain): &(String, String), threshold: &str, error: &str) -> String {
+    let value = if data.parse::<f64>().is_ok() { reformat_value(data, plain) } else { ellipsize(data, 1000) };
+    match (threshold, error) {
+        (_, "") if status == Status::Unknown => "no data".to_owned(),
+        ("", "") => value,
+        (_, "") => format!("{value} ({threshold})"),
+        ("", _) => error.to_owned(),
+        _ => format!("{value} ({threshold}): {error}"),
+    }
+}
+
+pub(super) fn record_url(key: RecordKey) -> String {
+    format!("/problems/{key}")
+}
+
+/// Returns the page of a module, or that of the agent for module 0.
+pub(super) fn subject_url(agent: AgentId, module: ModuleId) -> String {
+    if module.0 == 0 { format!("/agents/id:{agent}") } else { format!("/modules/{module}") }
+}
+
+fn names(module: &str, data: &str, agent: &str) -> (String, String) {
+    if module.is_empty() {
+        return ("No data".to_owned(), format!("no data from {agent}"));
+    }
+    let name = display_name(module, data);
+    let title = format!("{name} on {agent}");
+    (name, title)
+}
+
+impl Description {
+    pub(super) fn of_open(problem: &Problem) -> Description {
+        let (name, title) = names(&problem.module, &problem.value.0, &problem.agent_alias);
+        let (module, cause) = if problem.module.is_empty() {
+            let modules = match problem.modules.len() {
+                1 => "1 module is unknown".to_owned(),
+                count => format!("all {count} modules are unknown"),
+            };
+            (
+                ModuleId(0),
+                if problem.remark.is_empty() { modules } else { format!("{modules}; {}", problem.remark) },
+            )
+        } else {
+            (problem.id(), cause(problem.status, &problem.value, &problem.threshold, &problem.remark))
+        };
+        let url = problem.record.map_or_else(|| subject_url(problem.agent, module), record_url);
+        Description { name, title, cause, url, has_record: problem.record.is_some() }
+    }
+
+    pub(super) fn of_record(record: &ProblemRecord) -> Description {
+        let (name, title) = names(&record.module_name, &record.value.0, &record.agent_alias);
+        let cause = match record.key.module.0 {
+            0 => "the agent stopped reporting".to_owned(),
+            _ => cause(record.status, &record.value, &record.threshold, &record.error),
+        };
+        Description { name, title, cause, url: record_url(record.key), has_record: true }
+    }
+
+    /// Renders the name, which opens the record in the side panel, and the cause.
+    pub(super) fn link(&self) -> Markup {
+        html! {
+            a href=(self.url) title=(ellipsize(&self.title, 300)) data-dialog[self.has_record] { (ellipsize(&self.name, 120)) }
+            " " span.cause title=(ellipsize(&self.cause, 500)) { (ellipsize(&self.cause, 160)) }
+        }
+    }
+}

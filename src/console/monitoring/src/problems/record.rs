@@ -1,0 +1,138 @@
+//! The record of one problem: finding it, its API handlers, and notes.
+
+mod changes;
+mod deviation;
+pub(super) mod page;
+mod timeline;
+
+use super::describe::{Description, record_url};
+use axum::extract::{Path, State};
+use axum::response::Response;
+use bytes::Bytes;
+use elpis_api::problems::records::{self, ProblemDetail, ProblemNoteRequest};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::sign_in::safe_redirect_path;
+use elpis_console_core::auth::{Caller, CsrfForm};
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::json::{ApiResult, json_response, parse_body};
+use elpis_console_core::lookup;
+use elpis_console_core::ui::{ErrorPage, View, ellipsize, flash};
+use elpis_store::problem_records::{AddProblemNote, ProblemRecord, RecordFilter, RecordKey};
+use elpis_store::{ModuleFilter, ModuleRow, ScopedStore};
+use std::sync::Arc;
+
+pub(super) fn duration(record: &ProblemRecord, now: i64) -> i64 {
+    (record.ended.unwrap_or(now) - record.key.began).max(0)
+}
+
+pub(super) fn to_record(record: &ProblemRecord, now: i64) -> records::ProblemRecord {
+    let Description { name, cause, .. } = Description::of_record(record);
+    let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
+    records::ProblemRecord {
+        record: record.key.to_string(),
+        agent: record.agent_name.clone(),
+        alias: record.agent_alias.clone(),
+        group: record.group.clone(),
+        module: non_empty(&record.module_name),
+        title: name,
+        status: record.status_name().to_owned(),
+        began: record.key.began,
+        ended: record.ended,
+        duration: duration(record, now),
+        cause,
+        error: record.error.clone(),
+        value: record.value.0.clone(),
+        threshold: record.threshold.clone(),
+        resolution: record.resolution.clone(),
+        acknowledged_by: non_empty(&record.owner),
+        latest_note: record.note.clone(),
+    }
+}
+
+fn not_found(reference: &str) -> ApiError {
+    let reference = ellipsize(reference, 200);
+    ApiError::not_found(format!(
+        "problem {reference} not found; `elpis problem list --resolved` shows the records"
+    ))
+}
+
+/// Looks up a record by its ID. A module stands for its open problem, or else for its latest.
+async fn find(store: &ScopedStore, reference: &str, now: i64) -> Result<Option<ProblemRecord>, ApiError> {
+    if let Some(key) = RecordKey::parse(reference) {
+        return Ok(store.problem_record(key).await?);
+    }
+    let module = lookup::resolve_module(store, reference).await?;
+    if let Some(open) = store.problem_record(RecordKey { module, began: now, ..RecordKey::default() }).await?
+    {
+        return Ok(Some(open));
+    }
+    let agent = Some(lookup::find_module(store, module).await?.module.agent);
+    Ok(store
+        .resolved_problems(&RecordFilter { agent, module: Some(module), limit: 1, ..RecordFilter::default() })
+        .await?
+        .pop())
+}
+
+/// Loads the details of a record, and the modules of its agent.
+async fn load(
+    caller: &Caller,
+    store: &ScopedStore,
+    record: &ProblemRecord,
+    now: i64,
+) -> Result<(ProblemDetail, Vec<ModuleRow>), ApiError> {
+    let modules =
+        store.modules(&ModuleFilter { agent: Some(record.key.agent), ..ModuleFilter::default() }).await?;
+    let (timeline, changes) = tokio::try_join!(
+        Box::pin(timeline::load(store, record, &modules)),
+        Box::pin(changes::load(caller, store, record, &modules, now))
+    )?;
+    Ok((ProblemDetail { problem: to_record(record, now), timeline, changes }, modules))
+}
+
+pub(super) async fn show(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(reference): Path<String>,
+) -> ApiResult {
+    let (store, now) = (caller.store(&app)?, app.now());
+    let record = find(&store, &reference, now).await?.ok_or_else(|| not_found(&reference))?;
+    Ok(json_response(&load(&caller, &store, &record, now).await?.0))
+}
+
+async fn execute_note(
+    caller: &Caller,
+    app: &App,
+    reference: &str,
+    note: &str,
+) -> Result<ProblemRecord, ApiError> {
+    let record =
+        find(&caller.store(app)?, reference, app.now()).await?.ok_or_else(|| not_found(reference))?;
+    let command =
+        AddProblemNote { key: record.key, user: caller.name().to_owned(), note: note.trim().to_owned() };
+    caller.execute(app, &command).await?;
+    Ok(ProblemRecord { note: command.note, ..record })
+}
+
+pub(super) async fn add_note(
+    caller: Caller,
+    State(app): State<Arc<App>>,
+    Path(reference): Path<String>,
+    body: Bytes,
+) -> ApiResult {
+    let request: ProblemNoteRequest = parse_body(&body)?;
+    Ok(json_response(&to_record(&execute_note(&caller, &app, &reference, &request.note).await?, app.now())))
+}
+
+pub(super) async fn submit_note(
+    view: View,
+    State(app): State<Arc<App>>,
+    Path(reference): Path<String>,
+    CsrfForm(form): CsrfForm<Vec<(String, String)>>,
+) -> Result<Response, ErrorPage> {
+    let record = execute_note(&view.caller, &app, &reference, super::forms::value(&form, "note")).await?;
+    let back = match super::forms::value(&form, "back") {
+        "" => record_url(record.key),
+        back => safe_redirect_path(Some(back)).to_owned(),
+    };
+    Ok(flash::redirect_with_text(&view, &back, "Note added."))
+}

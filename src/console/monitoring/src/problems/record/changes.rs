@@ -1,0 +1,142 @@
+//! Loads what else changed on an agent when a problem began.
+
+use super::deviation::{self, LEAD_S, Profile};
+use elpis_access::Permission;
+use elpis_api::problems::records::{ModuleDeviation, ModuleText, ProblemStep, RelatedChanges};
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_monitor::ModuleId;
+use elpis_store::problem_records::ProblemRecord;
+use elpis_store::{AuditFilter, ModuleRow, ScopedStore};
+use std::time::Duration;
+
+/// The maximum numbers of numeric and of text modules that are read.
+const MAX_COMPARED: usize = 1_000;
+const MAX_TEXT_MODULES: usize = 50;
+/// The maximum number of entries of each type.
+const MAX_LISTED: usize = 6;
+/// The time after which the record is shown without the comparison.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The start of the names of the software agent's process lists, which are shown even if they have not changed.
+const TOP_PROCESSES: &str = "Top processes";
+
+pub(super) async fn load(
+    caller: &Caller,
+    store: &ScopedStore,
+    record: &ProblemRecord,
+    modules: &[ModuleRow],
+    now: i64,
+) -> Result<RelatedChanges, ApiError> {
+    let (texts, numeric): (Vec<&ModuleRow>, Vec<&ModuleRow>) = modules
+        .iter()
+        .filter(|row| row.module.id != record.key.module && row.module.history_data && !row.module.is_derived)
+        .partition(|row| row.module.is_text());
+    let until = record.ended.unwrap_or(now);
+    let mut changes = compare(store, &numeric, record.key.began, until).await?;
+    changes.texts = text_values(store, record, texts).await?;
+    // An audit entry may name objects of any group.
+    if caller.access().has_everywhere(Permission::ViewAudit)
+        && caller.access().has_everywhere(Permission::View)
+    {
+        changes.configuration = Some(configuration(store, record, until).await?);
+    }
+    Ok(changes)
+}
+
+async fn compare(
+    store: &ScopedStore,
+    modules: &[&ModuleRow],
+    began: i64,
+    until: i64,
+) -> Result<RelatedChanges, ApiError> {
+    let mut changes = RelatedChanges::default();
+    let rows: Vec<ModuleRow> = modules.iter().take(MAX_COMPARED).map(|row| (*row).clone()).collect();
+    if rows.is_empty() {
+        return Ok(changes);
+    }
+    if rows.len() < modules.len() {
+        changes.warnings.push(format!("Only the agent's first {MAX_COMPARED} modules were compared."));
+    }
+    let period = deviation::period(began, until);
+    let scan = store.scan_period(&rows, vec![Profile::new(period.clone()); rows.len()], period);
+    let Ok(scanned) = tokio::time::timeout(SCAN_TIMEOUT, scan).await else {
+        changes
+            .warnings
+            .push("Reading the samples took too long, so no module was compared. Try again.".to_owned());
+        return Ok(changes);
+    };
+    let (scanned, history_unavailable) = scanned?;
+    if history_unavailable {
+        changes.warnings.push("The history database is unreachable, so samples may be missing.".to_owned());
+    }
+    let complete = rows.iter().zip(scanned).filter(|(_, one)| !one.truncated);
+    let compared: Vec<_> = complete
+        .filter_map(|(row, one)| Some((&row.module, one.sink.deviation(&row.module.unit)?)))
+        .collect();
+    changes.compared = compared.len();
+    for (module, one) in deviation::rank(compared).into_iter().take(MAX_LISTED) {
+        let [usual, peak] = [one.usual, one.peak].map(|value| module.display_value(&value.to_string()));
+        changes.deviations.push(ModuleDeviation {
+            id: module.id.0,
+            module: module.name.clone(),
+            usual: one.usual,
+            peak: one.peak,
+            summary: format!("{peak}, usually {usual}"),
+        });
+    }
+    Ok(changes)
+}
+
+async fn text_values(
+    store: &ScopedStore,
+    record: &ProblemRecord,
+    mut rows: Vec<&ModuleRow>,
+) -> Result<Vec<ModuleText>, ApiError> {
+    rows.sort_by_key(|row| !row.module.name.starts_with(TOP_PROCESSES));
+    rows.truncate(MAX_TEXT_MODULES);
+    let ids: Vec<ModuleId> = rows.iter().map(|row| row.module.id).collect();
+    let values = store.texts_at(record.key.agent, &ids, record.key.began).await?;
+    let text = |row: &ModuleRow| {
+        let (id, at, value) = values.iter().find(|(id, ..)| *id == row.module.id)?;
+        let is_relevant = row.module.name.starts_with(TOP_PROCESSES) || *at >= record.key.began - LEAD_S;
+        is_relevant.then(|| ModuleText {
+            id: id.0,
+            module: row.module.name.clone(),
+            at: *at,
+            value: value.clone(),
+        })
+    };
+    Ok(rows.into_iter().filter_map(text).take(MAX_LISTED).collect())
+}
+
+/// Returns the agent's configuration changes that are closest to the start of the problem, within a day of it.
+async fn configuration(
+    store: &ScopedStore,
+    record: &ProblemRecord,
+    until: i64,
+) -> Result<Vec<ProblemStep>, ApiError> {
+    let began = record.key.began;
+    let (from, to) = (Some(began - 86_400), Some(until.min(began + 86_400)));
+    let filter =
+        AuditFilter { object: record.agent_alias.clone(), from, to, limit: 500, ..AuditFilter::default() };
+    let mut entries = store.audit(&filter).await?;
+    if record.agent_name != record.agent_alias {
+        entries.extend(store.audit(&AuditFilter { object: record.agent_name.clone(), ..filter }).await?);
+    }
+    entries.retain(|one| {
+        let is_response =
+            ["problem ", "event ", "incident ", "remote "].iter().any(|noun| one.operation.starts_with(noun));
+        !(one.refused || is_response || one.operation.ends_with(" run"))
+    });
+    entries.sort_by_key(|one| ((one.timestamp - began).abs(), one.id));
+    entries.dedup_by_key(|one| one.id);
+    entries.truncate(MAX_LISTED);
+    entries.sort_by_key(|one| one.id);
+    let steps = entries.into_iter().map(|one| ProblemStep {
+        at: one.timestamp,
+        kind: "configuration".to_owned(),
+        text: one.summary,
+        detail: format!("by {}", one.user),
+    });
+    Ok(steps.collect())
+}

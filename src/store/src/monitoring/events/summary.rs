@@ -1,0 +1,112 @@
+//! Readable texts for events. The stored text stays as it is, because scripts and SQL queries match it.
+
+use super::EventRow;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::statements::statements;
+use crate::monitoring::problem_records::display_name;
+use elpis_monitor::ModuleType;
+use elpis_monitor::format::display_sample;
+use sqlx::mysql::MySqlConnection;
+use std::collections::HashMap;
+
+statements! {
+    /// The type and unit of each event's module, and the error that was recorded with the status change.
+    DETAILS = "SELECT v.event, m.id_type_module, m.unit, r.error FROM JSON_TABLE(?, '$[*]' COLUMNS (event BIGINT UNSIGNED PATH '$[0]', \
+        id INT UNSIGNED PATH '$[1]', t BIGINT PATH '$[2]', s TINYINT UNSIGNED PATH '$[3]')) v \
+        STRAIGHT_JOIN tagent_module m ON m.id_agent_module=v.id \
+        LEFT JOIN tproblem_record r ON r.id_agent_module=v.id AND r.cause_at=v.t AND r.status=v.s AND r.error<>''";
+}
+
+/// Rewords an event's stored text. `value` is the module's formatted value, and `error` that of its check; both may be
+/// empty. A text that an operator has customized is returned as it is.
+pub fn event_summary(text: &str, value: &str, error: &str) -> String {
+    status_change(text, value, error).or_else(|| alert(text)).unwrap_or_else(|| text.to_owned())
+}
+
+fn status_change(text: &str, value: &str, error: &str) -> Option<String> {
+    let (module, rest) = text.strip_prefix("Module '")?.split_once("' is going to ")?;
+    let (status, stored) = match rest.split_once(" (") {
+        Some((status, stored)) => (status, stored.strip_suffix(')')?),
+        None => (rest, ""),
+    };
+    let (state, value) = match (status, if value.is_empty() { stored } else { value }) {
+        ("CRITICAL", "down") => ("is down", ""),
+        ("CRITICAL", value) => ("is critical", value),
+        ("WARNING", value) => ("has a warning", value),
+        ("NORMAL", "up") => ("is up again", ""),
+        ("NORMAL", _) if stored == "N/A" => ("is normal again", ""),
+        ("NORMAL", value) => ("is normal again", value),
+        ("UNKNOWN", _) => ("has no data", ""),
+        _ => return None,
+    };
+    let name = display_name(module, stored);
+    Some(match if error.is_empty() { value } else { error } {
+        "" => format!("{name} {state}"),
+        detail => format!("{name} {state}: {detail}"),
+    })
+}
+
+fn alert(text: &str) -> Option<String> {
+    let text = text.strip_prefix("Alert ")?;
+    if let Some(text) = text.strip_prefix('(') {
+        let (rule, rest) = text.split_once(") of (")?;
+        let (subject, reason) = rest.split_once(") was suppressed: ")?;
+        return Some(format!("Alert “{rule}” for {subject} was suppressed: {reason}"));
+    }
+    let (verb, rest) = text.split_once(" (")?;
+    let (rule, rest) = rest.split_once(") assigned to (")?;
+    let (subject, reason) = rest.rsplit_once(')')?;
+    let verb = match verb {
+        "fired" => "fired",
+        "recovered" => "resolved",
+        "ceased" => "ended",
+        _ => return None,
+    };
+    Some(format!("Alert “{rule}” {verb} for {subject}{reason}"))
+}
+
+/// Adds units and errors to the summaries of status changes. A module without a name is outside the reader's scope.
+pub(super) async fn add_details(c: &mut MySqlConnection, rows: &mut [EventRow]) -> Result<(), sqlx::Error> {
+    let keys: Vec<_> = rows
+        .iter()
+        .filter(|row| row.event_type.starts_with("going_") && !row.module_name.is_empty())
+        .map(|row| (row.id, row.module.0, row.utimestamp, row.module_status as u8))
+        .collect();
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let query = sqlx::query_as(DETAILS).bind(serde_json::json!(keys).to_string());
+    let details: Vec<(u64, u16, String, Option<String>)> =
+        or_default_before_migration(query.fetch_all(c).await)?;
+    let details: HashMap<u64, _> = details.into_iter().map(|one| (one.0, one)).collect();
+    for row in rows {
+        let Some((_, module_type, unit, error)) = details.get(&row.id) else { continue };
+        let module_type = ModuleType::from_id(*module_type).filter(|_| row.data.parse::<f64>().is_ok());
+        let value = module_type.map(|module_type| display_sample(module_type, unit, &row.data));
+        row.summary =
+            event_summary(&row.text, &value.unwrap_or_default(), error.as_deref().unwrap_or_default());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rewords_only_the_default_texts() {
+        for (text, value, error, expected) in [
+            ("Module 'Cart' is going to CRITICAL (0)", "down", "HTTP 503", "Cart is down: HTTP 503"),
+            ("Module 'Cart' is going to NORMAL (1)", "up", "", "Cart is up again"),
+            ("Module 'Time' is going to NORMAL (0)", "40 ms", "", "Time is normal again: 40 ms"),
+            ("Module 'Log (x)' is going to WARNING (a (b))", "", "", "Log (x) has a warning: a (b)"),
+            ("Module 'CPU' is going to UNKNOWN", "3 %", "", "CPU has no data"),
+            ("Alert fired (Page) assigned to (Disk (C:))", "", "", "Alert “Page” fired for Disk (C:)"),
+            ("Alert ceased (Page) assigned to (Cart): muted", "", "", "Alert “Page” ended for Cart: muted"),
+            ("Alert (Page) of (Cart) was suppressed: x", "", "", "Alert “Page” for Cart was suppressed: x"),
+            ("Cart broke (0)", "down", "HTTP 503", "Cart broke (0)"),
+        ] {
+            assert_eq!(event_summary(text, value, error), expected);
+        }
+    }
+}

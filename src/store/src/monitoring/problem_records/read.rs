@@ -1,0 +1,279 @@
+//! Reads records. They are in the scope of their agent's current group.
+
+use super::RecordKey;
+use crate::db::columns::Reader;
+use crate::db::command::json_ids;
+use crate::db::like::contains_pattern;
+use crate::db::pool::read;
+use crate::db::schema_state::or_default_before_migration;
+use crate::db::scoped::{BindScope, in_scope};
+use crate::db::statements::statements;
+use crate::monitoring::problems::filter::{check_choice, subtree};
+use crate::{PROBLEM_SEVERITIES, Problem, Store, StoreError, boxed};
+use elpis_monitor::trap::is_alert_module_name;
+use elpis_monitor::{AgentId, GroupId, Module, ModuleId, ModuleType, RollupStatus, Status};
+use sqlx::mysql::{MySql, MySqlArguments, MySqlRow};
+use sqlx::query::Query;
+use std::collections::HashMap;
+
+/// The number of records up to which they are counted, and the most that one read returns.
+pub const MAX_COUNTED: u32 = 10_000;
+
+macro_rules! select {
+    () => {
+        "SELECT r.id_agent, r.id_agent_module, r.began, m.id_type_module, m.unit, r.data, a.name, a.alias, a.id_group, g.name, \
+        m.name, r.status, r.ended, r.opened_at, r.closed_at, r.threshold, r.error, r.resolution, r.owner, r.note "
+    };
+}
+
+macro_rules! visible {
+    () => {
+        concat!(
+            "FROM tproblem_record r STRAIGHT_JOIN tagent a ON a.id_agent=r.id_agent LEFT JOIN tgroup g ON g.id_group=a.id_group \
+            LEFT JOIN tagent_module m ON m.id_agent_module=r.id_agent_module \
+            WHERE (r.id_agent_module=0 OR m.delete_pending=0) AND ",
+            in_scope!("a.id_group")
+        )
+    };
+}
+
+/// The conditions of a [`RecordFilter`].
+macro_rules! matching {
+    () => {
+        concat!(
+            visible!(),
+            " AND r.ended>=? AND r.began<=? AND (? IS NULL OR r.id_agent=?) AND (? IS NULL OR r.id_agent_module=?) \
+            AND (? IS NULL OR r.status=?) AND (? IS NULL OR FIND_IN_SET(a.id_group, ?)>0) \
+            AND (?='[]' OR NOT EXISTS (SELECT 1 FROM JSON_TABLE(?, '$[*]' COLUMNS (word TEXT CHARACTER SET utf8mb4 PATH '$')) w \
+            WHERE CONCAT_WS(' ', COALESCE(m.name, 'no data') COLLATE utf8mb4_unicode_520_ci, a.name, a.alias, r.error, r.data, \
+            r.owner, r.note) NOT LIKE w.word))"
+        )
+    };
+}
+
+statements! {
+    RESOLVED = concat!(select!(), matching!(),
+        " ORDER BY r.ended DESC, r.id_agent DESC, r.id_agent_module DESC, r.began DESC LIMIT ? OFFSET ?");
+    COUNT = concat!("SELECT COUNT(*) FROM (SELECT 1 ", matching!(), " LIMIT ?) few");
+    /// Prefers the exact key. Otherwise the latest record explains a time best, which may be that of the whole agent.
+    BY_KEY = concat!(select!(), visible!(), " AND r.id_agent=COALESCE((SELECT id_agent FROM tagent_module WHERE id_agent_module=?), ?) \
+        AND r.id_agent_module IN (0, ?) AND (r.began=? OR (r.opened_at<=? AND (r.ended=0 OR r.closed_at>=?))) \
+        ORDER BY (r.id_agent_module=? AND r.began=?) DESC, r.began DESC LIMIT 1");
+    OPEN = "SELECT r.id_agent, r.id_agent_module, r.began, r.note FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tproblem_record r FORCE INDEX (ended) ON r.ended=0 AND r.id_agent=v.id";
+}
+
+/// An open or resolved problem. Times are Unix seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProblemRecord {
+    /// The agent, the module and the time of the first failing sample.
+    pub key: RecordKey,
+    /// The agent's name.
+    pub agent_name: String,
+    /// The agent's alias.
+    pub agent_alias: String,
+    /// The agent's group.
+    pub group_id: GroupId,
+    /// The name of the agent's group.
+    pub group: String,
+    /// The module's name; empty = the whole agent.
+    pub module_name: String,
+    /// The worst status. The value, threshold and error are those with which the module reached it.
+    pub status: Status,
+    /// The time of the sample that ended the problem; `None` = it is open.
+    pub ended: Option<i64>,
+    /// When the start was stored, which is later than the sample if that was buffered.
+    pub opened_at: i64,
+    /// When the end was stored.
+    pub closed_at: Option<i64>,
+    /// The value as it was reported, and with its unit.
+    pub value: (String, String),
+    /// The threshold that the value crossed; may be empty.
+    pub threshold: String,
+    /// The error of the check; may be empty.
+    pub error: String,
+    /// Why the problem ended, if the module did not recover.
+    pub resolution: String,
+    /// The user who acknowledged it last; empty = nobody.
+    pub owner: String,
+    /// The latest note.
+    pub note: String,
+}
+
+impl ProblemRecord {
+    /// Returns one of [`PROBLEM_SEVERITIES`].
+    pub fn status_name(&self) -> &'static str {
+        if self.status == Status::Normal { RollupStatus::AlertFired.as_str() } else { self.status.as_str() }
+    }
+}
+
+/// A filter for resolved problems. An empty field matches everything.
+#[derive(Clone, Debug, Default)]
+pub struct RecordFilter {
+    /// Only problems of this agent.
+    pub agent: Option<AgentId>,
+    /// Only problems of this module.
+    pub module: Option<ModuleId>,
+    /// Words that must all occur in the names, the cause, the owner or the latest note.
+    pub search: String,
+    /// One of [`PROBLEM_SEVERITIES`].
+    pub severity: String,
+    /// The name of a group, which includes its subgroups.
+    pub group: String,
+    /// Only problems that ended at or after this time.
+    pub from: Option<i64>,
+    /// Only problems that began at or before this time.
+    pub to: Option<i64>,
+    /// The maximum number of problems.
+    pub limit: u32,
+    /// The number of problems to skip.
+    pub offset: u32,
+}
+
+/// Returns the name to display for a module's problem. That of a trap alert has the interface's name instead of its
+/// index, if the trap's text `data` gives one. The module keeps the index, which the clearing trap also has.
+pub fn display_name(module: &str, data: &str) -> String {
+    let with_interface = || {
+        let open = module.strip_suffix(']').filter(|_| is_alert_module_name(module))?;
+        let (start, index) = open.split_at(open.rfind(['[', ' '])? + 1);
+        let value =
+            |variable: &str| data.split_once(&format!(" {variable}.{index} = "))?.1.split(", ").next();
+        let name = ["ifName", "ifDescr"].into_iter().filter_map(value).find(|name| !name.is_empty())?;
+        Some(format!("{start}{name}]"))
+    };
+    with_interface().unwrap_or_else(|| module.to_owned())
+}
+
+fn parse(row: &MySqlRow) -> Result<ProblemRecord, sqlx::Error> {
+    let mut r = Reader::new(row);
+    let key = RecordKey { agent: AgentId(r.take()?), module: ModuleId(r.take()?), began: r.take()? };
+    let module_type =
+        r.take::<Option<u16>>()?.and_then(ModuleType::from_id).unwrap_or(ModuleType::ASYNC_STRING);
+    let unit = r.take::<Option<String>>()?.unwrap_or_default();
+    let data: String = r.take()?;
+    let formatted = Module { unit, ..Module::with_defaults(key.agent, "", module_type) }.format_value(&data);
+    Ok(ProblemRecord {
+        key,
+        value: (data, formatted),
+        agent_name: r.take()?,
+        agent_alias: r.take()?,
+        group_id: GroupId(r.take()?),
+        group: r.take::<Option<String>>()?.unwrap_or_default(),
+        module_name: r.take::<Option<String>>()?.unwrap_or_default(),
+        status: r.status()?,
+        ended: Some(r.take::<i64>()?).filter(|at| *at > 0),
+        opened_at: r.take()?,
+        closed_at: Some(r.take::<i64>()?).filter(|at| *at > 0),
+        threshold: r.take()?,
+        error: r.take()?,
+        resolution: r.take()?,
+        owner: r.take()?,
+        note: r.take()?,
+    })
+}
+
+impl Store {
+    /// Binds the parameters of `matching!`.
+    async fn matching_records(
+        &self,
+        sql: &'static str,
+        f: &RecordFilter,
+    ) -> Result<Query<'static, MySql, MySqlArguments>, StoreError> {
+        check_choice("severity", &f.severity, &PROBLEM_SEVERITIES)?;
+        let groups = match f.group.as_str() {
+            "" => None,
+            name => Some(subtree(&self.groups().await?, name)?),
+        };
+        let groups = groups.map(|ids| ids.iter().map(GroupId::to_string).collect::<Vec<_>>().join(","));
+        let statuses = [Status::Critical, Status::Warning, Status::Unknown];
+        let status = statuses.into_iter().find(|one| one.as_str() == f.severity).unwrap_or(Status::Normal);
+        let status = (!f.severity.is_empty()).then_some(status as u8);
+        if f.search.len() > 500 {
+            return Err(StoreError::invalid("search: the text is longer than 500 bytes; use fewer words"));
+        }
+        let words =
+            serde_json::Value::from_iter(f.search.split_whitespace().map(contains_pattern)).to_string();
+        let (agent, module) = (f.agent.map(|id| id.0), f.module.map(|id| id.0));
+        let query = sqlx::query(sql).bind_scope(self.scope());
+        let query = query.bind(f.from.unwrap_or(1).max(1)).bind(f.to.unwrap_or(i64::MAX));
+        let query = query.bind(agent).bind(agent).bind(module).bind(module).bind(status).bind(status);
+        Ok(query.bind(groups.clone()).bind(groups).bind(words.clone()).bind(words))
+    }
+
+    /// Returns the resolved problems that match the filter, latest end first.
+    #[boxed]
+    pub async fn resolved_problems(&self, filter: &RecordFilter) -> Result<Vec<ProblemRecord>, StoreError> {
+        let query = self.matching_records(RESOLVED, filter).await?;
+        let query = query.bind(filter.limit.min(MAX_COUNTED)).bind(filter.offset);
+        read!(self, "reading resolved problems", |c| {
+            let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
+            Ok(rows.iter().map(parse).collect::<Result<Vec<_>, _>>()?)
+        })
+    }
+
+    /// Counts the resolved problems that match the filter. It stops when [`MAX_COUNTED`] after the offset is exceeded.
+    #[boxed]
+    pub async fn count_resolved_problems(&self, filter: &RecordFilter) -> Result<u64, StoreError> {
+        let query =
+            self.matching_records(COUNT, filter).await?.bind(filter.offset.saturating_add(MAX_COUNTED + 1));
+        read!(self, "counting resolved problems", |c| {
+            match or_default_before_migration(query.fetch_optional(&mut *c).await)? {
+                Some(row) => Ok(Reader::new(&row).take::<i64>()?.unsigned_abs()),
+                None => Ok(0),
+            }
+        })
+    }
+
+    /// Returns the record with this key, or else the one that was open at the key's time.
+    #[boxed]
+    pub async fn problem_record(&self, key: RecordKey) -> Result<Option<ProblemRecord>, StoreError> {
+        let RecordKey { agent: AgentId(agent), module: ModuleId(module), began: at } = key;
+        read!(self, "reading a problem", |c| {
+            let query = sqlx::query(BY_KEY).bind_scope(self.scope()).bind(module).bind(agent).bind(module);
+            let query = query.bind(at).bind(at).bind(at).bind(module).bind(at);
+            let row = or_default_before_migration(query.fetch_optional(&mut *c).await)?;
+            Ok(row.as_ref().map(parse).transpose()?)
+        })
+    }
+
+    /// Sets the records and the latest notes of open problems.
+    pub(crate) async fn add_records(&self, problems: &mut [Problem]) -> Result<(), StoreError> {
+        let agents = json_ids(problems.iter().map(|one| one.agent.0));
+        let rows: Vec<(u32, u32, i64, String)> = read!(self, "reading the records of problems", |c| {
+            Ok(or_default_before_migration(sqlx::query_as(OPEN).bind(agents).fetch_all(&mut *c).await)?)
+        })?;
+        let mut open = HashMap::new();
+        for (agent, module, began, note) in rows {
+            let key = RecordKey { agent: AgentId(agent), module: ModuleId(module), began };
+            open.insert((key.agent, key.module), (key, note));
+        }
+        for problem in problems {
+            let of_agent = (problem.status == Status::Unknown).then_some(ModuleId(0));
+            let found =
+                of_agent.iter().chain(&problem.modules).find_map(|id| open.get(&(problem.agent, *id)));
+            problem.record = found.map(|(key, _)| *key);
+            let note = found.map(|(_, note)| note).filter(|note| !note.is_empty());
+            problem.note =
+                note.or(problem.acknowledgement.as_ref().map(|ack| &ack.note)).cloned().unwrap_or_default();
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trap_problem_names_its_interface() {
+        let text = "linkDown from 10.0.0.5: ifIndex.7 = 7, ifDescr.7 = Gi0/7, ifOperStatus.7 = down(2)";
+        for (module, expected) in [
+            ("Trap: linkDown [7]", "Trap: linkDown [Gi0/7]"),
+            ("Trap: linkDown [10.0.0.5 7]", "Trap: linkDown [10.0.0.5 Gi0/7]"),
+            ("Trap: linkDown [other]", "Trap: linkDown [other]"),
+            ("Log [7]", "Log [7]"),
+        ] {
+            assert_eq!(display_name(module, text), expected);
+        }
+    }
+}
