@@ -10,6 +10,10 @@
   /** @param {string} text */
   const showStatus = (text, isError = false) => { status.textContent = text; status.classList.toggle("stale", isError); };
 
+  let hasUnsavedInput = false;
+  panel.addEventListener("input", () => { hasUnsavedInput = true; });
+  addEventListener("beforeunload", (e) => { if (hasUnsavedInput) e.preventDefault(); });
+
   /** Shows the editor's state at `url`, after posting `body` if there is one. @param {string} url @param {URLSearchParams} [body] */
   const load = (url, body) => navigator.locks.request("elpis-editor", async () => {
     panel.setAttribute("aria-busy", "true");
@@ -22,6 +26,7 @@
       }
       if (body && response.ok) canvas.replaceChildren(...newCanvas.childNodes);
       panel.replaceChildren(...newPanel.childNodes);
+      hasUnsavedInput = !response.ok;
       showStatus(body && response.ok ? "Saved." : "");
       document.dispatchEvent(new Event("editor-updated"));
       // Conditional fields are shown in the meantime.

@@ -43,14 +43,24 @@
 
   /** The scale from which the texts of a map are easy to read. */
   const LEGIBLE_SCALE = 0.9;
+  /** Cuts the empty margins off a small map without an image. @param {SVGSVGElement} canvas */
+  const crop = (canvas) => {
+    canvas.setAttribute("viewBox", canvas.dataset.whole ??= canvas.getAttribute("viewBox") ?? "");
+    canvas.style.removeProperty("--icon-scale");
+    const whole = canvas.viewBox.baseVal, box = canvas.getBBox(), scale = canvas.getScreenCTM()?.a ?? 1, margin = 40;
+    if (scale > LEGIBLE_SCALE * 0.75 || canvas.closest(".map-layers")?.querySelector("image")) return;
+    canvas.style.aspectRatio = `${whole.width} / ${whole.height}`;
+    const width = Math.max(box.width + margin, canvas.clientWidth), height = box.height + margin;
+    canvas.setAttribute("viewBox", `${box.x - (width - box.width) / 2} ${box.y - margin / 2} ${width} ${height}`);
+  };
   /** Enlarges the icons of a map that is scaled down, as far as they neither touch nor leave it. @param {SVGSVGElement} canvas */
   const enlargeIcons = (canvas) => {
-    const { width, height } = canvas.viewBox.baseVal;
+    const { x, y, width, height } = canvas.viewBox.baseVal;
     const icons = [...canvas.querySelectorAll(".map-symbol, .map-reading, .map-label")].flatMap((icon) => {
       const at = icon.parentNode instanceof SVGGraphicsElement ? icon.parentNode.transform.baseVal[0]?.matrix : null;
       if (!at || !(icon instanceof SVGGraphicsElement)) return [];
       const box = icon.getBBox();
-      return [{ x: at.e, y: at.f, side: box.width / 2 + 2, above: -box.y, below: box.y + box.height }];
+      return [{ x: at.e - x, y: at.f - y, side: box.width / 2 + 2, above: -box.y, below: box.y + box.height }];
     }).sort((a, b) => a.y - b.y);
     let factor = LEGIBLE_SCALE / (canvas.getScreenCTM()?.a || 1);
     for (const [index, a] of icons.entries()) {
@@ -64,7 +74,7 @@
   const sizes = new ResizeObserver((entries) => {
     for (const { target } of entries) {
       const canvas = target.querySelector("[data-canvas]");
-      if (canvas instanceof SVGSVGElement) enlargeIcons(canvas);
+      if (canvas instanceof SVGSVGElement) { crop(canvas); enlargeIcons(canvas); }
     }
   });
   /** The background of each map widget, which updates reuse. @type {Map<string | undefined, { html: string, node: Node }>} */

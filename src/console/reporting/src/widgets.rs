@@ -4,3 +4,4 @@ pub(crate) mod form;
 pub(crate) mod gallery;
 pub(crate) mod html;
 pub(crate) mod load;
+mod uptime;

@@ -6,4 +6,5 @@ pub mod layout;
 pub mod select;
 pub mod series;
 pub mod summarize;
+pub mod uptime;
 pub mod variables;

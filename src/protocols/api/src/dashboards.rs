@@ -43,7 +43,7 @@ pub struct Widget {
     /// The ID within the dashboard. Omit it for a new widget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
-    /// `graph`, `value`, `gauge`, `status_grid`, `status_summary`, `problems`, `top`, `sla`, `services`, `map` or `text`.
+    /// `graph`, `value`, `gauge`, `status_grid`, `status_summary`, `problems`, `top`, `uptime`, `sla`, `services`, `map` or `text`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// The heading. The default describes what the widget shows.
@@ -91,7 +91,7 @@ pub struct Widget {
     /// For `top`: `highest` (the default) or `lowest`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rank: Option<String>,
-    /// For `sla`: the availability target, in percent.
+    /// For `uptime` and `sla`: the availability target, in percent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<f64>,
     /// For `text`: plain text of up to 2,000 characters.

@@ -11,7 +11,7 @@ use elpis_console_core::ui::layout::View;
 use elpis_console_monitoring::graphs::range::TimeRange;
 use elpis_reports::widgets::data::{Content, LoadedWidget};
 use elpis_reports::widgets::definition::Definition;
-use elpis_reports::widgets::variables::Variables;
+use elpis_reports::widgets::variables::{Variable, Variables};
 use elpis_store::ScopedStore;
 use elpis_store::dashboards::{DashboardSummary, Widget};
 use maud::{Markup, html};
@@ -154,17 +154,21 @@ impl<'a> Board<'a> {
             Mode::Edit { dashboard, selected } => (Some(dashboard), selected),
             Mode::View | Mode::Shared => (None, None),
         };
+        let agent = variables.agents.iter().find(|(name, _)| *name == variables.agent);
         let is_editing = edited.is_some();
         Ok(html! { div.widget-grid.editing[is_editing] {
             @for ((widget, definition), loaded) in widgets.iter().zip(&definitions).zip(&loaded) {
                 // The title of a restricted widget is likely to name what the viewer may not see.
                 @let has_title = widget.names.is_some() && !definition.title.is_empty();
                 @let title = if has_title { &definition.title } else { &loaded.subject };
-                @let is_current = !matches!(loaded.content, Err(_) | Ok(Content::Graph { .. } | Content::Sla { .. } | Content::Text(_)));
+                @let is_current = !matches!(loaded.content, Err(_) | Ok(Content::Graph { .. } | Content::Sla { .. } | Content::Uptime { .. } | Content::Text(_)));
                 article.widget.selected[selected == Some(widget.id)] id={"widget-" (widget.id)} data-widget=(widget.id) data-width=(widget.width) data-height=(widget.height) {
                     header {
                         @if is_editing { button.widget-move.needs-script type="button" aria-label={"Move " (title)} aria-describedby="layout-help" { "⠿" } }
-                        h2 title=(title) { (title) }
+                        h2 title=(title) {
+                            (title)
+                            @if has_title && definition.variable == Some(Variable::Agent) { @if let Some((_, alias)) = agent { ": " (alias) } }
+                        }
                         @if is_current && range.length.is_none() { small.widget-now title="This widget does not follow the time range" { "now" } }
                         @if let Some(dashboard) = edited { (edit_links(dashboard, widget, title)) }
                     }

@@ -180,6 +180,20 @@ fn render_items(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
     }
 }
 
+/// Lists the items that have a status, worst first, for screens on which the drawing's texts are too small.
+fn item_list(map: &Map, statuses: &Statuses) -> Markup {
+    let mut items: Vec<(MapStatus, &Item)> =
+        map.items.iter().filter_map(|item| Some((statuses.of_item(item)?, item))).collect();
+    items.sort_by_key(|(status, _)| std::cmp::Reverse(*status));
+    html! { ul #map-list data-live-part { @for (status, item) in items { li {
+        (labelled_badge(status.name(), status.label()))
+        a href=[object_url(item)] {
+            @if item.kind == ItemKind::Line { (line_caption(map, item)) span.under-line { (statuses.line_values(item).join(", ")) } }
+            @else { (caption(item)) span.under-line { (statuses.value(item).unwrap_or_default()) } }
+        }
+    } } } }
+}
+
 /// Returns the view box of a map, enlarged if items lie outside it.
 fn view_box(map: &Map) -> String {
     let points = map.items.iter().flat_map(|item| [item.position, item.end]);
@@ -228,5 +242,5 @@ pub(super) fn canvas_with_image(
             svg viewBox=(view_box) data-canvas { (render_items(map, statuses, is_editor)) }
             @if !is_editor { template #map-next-background { (background) } }
         }
-    } } }
+    } } @if !is_editor { (item_list(map, statuses)) } }
 }

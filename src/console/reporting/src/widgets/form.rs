@@ -75,13 +75,15 @@ pub(crate) async fn source_fields(
     let groups =
         groups.iter().map(|group| (group.name.clone(), group_label(&group.name).to_owned())).collect();
     let graphs = references(&saved.iter().map(|one| (one.id, &one.name, &one.group)).collect::<Vec<_>>());
-    let graphs = options("None: select modules below", graphs, form.get("graph"));
+    let graphs = options("None: use the modules above", graphs, form.get("graph"));
     Ok(html! {
-        (for_setting("graph", &form.field("graph", "Saved graph").select(graphs)))
         (for_setting("group", &form.field("group", "Group").hint("Includes its subgroups.").select(options("All groups", groups, form.get("group")))))
         (for_setting("agent", &form.field("agent", "Agents").placeholder("All agents").selector(Picker::Agent)))
         (for_setting("module", &form.field("module", "Modules").selector(Picker::ModuleName)))
         (selector_count("agent", "module", "group"))
+        @if !saved.is_empty() || !form.get("graph").is_empty() {
+            (for_setting("graph", &form.field("graph", "Saved graph").select(graphs)))
+        }
     })
 }
 
@@ -105,7 +107,7 @@ pub(crate) async fn fields(store: &ScopedStore, form: &FormState) -> Result<Mark
         (for_setting("max", &form.field("max", "End of the scale").placeholder("100").text()))
         (for_setting("rank", &form.field("rank", "Show").select(ranks)))
         (for_setting("limit", &form.field("limit", "Number of rows").placeholder("10").number()))
-        (for_setting("target", &form.field("target", "Target in percent").placeholder("99.9").hint("Optional. Critical counts as down. Scheduled downtime is excluded.").text()))
+        (for_setting("target", &form.field("target", "Target in percent").placeholder("99.9").hint("Optional. Scheduled downtime is excluded.").text()))
         (for_setting("text", &form.field("text", "Text").hint("Shown as plain text.").multiline()))
         div.editor-row {
             (form.field("title", "Title").placeholder("Automatic").text())

@@ -16,7 +16,10 @@ fn describe(name: &str) -> (&'static str, &'static str) {
         "status_summary" => ("Modules in each status", "M4 16h40v7H4zM11 16v7M21 16v7M5 8h4M14 8h5M28 8h9"),
         "problems" => ("What is broken now", "M4 22 13 5l9 17zM13 12v4M13 19v.1M27 8h17M27 15h17M27 22h11"),
         "top" => ("Highest or lowest values", "M5 5h38M5 11h28M5 17h19M5 23h9"),
-        "sla" => ("Uptime against a target", "M6 6v17M12 6v17M18 6v17M24 16v7M30 6v17M36 6v17M42 6v17"),
+        "sla" => ("Time without a critical status", "M32 4 16 24M14 5h6v6h-6zM28 17h6v6h-6z"),
+        "uptime" => {
+            ("Uptime of hosts, URLs and services", "M6 6v17M12 6v17M18 6v17M24 16v7M30 6v17M36 6v17M42 6v17")
+        }
         "services" => {
             ("Status and root cause", "M19 3h10v7H19zM7 19h10v7H7zM31 19h10v7H31zM24 10v4M12 19v-5h24v5")
         }

@@ -11,6 +11,7 @@ use elpis_monitor::time::format_duration;
 use elpis_reports::availability::summary::AvailabilitySummary;
 use elpis_reports::labels::module_label;
 use elpis_reports::widgets::data::{Content, DELAYED, LoadedWidget, ProblemRow, Reading, Tile};
+use elpis_reports::widgets::uptime::UptimeRow;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use std::collections::HashMap;
@@ -52,6 +53,7 @@ pub(crate) fn render(
             .get(id)
             .cloned()
             .unwrap_or_else(|| no_data("The map was deleted, or is in a group that you cannot view.")),
+        Ok(Content::Uptime { rows, target }) => uptime(rows, *target, context),
         Ok(Content::Services(tiles)) => services(tiles, context),
         Ok(Content::Value(reading)) => value(reading, context),
         Ok(Content::Gauge { reading, min, max }) => gauge(reading, *min, *max, context),
@@ -185,6 +187,31 @@ fn top(readings: &[Reading], context: &RenderContext<'_>) -> Markup {
     } } }
 }
 
+fn bars(slices: &[(&str, u8)]) -> Markup {
+    let outages = slices.iter().filter(|(class, _)| *class == "critical").count();
+    html! {
+        svg viewBox={"0 0 " (slices.len() * 10) " 100"} preserveAspectRatio="none" role="img"
+            aria-label={"Outages in " (outages) " of " (count_of(slices.len(), "interval"))} {
+            @for (index, (class, height)) in slices.iter().enumerate() {
+                rect class=(class) x=(index * 10 + 1) y=(100 - height) width="8" height=(height) {}
+            }
+        }
+    }
+}
+
+fn uptime(rows: &[UptimeRow], target: Option<f64>, context: &RenderContext<'_>) -> Markup {
+    html! { ul.widget-top.widget-uptime { @for row in rows { li {
+        span title=(row.name) { (row.name) }
+        (bars(&row.slices))
+        span.num { (format_for_target(row.availability, target)) }
+        @if target.is_some() { @match row.is_met {
+            Some(false) => (labelled_badge("critical", "missed")),
+            Some(true) if context.is_monitoring => (labelled_badge("normal", "met")),
+            _ => (badge("unknown")),
+        } }
+    } } } }
+}
+
 fn sla(
     summary: &AvailabilitySummary,
     target: Option<f64>,
@@ -204,16 +231,10 @@ fn sla(
         (_, None) => ("", String::new()),
     };
     let range = format_duration(u32::try_from(range_s).unwrap_or(u32::MAX));
-    let outages = summary.slices.iter().filter(|(class, _)| *class == "critical").count();
     html! { div class={"widget-metric widget-sla " (state)} {
         span.widget-number { (format_for_target(summary.availability, target)) }
         @if !state.is_empty() { (labelled_badge(state, &verdict)) }
-        svg viewBox={"0 0 " (summary.slices.len() * 10) " 100"} preserveAspectRatio="none" role="img"
-            aria-label={"Outages in " (outages) " of " (count_of(summary.slices.len(), "interval"))} {
-            @for (index, (class, height)) in summary.slices.iter().enumerate() {
-                rect class=(class) x=(index * 10 + 1) y=(100 - height) width="8" height=(height) {}
-            }
-        }
+        (bars(&summary.slices))
         p.widget-status { (range) ", " (summary.coverage) " coverage" }
     } }
 }

@@ -1,5 +1,6 @@
 //! Loads many widgets at once. They share their reads, so the number of queries does not grow with the number of widgets.
 
+use super::uptime;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::node_status::Status;
 use elpis_console_core::ui::delay::is_delayed;
@@ -103,8 +104,11 @@ pub(crate) async fn load_with_variables(
         return Err(ApiError::unavailable("too many dashboards are being loaded; try again in a moment"));
     };
     let inventory = Box::pin(read_inventory(store, widgets, now)).await?;
-    let choices: Vec<_> =
-        widgets.iter().filter_map(|one| inventory.choices(one.definition, one.source)).collect();
+    let mut choices: Vec<(_, _)> = Vec::new();
+    for widget in widgets {
+        choices.extend(inventory.choices(widget.definition, widget.source));
+        tokio::task::yield_now().await;
+    }
     variables.resolve(&choices, &inventory.groups);
     let (mut reads, mut selections) = (Reads::default(), Vec::new());
     for WidgetRequest { definition, source, is_restricted } in widgets {
@@ -139,16 +143,24 @@ pub(crate) async fn load_with_variables(
     }
     let plotted: Vec<&ModuleRow> =
         shortlisted.iter().filter_map(|id| rows.get(id)).filter(|row| !row.module.is_text()).collect();
+    let mut uptimes = Vec::new();
     let (mut sla_widgets, mut sla_sets) = (Vec::new(), Vec::new());
     for (index, (widget, selection)) in widgets.iter().zip(&selections).enumerate() {
+        if let (Kind::Uptime { target }, Ok(selection)) = (&widget.definition.kind, selection) {
+            let agents = selection.agents.iter().map(|row| row.agent.id).collect();
+            uptimes.push(uptime::Request { index, agents, target: *target });
+        }
         if let (Kind::Sla { .. }, Ok(selection)) = (&widget.definition.kind, selection) {
             sla_widgets.push(index);
             sla_sets.push(selection.modules.iter().filter_map(|id| rows.get(id).cloned()).collect());
         }
     }
-    let (histories, summaries) = tokio::join!(
+    // A fixed range can extend into the future, which is not unknown time.
+    let period = span.0.min(now - 1)..span.1.min(now);
+    let (uptimes, histories, summaries) = tokio::join!(
+        read_if(!uptimes.is_empty(), Box::pin(uptime::load(store, uptimes, period.clone(), now))),
         read_if(!plotted.is_empty(), Box::pin(store.module_graphs(&plotted, span, now))),
-        read_if(!sla_sets.is_empty(), Box::pin(summary::calculate_all(store, sla_sets, span.0..span.1, now))),
+        read_if(!sla_sets.is_empty(), Box::pin(summary::calculate_all(store, sla_sets, period, now))),
     );
     let describe =
         |summary: Result<AvailabilitySummary, ApiError>| summary.map_err(|error| describe_failure(&error));
@@ -166,6 +178,7 @@ pub(crate) async fn load_with_variables(
         rows_error,
         histories,
         availabilities,
+        uptimes,
         span,
     };
     let loaded = widgets.iter().zip(selections).enumerate();

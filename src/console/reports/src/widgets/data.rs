@@ -1,6 +1,7 @@
 //! The loaded contents of widgets, independent of the output format. A `state` is the name of a status, `disabled` or
 //! `delayed`.
 
+use super::uptime::UptimeRow;
 use crate::availability::summary::AvailabilitySummary;
 use elpis_monitor::{ModuleId, StatusCounts};
 use elpis_store::{ModuleHistory, ModuleRow};
@@ -41,6 +42,10 @@ pub enum Content {
         summary: AvailabilitySummary,
         target: Option<f64>,
         range_s: i64,
+    },
+    Uptime {
+        rows: Vec<UptimeRow>,
+        target: Option<f64>,
     },
     /// Services, most severe first. The detail of each is the cause of its status.
     Services(Vec<Tile>),

@@ -35,7 +35,7 @@ const fn widget_type(
     WidgetType { name, label, size, settings }
 }
 
-pub static TYPES: [WidgetType; 11] = [
+pub static TYPES: [WidgetType; 12] = [
     widget_type("graph", "Graph", (6, 4), &["agent", "module", "group", "graph"]),
     widget_type("value", "Value", (3, 3), &["agent", "module", "group"]),
     widget_type("gauge", "Gauge", (3, 3), &["agent", "module", "group", "min", "max"]),
@@ -43,7 +43,8 @@ pub static TYPES: [WidgetType; 11] = [
     widget_type("status_summary", "Status summary", (6, 3), &["agent", "group"]),
     widget_type("problems", "Problems", (6, 4), &["agent", "group", "limit"]),
     widget_type("top", "Top N", (6, 4), &["agent", "module", "group", "limit", "rank"]),
-    widget_type("sla", "Availability", (3, 3), &["agent", "module", "group", "target"]),
+    widget_type("uptime", "Availability", (6, 4), &["agent", "group", "target"]),
+    widget_type("sla", "Module SLA", (3, 3), &["agent", "module", "group", "target"]),
     widget_type("services", "Services", (6, 4), &["agent", "module", "group"]),
     widget_type("map", "Map", (6, 6), &["map"]),
     widget_type("text", "Text", (3, 3), &["text"]),
@@ -54,7 +55,7 @@ pub const SETTINGS: [(&str, FieldType, &str); 15] = [
     (
         "type",
         FieldType::Text,
-        "graph, value, gauge, status_grid, status_summary, problems, top, sla, services, map or text",
+        "graph, value, gauge, status_grid, status_summary, problems, top, uptime, sla, services, map or text",
     ),
     ("title", FieldType::Text, "The heading"),
     (
@@ -142,6 +143,10 @@ pub enum Kind {
         rank: Rank,
     },
     Sla {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        target: Option<f64>,
+    },
+    Uptime {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         target: Option<f64>,
     },
@@ -243,6 +248,9 @@ impl<'a> Parser<'a> {
                 let rank = self.get("rank", |text| parse_choice(text, "highest or lowest"));
                 Kind::Top { limit: self.rows(), rank: rank.unwrap_or(Rank::Highest) }
             }
+            "uptime" => {
+                Kind::Uptime { target: self.get("target", Percent::parse_target).map(Percent::to_f64) }
+            }
             "sla" => Kind::Sla { target: self.get("target", Percent::parse_target).map(Percent::to_f64) },
             _ => Kind::Text { text: self.get("text", parse_text).unwrap_or_default() },
         }
@@ -275,7 +283,11 @@ impl<'a> Parser<'a> {
             }
             Kind::Text { .. } => self.require(text, "text: enter the text to show"),
             Kind::Map => self.require(map, "map: choose a map"),
-            Kind::Services | Kind::StatusSummary | Kind::Problems { .. } | Kind::Unsupported => {}
+            Kind::Uptime { .. }
+            | Kind::Services
+            | Kind::StatusSummary
+            | Kind::Problems { .. }
+            | Kind::Unsupported => {}
         }
     }
 }

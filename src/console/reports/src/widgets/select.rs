@@ -63,9 +63,12 @@ pub fn matches_modules(kind: &Kind, source: &WidgetSource) -> bool {
         Kind::Graph => source.graph_id.is_none(),
         Kind::StatusGrid { tiles } => *tiles == Tiles::Modules,
         Kind::Value | Kind::Gauge { .. } | Kind::Top { .. } | Kind::Sla { .. } | Kind::Services => true,
-        Kind::StatusSummary | Kind::Problems { .. } | Kind::Text { .. } | Kind::Map | Kind::Unsupported => {
-            false
-        }
+        Kind::StatusSummary
+        | Kind::Problems { .. }
+        | Kind::Text { .. }
+        | Kind::Map
+        | Kind::Uptime { .. }
+        | Kind::Unsupported => false,
     }
 }
 
@@ -109,7 +112,14 @@ impl Inventory {
         source: &WidgetSource,
     ) -> Option<(Variable, Vec<&AgentSummary>)> {
         let variable = definition.variable.filter(|_| source.is_supported())?;
-        Some((variable, self.select_agents(source).ok()?.agents))
+        let mut agents = self.select_agents(source).ok()?.agents;
+        if !source.module.is_empty() {
+            let modules: HashSet<ModuleId> =
+                self.match_modules(&agents, source).ok()?.0.into_iter().collect();
+            let names = self.module_names.as_ref().ok()?;
+            agents.retain(|row| names.of_agent(row.agent.id).any(|(id, _)| modules.contains(&id)));
+        }
+        Some((variable, agents))
     }
 
     pub fn select(
@@ -133,11 +143,8 @@ impl Inventory {
         let mut selection = self.matching_agents(source, is_restricted)?;
         if let Some(variable) = definition.variable {
             variables.narrow(variable, &mut selection.agents, &self.groups);
-            let first = selection
-                .agents
-                .first()
-                .copied()
-                .ok_or("This widget does not cover the chosen agent or group.")?;
+            let first =
+                selection.agents.first().copied().ok_or("Nothing matches for the chosen agent or group.")?;
             selection.name = match variable {
                 Variable::Agent => Some(first.agent.alias.as_str()),
                 Variable::Group => self

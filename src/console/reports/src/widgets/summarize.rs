@@ -4,6 +4,7 @@ use super::data::{Content, DELAYED, DISABLED, LoadedWidget, ProblemRow, Reading,
 use super::definition::{Definition, Kind, Rank, Tiles};
 use super::select::{Selection, is_monitored, severity_rank};
 use super::series::keep_peaks;
+use super::uptime::Uptime;
 use crate::availability::summary::AvailabilitySummary;
 use crate::labels::{group_label, module_label};
 use elpis_monitor::format::{count_of, ellipsize, natural_cmp};
@@ -24,6 +25,8 @@ pub struct Details<'a> {
     pub histories: Result<HashMap<ModuleId, ModuleHistory>, String>,
     /// By the index of the widget.
     pub availabilities: Result<HashMap<usize, Result<AvailabilitySummary, String>>, String>,
+    /// By the index of the widget.
+    pub uptimes: Result<HashMap<usize, Uptime>, String>,
     pub span: (i64, i64),
 }
 
@@ -205,7 +208,7 @@ impl Details<'_> {
             Kind::StatusSummary => qualified("Modules", name),
             Kind::Top { rank: Rank::Highest, .. } => qualified("Highest", modules.subject()),
             Kind::Top { rank: Rank::Lowest, .. } => qualified("Lowest", modules.subject()),
-            Kind::Sla { .. } => qualified(label, modules.subject().or(name)),
+            Kind::Sla { .. } | Kind::Uptime { .. } => qualified("Availability", modules.subject().or(name)),
             Kind::Problems { .. } | Kind::Text { .. } | Kind::Services | Kind::Map | Kind::Unsupported => {
                 qualified(label, name)
             }
@@ -245,6 +248,13 @@ impl Details<'_> {
             }
             Kind::StatusGrid { tiles: Tiles::Groups } => {
                 grid(self.group_tiles(enabled_agents(), selection.group), notes)
+            }
+            Kind::Uptime { target } => {
+                let uptime = self.uptimes.as_ref()?.get(&index).filter(|one| !one.rows.is_empty());
+                let uptime =
+                    uptime.ok_or("No host, URL or service was monitored in this time range.")?.clone();
+                notes.extend(uptime.notes);
+                Content::Uptime { rows: uptime.rows, target: *target }
             }
             Kind::Map => Content::Map(selection.map.ok_or("The widget has no map.")?),
             Kind::Services if modules.rows.is_empty() => {

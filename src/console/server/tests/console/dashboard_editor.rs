@@ -19,6 +19,33 @@ async fn add(world: &World, widgets: Value) {
         .await;
 }
 
+/// Makes all modules normal for two days, except that db-001 has a critical one and app-002 was silent for six hours.
+async fn add_status_history(world: &World) {
+    for (ago_s, status, condition) in [
+        (172_800, 0, "TRUE"),
+        (43_200, 1, "id_agent_module=23"),
+        (43_200, 3, "id_agent=2"),
+        (21_600, 0, "id_agent=2"),
+    ] {
+        let sql = format!(
+            "INSERT INTO tstatus_change (id_agent_module, utimestamp, status) SELECT id_agent_module, \
+             (SELECT MAX(utimestamp) FROM tmodule_state)-{ago_s}, {status} FROM tagent_module WHERE {condition}"
+        );
+        world.db.execute(&sql).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_host_misses_its_target_and_one_with_a_full_disk_meets_it() {
+    let world = start().await;
+    add_status_history(&world).await;
+    add(&world, json!([{ "type": "uptime", "target": 99 }, { "type": "uptime", "agent": "db-001" }])).await;
+    let page = WebClient::signed_in(&world).await.get("/dashboards/1").await.text;
+    assert_widgets(&page, &[(1, "3 of 4 met the 99% target"), (2, ">100%<")]);
+    let worst = page.split_once("widget-uptime").unwrap().1.split_once("</li>").unwrap().0;
+    assert_contains(worst, &["app-002", "missed"]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_defaults_publish_only_the_group_of_the_dashboard() {
     let world = start().await;
@@ -78,7 +105,7 @@ async fn variables_and_maps_show_no_more_than_the_viewer_may_see() {
     assert_widgets(&admin.get("/dashboards/1").await.text, &[(1, "on app-002"), (3, "zqx"), (4, "zqx map")]);
     let page = admin.get("/dashboards/1?agent=db-001&group=Databases").await.text;
     assert_widgets(&page, &[(1, "on db-001"), (2, "Modules: Databases"), (2, "<dd>19</dd>")]);
-    assert_widgets(&admin.get("/dashboards/1?agent=store-004").await.text, &[(1, "does not cover")]);
+    assert_widgets(&admin.get("/dashboards/1?agent=store-004").await.text, &[(1, "Nothing matches")]);
     let text = json!({ "type": "text", "text": "a", "variable": "agent" });
     assert_refused(&world, "POST dashboards/1/widgets", text, 400, "variable: does not apply").await;
 
@@ -134,6 +161,7 @@ async fn a_dashboard_is_built_with_previews_on_one_page() {
     let world = World::start().await;
     fill(&world, 40).await;
     world.db.execute("UPDATE tagent SET id_group=8").await.unwrap();
+    add_status_history(&world).await;
     add_map(&world).await;
     let service = json!({ "name": "Checkout", "group": "Databases", "members": ["db-001"] });
     ok(&world, "POST", "services", service).await;
@@ -196,5 +224,22 @@ async fn a_dashboard_is_built_with_previews_on_one_page() {
     assert_eq!(driver.run("return document.querySelectorAll('#widget-1 li[hidden]').length").await, 0);
     driver.click("#f-agent [value^=db-001]").await;
     driver.wait_in("#widget-7", "on db-001").await;
+    ok(&world, "POST", "dashboards/1/widgets", json!({ "type": "uptime", "target": 99.9, "position": 1 }))
+        .await;
+    driver.click(".dashboard-controls a[href*='from=']").await;
+    driver.wait_in("#widget-7 header", "now").await;
+    driver.wait_in("#widget-7", "on db-001").await;
+    driver.goto(&format!("https://{}/dashboards/1/share", world.listen)).await;
+    driver.fill("#f-label", "Lobby").await;
+    driver.click("[name=groups][value=all]").await;
+    driver.wait_in("#public-groups", "Web").await;
+    take_screenshots(&driver, "share").await;
+    driver.click("main button.main").await;
+    driver.wait_in("#share-link + button", "Copy").await;
+    let link =
+        path_of(&driver.run("return document.getElementById('share-link').textContent").await.to_string());
+    driver.goto(&format!("https://{}{link}", world.listen)).await;
+    driver.wait_in("#widget-9", "Availability").await;
+    take_screenshots(&driver, "shared").await;
     assert_eq!(driver.console_errors().await, [""; 0]);
 }

@@ -97,7 +97,7 @@ async fn widgets_show_their_data_or_their_own_error() {
     assert_eq!(admin.post("/dashboards/1/widgets/new", &form).await.status, 303);
     assert_widgets(
         &admin.get("/dashboards/1?span=1h").await.text,
-        &[(10, ">Mixed</h2>"), (10, "app-002 (no data)")],
+        &[(10, ">Mixed</h2>"), (10, "app-002"), (10, "no data")],
     );
 
     ok(&world, "DELETE", "graphs/1", Value::Null).await;

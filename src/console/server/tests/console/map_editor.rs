@@ -114,6 +114,7 @@ async fn hosts_are_added_and_linked_on_one_page() {
     driver.wait_text("Share").await;
     take_screenshots(&driver, "map").await;
     driver.set_viewport(390, 800).await;
+    driver.wait_in("#map-list", "out 310").await;
     let overflow =
         "const map = document.querySelector('.map-scroll'); return map.scrollWidth - map.clientWidth";
     assert_eq!(driver.run(overflow).await, 0);
