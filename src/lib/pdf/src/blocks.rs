@@ -3,6 +3,7 @@
 mod axis;
 mod legend;
 pub(crate) mod line_chart;
+mod logo;
 pub(crate) mod metrics;
 mod polyline;
 pub(crate) mod prose;

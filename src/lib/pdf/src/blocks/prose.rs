@@ -1,5 +1,6 @@
 //! The title, headings, paragraphs and warnings.
 
+use super::logo;
 use crate::flow::{Band, Bookmark, Flow};
 use crate::shape::{Pen, Rect, Shape, stack};
 use crate::text::{Typesetter, single_line};
@@ -18,9 +19,10 @@ pub(crate) fn title(
     typesetter: &mut Typesetter,
     document: &Document,
 ) -> Result<(), PdfError> {
-    let mut shapes = Vec::new();
-    let lines = typesetter.truncate(&document.title, TITLE, CONTENT_WIDTH, MAX_HEADING_LINES);
-    let height = stack(&mut shapes, (0.0, 0.0), lines) + 2.0;
+    let logo_x = CONTENT_WIDTH - logo::SIZE;
+    let mut shapes = logo::shapes(logo_x);
+    let lines = typesetter.truncate(&document.title, TITLE, logo_x - BLOCK_GAP, MAX_HEADING_LINES);
+    let height = stack(&mut shapes, (0.0, 0.0), lines).max(logo::SIZE) + 2.0;
     flow.push(Band { shapes, height, ..Band::default() })?;
     for text in &document.subtitle {
         let mut shapes = Vec::new();

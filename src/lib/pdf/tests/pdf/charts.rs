@@ -29,8 +29,8 @@ fn lines_are_clipped_and_keep_gaps_peaks_and_single_points() {
     let pdf = Rendered::from_blocks(vec![chart(range(0.0, 100.0), range(0.0, 10.0), runs)]);
     // The rule below the title has the same colour.
     let pixels: Vec<(f32, f32)> =
-        pdf.pixels(FIRST_SERIES).into_iter().filter(|pixel| pixel.1 > 60.0).collect();
-    let (top, height) = (76.0, 150.0);
+        pdf.pixels(FIRST_SERIES).into_iter().filter(|pixel| pixel.1 > 82.0).collect();
+    let (top, height) = (98.0, 150.0);
     let is_drawn = |x: f32, y: f32| {
         let (x, y) = (LEFT + WIDTH * x / 100.0, top + height * (1.0 - y / 10.0));
         pixels.iter().any(|pixel| (pixel.0 - x).hypot(pixel.1 - y) < 2.0)
@@ -92,7 +92,7 @@ fn degenerate_ranges_are_safe() {
 
     let constant =
         Rendered::from_blocks(vec![chart(range(3.0, 3.0), range(7.0, 7.0), vec![vec![(3.0, 7.0)]])]);
-    assert!(constant.pixels(FIRST_SERIES).contains(&(297.5, 151.0)), "the point is not in the centre");
+    assert!(constant.pixels(FIRST_SERIES).contains(&(297.5, 173.0)), "the point is not in the centre");
     let empty = Rendered::from_blocks(vec![Block::LineChart(LineChart::default())]);
     assert_eq!(empty.text(), "No data\nPage 1 of 1");
 }

@@ -2,7 +2,9 @@
 
 use crate::poppler::Rendered;
 use crate::samples::table;
-use elpis_pdf::{Block, Cell, Document, MAX_COLUMNS, MAX_PAGES, Metric, PdfError, Table, render};
+use elpis_pdf::{
+    Align, Block, Cell, Column, Document, MAX_COLUMNS, MAX_PAGES, Metric, PdfError, Table, render,
+};
 
 #[test]
 fn a_table_across_pages_repeats_its_header_and_loses_no_row() {
@@ -105,4 +107,21 @@ fn limits_are_explained() {
     assert!(matches!(error(Block::Paragraph("x".repeat(7_000_000))), PdfError::TooLong));
     let message = error(Block::Table(table(&"|".repeat(MAX_COLUMNS), []))).to_string();
     assert!(message.contains("17 columns, but at most 16"), "{message}");
+}
+
+#[test]
+fn the_logo_is_at_the_top_right() {
+    let pixels = Rendered::from_blocks(Vec::new()).pixels([0x8f, 0xe3, 0xc0]);
+    assert!(!pixels.is_empty() && pixels.iter().all(|&(x, y)| x > 527.0 && y < 68.0));
+}
+
+#[test]
+fn text_does_not_touch_the_numbers_before_it() {
+    let columns = [("Outages", Align::Right), ("Target", Align::Left)]
+        .map(|(heading, align)| Column { heading: heading.to_owned(), align });
+    let pages =
+        Rendered::from_blocks(vec![Block::Table(Table { columns: columns.into(), rows: Vec::new() })])
+            .words();
+    let find = |text: &str| pages[0].iter().find(|word| word.text == text).unwrap();
+    assert!(find("Target").left - find("Outages").right > 20.0);
 }

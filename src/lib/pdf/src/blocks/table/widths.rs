@@ -14,6 +14,7 @@ const MIN_SIZE_FOR_NUMBERS: f32 = 3.5;
 const HEADER_SCALE: f32 = 0.92;
 /// On each side of a cell.
 const PADDING: f32 = 0.6;
+const MAX_INDENT: f32 = 3.0;
 const MIN_TEXT_WIDTH: f32 = 4.0;
 /// A longer word may be broken before other columns have to wrap.
 const MAX_WORD_WIDTH: f32 = 11.0;
@@ -72,7 +73,15 @@ impl Grid {
         let mut x = 0.0;
         let columns = widths.iter().enumerate().map(|(index, width)| {
             let width = (width + spare / count as f32) * font_size;
-            let span = Span { x: x + PADDING * font_size, width, align: align(table, index) };
+            // Text would touch the right-aligned numbers before it, so its spare width goes between them.
+            let follows_numbers = index > 0 && align(table, index - 1) == Align::Right;
+            let indent =
+                if follows_numbers { (0.9 * spare / count as f32).min(MAX_INDENT) * font_size } else { 0.0 };
+            let span = Span {
+                x: x + PADDING * font_size + indent,
+                width: width - indent,
+                align: align(table, index),
+            };
             x += width + 2.0 * PADDING * font_size;
             span
         });
