@@ -1,7 +1,7 @@
 //! Availability and SLA reports.
 
 mod api;
-mod chart;
+pub(crate) mod chart;
 pub mod form;
 mod page;
 pub(crate) mod panel;
@@ -10,6 +10,8 @@ pub mod section;
 pub mod service;
 pub mod statistics;
 pub mod summary;
+mod tables;
+pub mod uptime;
 
 use elpis_access::Permission::View;
 use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
@@ -28,6 +30,6 @@ pub(super) static FEATURE: Feature = Feature {
 
 operations! {
     REPORT = op!("report sla", GET "/api/v1/availability", View, api::report, NO_PARAMS,
-        "Calculate the availability of modules, with their outages and the error budget")
+        "Calculate the availability of hosts, URLs, services or modules, with their outages and the error budget")
         .query::<AvailabilityQuery>().response::<AvailabilityReport>();
 }

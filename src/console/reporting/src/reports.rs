@@ -63,7 +63,7 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 const REPORT_ID: Field = path("id", "ID or name of the report");
-const ITEM_ID: Field = path("item", "ID of the item");
+const ITEM_ID: Field = path("item", "ID or title of the item");
 const FORMAT: Field = path("format", "pdf, csv or html");
 const FILE_TYPES: &[&str] = &["application/pdf", "text/csv", "text/html"];
 

@@ -2,7 +2,7 @@
 
 use crate::downtimes::DowntimeMatcher;
 use crate::recording::{can_expire, validity_s};
-use crate::{BusinessHours, Combination, ModuleHistory, Outage, SampleValue, Timeline, Totals};
+use crate::{BusinessHours, Combination, ModuleHistory, Outage, SampleValue, Signal, Timeline, Totals};
 use elpis_monitor::Status;
 use elpis_monitor::alert::{Downtime, SpecialDay};
 use jiff::tz::TimeZone;
@@ -45,6 +45,20 @@ pub struct Definition {
     pub unknown_is_down: bool,
     /// How the modules are combined.
     pub combination: Combination,
+}
+
+impl Definition {
+    /// Returns the default rules: all hours count, and only the status critical is down.
+    pub fn by_status(period: Range<i64>) -> Definition {
+        Definition {
+            period,
+            hours: BusinessHours::ALWAYS,
+            value_range: None,
+            warning_is_down: false,
+            unknown_is_down: false,
+            combination: Combination::All,
+        }
+    }
 }
 
 /// The data that applies to all modules.
@@ -117,22 +131,8 @@ pub fn calculate(
     histories: &[ModuleHistory<'_>],
 ) -> Result<Availability, TooManyChanges> {
     let period = &definition.period;
-    let is_open = definition.hours.timeline(period, environment.zone, environment.holidays);
-    let is_retained = Timeline::new(period, false, [(environment.retained_since, true)]);
-    let mut downtimes = DowntimeMatcher::new(environment.downtimes, period, environment.zone);
-    let (mut modules, mut steps) = (Vec::new(), 0);
-    for history in histories {
-        let is_downtime = downtimes.timeline(history.agent, history.module.to_ref(), MAX_STEPS)?;
-        let timeline = apply_outages(definition, environment, history)
-            .zip(&is_retained, |state, is_retained| if is_retained { state } else { State::NotMonitored })
-            .zip(is_downtime, |state, is_downtime| if is_downtime { State::Downtime } else { state })
-            .zip(&is_open, |state, is_open| if is_open { state } else { State::OutsideHours });
-        steps += timeline.step_count();
-        if steps > MAX_STEPS {
-            return Err(TooManyChanges);
-        }
-        modules.push(timeline);
-    }
+    let modules =
+        classify(definition, environment, histories.iter().map(|history| (*history, Signal::Status)))?;
     // One module that never has data would hide all up time of the others, but none of their down time.
     let has_state = |timeline: &Timeline<State>, states: [State; 2]| {
         timeline.spans().any(|(_, state)| states.contains(&state))
@@ -147,11 +147,38 @@ pub fn calculate(
     Ok(Availability { modules, combined, ignored })
 }
 
+/// Returns the timeline of each module.
+pub(crate) fn classify<'a>(
+    definition: &Definition,
+    environment: &Environment<'_>,
+    histories: impl Iterator<Item = (ModuleHistory<'a>, Signal)>,
+) -> Result<Vec<Timeline<State>>, TooManyChanges> {
+    let period = &definition.period;
+    let is_open = definition.hours.timeline(period, environment.zone, environment.holidays);
+    let is_retained = Timeline::new(period, false, [(environment.retained_since, true)]);
+    let mut downtimes = DowntimeMatcher::new(environment.downtimes, period, environment.zone);
+    let (mut modules, mut steps) = (Vec::new(), 0);
+    for (history, signal) in histories {
+        let is_downtime = downtimes.timeline(history.agent, history.module.to_ref(), MAX_STEPS)?;
+        let timeline = apply_outages(definition, environment, &history, signal)
+            .zip(&is_retained, |state, is_retained| if is_retained { state } else { State::NotMonitored })
+            .zip(is_downtime, |state, is_downtime| if is_downtime { State::Downtime } else { state })
+            .zip(&is_open, |state, is_open| if is_open { state } else { State::OutsideHours });
+        steps += timeline.step_count();
+        if steps > MAX_STEPS {
+            return Err(TooManyChanges);
+        }
+        modules.push(timeline);
+    }
+    Ok(modules)
+}
+
 /// Classifies a module's time by its data and by the outages of Elpis.
 fn apply_outages(
     definition: &Definition,
     environment: &Environment<'_>,
     history: &ModuleHistory<'_>,
+    signal: Signal,
 ) -> Timeline<State> {
     let ModuleHistory { agent, module, state, .. } = *history;
     // If the module's data has a gap, that lasts until its first sample after the outage. A module that never becomes
@@ -164,7 +191,8 @@ fn apply_outages(
     {
         State::Unknown if is_outage => State::MonitoringOutage,
         State::Up | State::Down if is_outage && !has_gaps => State::MonitoringOutage,
-        State::Unknown if definition.unknown_is_down => State::Down,
+        State::Unknown if definition.unknown_is_down || signal == Signal::Contact => State::Down,
+        State::Down if signal == Signal::Contact => State::Up,
         state => state,
     })
 }

@@ -54,22 +54,30 @@ impl Combination {
 
     /// Returns the combined timeline, which an average does not have.
     pub(crate) fn apply(self, period: &Range<i64>, modules: &[&Timeline<State>]) -> Option<Timeline<State>> {
-        let precedence = self.precedence()?;
-        let mut steps: Vec<(i64, usize, State)> = Vec::new();
-        for (index, timeline) in modules.iter().enumerate() {
-            steps.extend(timeline.spans().map(|(span, state)| (span.start, index, state)));
-        }
-        steps.sort_unstable_by_key(|(at, ..)| *at);
-        let mut current = vec![State::NotMonitored; modules.len()];
-        let mut counts = [0; 7];
-        counts[State::NotMonitored as usize] = modules.len();
-        let mut combined = Timeline::new(period, State::NotMonitored, []);
-        for (at, index, state) in steps {
-            counts[std::mem::replace(&mut current[index], state) as usize] -= 1;
-            counts[state as usize] += 1;
-            let first = precedence.into_iter().find(|state| counts[*state as usize] > 0);
-            combined.set_from(at, first.unwrap_or(State::NotMonitored));
-        }
-        Some(combined)
+        Some(combine(period, modules, self.precedence()?))
     }
+}
+
+/// Returns the timeline that has, at each time, the first state in `precedence` that any module has.
+pub(crate) fn combine(
+    period: &Range<i64>,
+    modules: &[&Timeline<State>],
+    precedence: [State; 7],
+) -> Timeline<State> {
+    let mut steps: Vec<(i64, usize, State)> = Vec::new();
+    for (index, timeline) in modules.iter().enumerate() {
+        steps.extend(timeline.spans().map(|(span, state)| (span.start, index, state)));
+    }
+    steps.sort_unstable_by_key(|(at, ..)| *at);
+    let mut current = vec![State::NotMonitored; modules.len()];
+    let mut counts = [0; 7];
+    counts[State::NotMonitored as usize] = modules.len();
+    let mut combined = Timeline::new(period, State::NotMonitored, []);
+    for (at, index, state) in steps {
+        counts[std::mem::replace(&mut current[index], state) as usize] -= 1;
+        counts[state as usize] += 1;
+        let first = precedence.into_iter().find(|state| counts[*state as usize] > 0);
+        combined.set_from(at, first.unwrap_or(State::NotMonitored));
+    }
+    combined
 }

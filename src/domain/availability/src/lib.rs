@@ -14,12 +14,14 @@ mod period;
 pub mod recording;
 mod statistics;
 mod timeline;
+mod uptime;
 
 pub use business_hours::BusinessHours;
 pub use calculation::{Availability, Definition, Environment, State, TooManyChanges, calculate};
 pub use combination::Combination;
 pub use metrics::{Outage, Percent, Totals, mean_time_to_recovery};
 pub use module_history::{ModuleHistory, SampleValue};
-pub use period::{NAMED_PERIODS, parse_period};
+pub use period::{NAMED_PERIODS, last_days, parse_period};
 pub use statistics::{Statistics, StatisticsBuilder};
 pub use timeline::Timeline;
+pub use uptime::{Signal, calculate_uptime};

@@ -30,6 +30,11 @@ impl Percent {
         Ok(Percent { ppm: ppm.round() as i64 })
     }
 
+    /// Converts a number from 0 to 100, such as a stored target.
+    pub fn from_f64(percent: f64) -> Percent {
+        Percent { ppm: (percent * PPM_PER_PERCENT).round() as i64 }
+    }
+
     fn from_ratio(part: i64, whole: i64) -> Option<Percent> {
         (whole > 0).then(|| Percent { ppm: part * MILLION / whole })
     }
@@ -89,6 +94,15 @@ impl Totals {
     pub fn coverage(&self) -> Option<Percent> {
         let measured_s = self.up_s + self.down_s;
         Percent::from_ratio(measured_s, measured_s + self.unknown_s + self.monitoring_outage_s)
+    }
+
+    /// Returns whether the target was met, or `None` if the data cannot tell: nothing was measured, or the time without
+    /// data exceeds the [error budget](Totals::error_budget_s).
+    pub fn meets(&self, target: Percent, future_s: i64) -> Option<bool> {
+        if self.availability()? < target {
+            return Some(false);
+        }
+        (self.unknown_s + self.monitoring_outage_s <= self.error_budget_s(target, future_s)).then_some(true)
     }
 
     /// Returns the seconds of outage that `target` allows in the measured time plus `future_s`.

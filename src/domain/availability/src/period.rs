@@ -30,6 +30,15 @@ pub fn parse_period(text: &str, now: i64, zone: &TimeZone) -> Result<Range<i64>,
     }
 }
 
+/// Returns the last `count` calendar days, oldest first. The last one ends at `now`.
+pub fn last_days(count: u16, now: i64, zone: &TimeZone) -> Vec<Range<i64>> {
+    let day_of = |at: i64| calendar_period("today", at, zone);
+    let days = std::iter::successors(day_of(now), |later| day_of(later.start - 1));
+    let mut days = Vec::from_iter(days.take(count.into()).map(|day| day.start..day.end.min(now)));
+    days.reverse();
+    days
+}
+
 fn calendar_period(name: &str, now: i64, zone: &TimeZone) -> Option<Range<i64>> {
     let today = Timestamp::from_second(now).ok()?.to_zoned(zone.clone()).date();
     let (day, week, month, year) =

@@ -1,6 +1,8 @@
 //! Availability and SLA metrics. Times are Unix seconds, and durations seconds.
 
 use crate::time::TimeInput;
+use elpis_monitor::format::count_of;
+pub use elpis_monitor::format::format_seconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +10,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AvailabilityQuery {
+    /// uptime has one row for each host, URL and service, or for each module that is named. modules (the default) combines
+    /// the statuses of all matching modules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub measure: Option<String>,
+    /// The name of a status page whose components are the rows, instead of agent, module and group. Implies uptime.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status_page: Option<String>,
     /// Agent names or aliases, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:12.
     pub agent: Option<String>,
     /// Module names, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:34.
@@ -39,6 +48,47 @@ pub struct AvailabilityQuery {
     pub max: Option<String>,
 }
 
+/// What a report measures.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Measure {
+    /// The combined statuses of modules.
+    #[default]
+    Modules,
+    /// Whether each host, URL and service was available.
+    Uptime,
+}
+
+/// What a row of a report describes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RowKind {
+    /// A host, which is up while it is reachable or reporting.
+    Host,
+    /// An HTTP check.
+    Url,
+    /// A service, or a TCP, UDP, DNS or push check.
+    Service,
+    /// A component of a status page.
+    Component,
+    /// A selected module.
+    #[default]
+    Module,
+}
+
+impl RowKind {
+    /// Returns the kind's name within a sentence.
+    pub fn noun(self) -> &'static str {
+        match self {
+            RowKind::Host => "host",
+            RowKind::Url => "URL",
+            RowKind::Service => "service",
+            RowKind::Component => "component",
+            RowKind::Module => "module",
+        }
+    }
+}
+
 /// How a period divides into available, unavailable and other time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -63,7 +113,8 @@ pub struct AvailabilityMetrics {
     pub outage_count: u64,
     /// Mean time to recovery; null if no outage has ended.
     pub mttr_s: Option<i64>,
-    /// Whether the availability reaches the target; null without a target or if nothing was measured.
+    /// Whether the availability reaches the target; null without a target, if nothing was measured, and instead of
+    /// true if the time without data exceeds the error budget.
     pub target_met: Option<bool>,
     /// The down time that the target allows, including that for the rest of an unfinished period.
     pub error_budget_s: Option<i64>,
@@ -71,17 +122,38 @@ pub struct AvailabilityMetrics {
     pub error_budget_remaining_s: Option<i64>,
 }
 
-/// The availability of one module of a report.
+impl AvailabilityMetrics {
+    /// Returns the status and the label of a target's result. Only one that the data proves is shown as healthy.
+    pub fn verdict(&self) -> (&'static str, &'static str) {
+        match self.target_met {
+            Some(true) if is_low_coverage(self.coverage_percent) => ("unknown", "Met, low coverage"),
+            Some(true) => ("normal", "Met"),
+            Some(false) => ("critical", "Missed"),
+            None if self.availability_percent.is_some() => ("unknown", "Inconclusive"),
+            None => ("unknown", "No data"),
+        }
+    }
+}
+
+/// One row of a report: a host, a URL, a service or a module.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ModuleAvailability {
-    /// Module ID.
+    /// Module ID; for a host, that of the first module that measures it.
     pub id: u32,
-    /// Alias of the module's agent.
+    /// What the row describes.
+    pub kind: RowKind,
+    /// The row's full name.
+    pub name: String,
+    /// ID of the module's agent.
+    pub agent_id: u32,
+    /// Alias of the module's agent; empty for a component of a status page.
     pub agent: String,
-    /// Module name.
+    /// Module name; empty for a host or a component.
     pub module: String,
-    /// The module's metrics.
+    /// With uptime: the time of the first status, if that is within the period. Earlier time does not count.
+    pub monitored_since: Option<i64>,
+    /// The row's metrics.
     #[serde(flatten)]
     pub metrics: AvailabilityMetrics,
 }
@@ -100,6 +172,8 @@ pub struct OutageEntry {
     pub recovered: bool,
     /// The IDs of up to five modules that were down at the start.
     pub modules: Vec<u32>,
+    /// The names of their rows.
+    pub names: Vec<String>,
 }
 
 /// An availability report.
@@ -114,7 +188,12 @@ pub struct AvailabilityReport {
     pub timezone: String,
     /// The SLA target.
     pub target_percent: Option<f64>,
-    /// all, any or average. The durations of an average are means per module.
+    /// What was measured.
+    pub measure: Measure,
+    /// The number of rows that met the target; null without a target.
+    pub met_count: Option<usize>,
+    /// all, any or average. The durations of an average are means per module. With uptime it is sum: the durations are
+    /// the sums of the rows, and the target is met only if every row meets it.
     pub combination: String,
     /// The metrics of the combination.
     #[serde(flatten)]
@@ -123,10 +202,41 @@ pub struct AvailabilityReport {
     pub estimated: bool,
     /// What limits the accuracy of the metrics.
     pub notes: Vec<String>,
-    /// The metrics of each module.
+    /// The rows.
     pub modules: Vec<ModuleAvailability>,
     /// The latest 1,000 outages, newest first.
     pub outages: Vec<OutageEntry>,
+}
+
+impl AvailabilityReport {
+    /// Returns whether the report has several rows that each must meet the target.
+    pub fn is_per_row(&self) -> bool {
+        self.measure == Measure::Uptime && self.modules.len() > 1
+    }
+
+    /// Counts the rows, as in `20 hosts, 3 URLs`.
+    pub fn describe_rows(&self) -> String {
+        let kinds = [RowKind::Host, RowKind::Url, RowKind::Service, RowKind::Component, RowKind::Module];
+        let counts = kinds.into_iter().filter_map(|kind| {
+            let count = self.modules.iter().filter(|row| row.kind == kind).count();
+            (count > 0).then(|| count_of(count, kind.noun()))
+        });
+        match self.modules.is_empty() {
+            true => "No hosts, URLs or services".to_owned(),
+            false => Vec::from_iter(counts).join(", "),
+        }
+    }
+
+    /// Returns `23 of 25` for the rows that met the target, and `1 missed, 1 inconclusive` for the others.
+    pub fn score(&self) -> Option<(String, String)> {
+        let met = self.met_count.filter(|_| self.is_per_row())?;
+        let others =
+            [(Some(false), "missed"), (None, "inconclusive")].into_iter().filter_map(|(verdict, label)| {
+                let count = self.modules.iter().filter(|row| row.metrics.target_met == verdict).count();
+                (count > 0).then(|| format!("{count} {label}"))
+            });
+        Some((format!("{met} of {}", self.modules.len()), Vec::from_iter(others).join(", ")))
+    }
 }
 
 /// The coverage below which an availability needs a warning, in percent.
@@ -137,22 +247,17 @@ pub fn is_low_coverage(coverage_percent: Option<f64>) -> bool {
     coverage_percent.is_some_and(|coverage| coverage < LOW_COVERAGE)
 }
 
-/// Formats an availability or a coverage, which is `n/a` if nothing was measured.
+/// Formats an availability or a coverage with three significant digits, rounded down. It is `n/a` if nothing was measured.
 pub fn format_percent(percent: Option<f64>) -> String {
-    percent.map_or_else(|| "n/a".to_owned(), |percent| format!("{percent}%"))
+    format_for_target(percent, None)
 }
 
-/// Formats seconds in up to two units, such as `43 min 12 s`.
-pub fn format_seconds(seconds: i64) -> String {
-    let (sign, s) = (if seconds < 0 { "-" } else { "" }, seconds.unsigned_abs());
-    let ((major, major_unit), (minor, minor_unit)) = match s {
-        0..60 => ((s, "s"), (0, "")),
-        60..3600 => ((s / 60, "min"), (s % 60, "s")),
-        3600..86_400 => ((s / 3600, "h"), (s % 3600 / 60, "min")),
-        _ => ((s / 86_400, "d"), (s % 86_400 / 3600, "h")),
-    };
-    match minor {
-        0 => format!("{sign}{major} {major_unit}"),
-        _ => format!("{sign}{major} {major_unit} {minor} {minor_unit}"),
-    }
+/// Like [`format_percent`], with at least the decimals of the target, so that rounding never crosses it.
+pub fn format_for_target(percent: Option<f64>, target: Option<f64>) -> String {
+    let to_ppm = |percent: f64| (percent * 10_000.0).round() as i64;
+    let Some(ppm) = percent.map(to_ppm) else { return "n/a".to_owned() };
+    let is_fine_enough =
+        |step: &i64| ppm >= step * 100 && target.is_none_or(|target| to_ppm(target) % step == 0);
+    let step = [1000, 100, 10].into_iter().find(is_fine_enough).unwrap_or(1);
+    format!("{}%", (ppm - ppm % step) as f64 / 10_000.0)
 }

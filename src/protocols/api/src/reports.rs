@@ -55,7 +55,7 @@ pub struct ReportItem {
     /// The ID within the report. Omit it for a new item.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
-    /// `sla`, `graph`, `statistics`, `top`, `events`, `notifications`, `inventory` or `text`.
+    /// `uptime`, `sla`, `graph`, `statistics`, `top`, `events`, `notifications`, `inventory` or `text`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// The heading. The default describes what the item shows.
@@ -76,28 +76,31 @@ pub struct ReportItem {
     /// For `graph`: the name of a saved graph, or `id:ID`, instead of agent, module and group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub graph: Option<String>,
+    /// For `uptime`: the name of a status page whose components are the rows, instead of agent, module and group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status_page: Option<String>,
     /// The maximum number of rows in each table, up to 5,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NumberInput>,
-    /// For `sla`: the availability target, in percent.
+    /// For `uptime` and `sla`: the availability target, in percent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<NumberInput>,
     /// For `sla`: `all`, `any` or `average`. The default is `all` for one agent, and otherwise `average`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub combination: Option<String>,
-    /// For `sla`: the statuses that count as down besides critical, separated by commas: `warning`, `unknown`.
+    /// For `uptime` and `sla`: the statuses that count as down besides critical, separated by commas: `warning`, `unknown`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub down: Option<String>,
-    /// For `sla`: business days, such as `mon-fri`.
+    /// For `uptime` and `sla`: business days, such as `mon-fri`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub days: Option<String>,
-    /// For `sla`: business hours in the cluster's time zone, such as `08:00-18:00`.
+    /// For `uptime` and `sla`: business hours in the cluster's time zone, such as `08:00-18:00`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hours: Option<String>,
-    /// For `sla`: the lowest value that counts as up. With min or max, the values decide instead of the status.
+    /// For `uptime` and `sla`: the lowest value that counts as up. With min or max, the values decide instead of the status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<NumberInput>,
-    /// For `sla`: the highest value that counts as up.
+    /// For `uptime` and `sla`: the highest value that counts as up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<NumberInput>,
     /// For `top`: `highest` (the default) or `lowest`.
@@ -171,6 +174,9 @@ pub struct ReportQuery {
     /// The time zone of calendar periods and of all times, such as Europe/Madrid. The default is the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
+    /// For a built-in report: uptime lists hosts, URLs and services, and modules (the default) averages all modules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub measure: Option<String>,
 }
 
 /// The contents of a report for one period.

@@ -3,12 +3,14 @@
 
 mod consistency;
 pub(crate) mod disabled;
+mod outlines;
 mod read;
 mod retention;
 mod selection;
 mod write;
 
 pub(crate) use disabled::{read_agent_periods, record_disabled};
+pub use outlines::{ModuleOutline, Origin};
 pub use read::{AvailabilityData, RecordedHistory};
 pub use selection::{ModuleSelection, SelectedModules};
 pub use write::StatusHistoryChanges;
@@ -32,7 +34,7 @@ pub(crate) const ENTITY: Entity = Entity {
         Worker: retention::STATEMENTS, write::INSERT_OUTAGE, consistency::UNRECORDED,
             retention::OLD_CHANGES.as_str();
         Console: disabled::STATEMENTS, write::INSERT_DOWNTIME_VERSION, read::DOWNTIMES, read::OUTAGES,
-            selection::MODULE_NAMES, read::changes_sql(), read::late_sql();
+            selection::MODULE_NAMES, outlines::OUTLINES, read::changes_sql(), read::late_sql();
     },
     rewinds: &[
         // A step forward was recorded as an outage, which ends with its correction.

@@ -22,6 +22,8 @@ use sqlx::query::Query;
 const MAX_DURATION_S: i64 = 366 * 86_400;
 /// How far ahead a downtime can be scheduled, in seconds.
 const MAX_LEAD_S: i64 = 100 * MAX_DURATION_S;
+/// A downtime that ended longer ago is probably a mistyped date.
+const MAX_AGE_DAYS: i64 = 400;
 /// Size of the `cron` column, in characters.
 const MAX_PATTERN_LEN: usize = 100;
 
@@ -60,16 +62,18 @@ impl AddDowntime {
     /// Returns the downtime as it would be stored, but without its ID and group. Performs no I/O.
     ///
     /// # Errors
-    /// If the start is out of range, or the downtime would already have ended.
+    /// If the start is out of range, or the downtime ended too long ago.
     pub fn preview(&self, now: i64, zone: &TimeZone) -> Result<Downtime, StoreError> {
         let from = if self.from == 0 { now } else { self.from };
         if !(0..=now + MAX_LEAD_S).contains(&from) {
             return Err(StoreError::invalid("from: the start must be between 1970 and 100 years from now"));
         }
         let to = if self.cron.is_empty() { from + self.duration_s } else { 0 };
-        if to != 0 && to <= now {
+        if to != 0 && to <= now - MAX_AGE_DAYS * 86_400 {
             let range = format_time_range(from, to, now, zone);
-            return Err(StoreError::invalid(format!("from: that time is in the past: {range}")));
+            return Err(StoreError::invalid(format!(
+                "from: that time is more than {MAX_AGE_DAYS} days in the past: {range}; check the date"
+            )));
         }
         let [name, modules, agents] =
             [&self.reason, &self.modules, &self.agents].map(|text| text.trim().to_owned());
@@ -176,7 +180,9 @@ async fn summarize(
     let scope = Scope { groups, ..downtime.scope.clone() };
     let coverage =
         scope_coverage::read(c, (&scope, ReportedTags::OnRequest), &CommandScope::current().view).await?;
-    Ok(format!("{}; {}", downtime.describe(now, zone), coverage.describe()))
+    let has_ended = (1..=now).contains(&downtime.to);
+    let remark = if has_ended { "; it is in the past, so it only changes availability reports" } else { "" };
+    Ok(format!("{}; {}{remark}", downtime.describe(now, zone), coverage.describe()))
 }
 
 fn not_found(id: u32) -> StoreError {

@@ -575,7 +575,10 @@ async fn agent_shows_a_fired_alert_until_it_is_acknowledged() {
     let acknowledge = Acknowledge { modules: vec![module.id], user: "kim".into(), ..Acknowledge::default() };
     store.run_command(&w, &acknowledge, NOW).await.unwrap();
     assert!(!is_fired().await);
-    store.run_command(&w, &Unacknowledge(vec![module.id]), NOW).await.unwrap();
+    store
+        .run_command(&w, &Unacknowledge { modules: vec![module.id], user: "kim".into() }, NOW)
+        .await
+        .unwrap();
     assert!(!is_fired().await, "the alert should stay cleared until the data server fires it again");
     let other_module = world.add_critical_module("load").await;
     assert!(!store.module(other_module.id).await.unwrap().unwrap().fired);

@@ -1,34 +1,50 @@
-//! The bar that shows when a report's modules were down. Each state has its own height as well as its own colour.
+//! The bar that shows when something was down. Each state has its own height as well as its own colour.
 
 use elpis_api::availability::format_percent;
-use elpis_availability::{Availability, Percent};
+use elpis_availability::{Percent, State, Timeline, Totals};
 use elpis_monitor::time::{format_time, format_time_range};
 use elpis_reports::availability::summary::{DOWN, EXCLUDED, SLICES, UNKNOWN, UP, style};
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use std::ops::Range;
 
-pub(super) fn render(availability: &Availability, period: &Range<i64>, now: i64, zone: &TimeZone) -> Markup {
+const NOT_MONITORED: (&str, &str, u8) = ("Not monitored", "unmonitored", 20);
+
+/// Renders only the bars, for the sum of the timelines.
+pub(crate) fn bars(timelines: &[Timeline<State>], period: &Range<i64>, now: i64, zone: &TimeZone) -> Markup {
     let length_s = period.end - period.start;
     let count = SLICES.min(length_s);
     let boundary = |index: i64| period.start + length_s * index / count;
     html! {
-        figure.availability-chart {
-            svg viewBox={"0 0 " (count * 10) " 100"} preserveAspectRatio="none" role="img" aria-label="Availability over time. The tables below have the details." {
-                @for index in 0..count {
-                    @let range = boundary(index)..boundary(index + 1);
-                    @let totals = availability.totals(&range);
-                    @let (label, class, height) = style(&totals);
-                    rect class=(class) x=(index * 10 + 1) y=(100 - height) width="8" height=(height) {
-                        title {
-                            (format_time_range(range.start, range.end, now, zone)) ": " (label) ", availability "
-                            (format_percent(totals.availability().map(Percent::to_f64)))
-                        }
+        svg.availability-bars viewBox={"0 0 " (count * 10) " 100"} preserveAspectRatio="none" role="img" aria-label="Availability over time" {
+            @for index in 0..count {
+                @let range = boundary(index)..boundary(index + 1);
+                @let spans = timelines.iter().flat_map(|timeline| timeline.spans_in(&range));
+                @let totals = Totals::sum(spans.filter(|(_, state)| *state != State::NotMonitored));
+                @let (label, class, height) = if totals == Totals::default() { NOT_MONITORED } else { style(&totals) };
+                rect class=(class) x=(index * 10 + 1) y=(100 - height) width="8" height=(height) {
+                    title {
+                        (format_time_range(range.start, range.end, now, zone)) ": " (label) ", availability "
+                        (format_percent(totals.availability().map(Percent::to_f64)))
                     }
                 }
             }
+        }
+    }
+}
+
+/// Renders the bars with their period and a legend.
+pub(crate) fn render(
+    timelines: &[Timeline<State>],
+    period: &Range<i64>,
+    now: i64,
+    zone: &TimeZone,
+) -> Markup {
+    html! {
+        figure.availability-chart {
+            (bars(timelines, period, now, zone))
             div.ends { span { (format_time(period.start, now, zone)) } span { (format_time(period.end, now, zone)) } }
-            figcaption { @for (label, class, height) in [UP, DOWN, UNKNOWN, EXCLUDED] {
+            figcaption { @for (label, class, height) in [UP, DOWN, UNKNOWN, EXCLUDED, NOT_MONITORED] {
                 span { svg viewBox="0 0 50 100" aria-hidden="true" { rect class=(class) y=(100 - height) width="50" height=(height) {} } (label) }
             } }
         }

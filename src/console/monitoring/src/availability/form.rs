@@ -56,11 +56,22 @@ pub fn time_fields(form: &FormState) -> Markup {
     }
 }
 
+pub fn combination_field(form: &FormState) -> Markup {
+    let options =
+        [("", "Automatic"), ("all", "All must be up"), ("any", "One must be up"), ("average", "Average")];
+    form.field("combination", "Combine modules")
+        .hint("Automatic: all for one agent, otherwise average.")
+        .select(with_current(&options, form.get("combination")))
+}
+
+pub fn measure_field(form: &FormState) -> Markup {
+    form.field("measure", "Measure")
+        .select([("uptime", "Hosts, URLs, services"), ("modules", "All modules, combined")])
+}
+
 /// Renders the fields that decide what counts as up and down.
 pub fn rule_fields(form: &FormState) -> Markup {
     let options = |name: &str, options: &[(&str, &str)]| with_current(options, form.get(name));
-    let combinations =
-        [("", "Automatic"), ("all", "All must be up"), ("any", "One must be up"), ("average", "Average")];
     let statuses = [
         ("", "Critical"),
         ("warning", "Critical, warning"),
@@ -68,7 +79,6 @@ pub fn rule_fields(form: &FormState) -> Markup {
         ("warning,unknown", "Critical, warning, unknown"),
     ];
     html! {
-        (form.field("combination", "Combine modules").hint("Automatic: all for one agent, otherwise average.").select(options("combination", &combinations)))
         (form.field("down", "Counts as down").select(options("down", &statuses)))
         (form.field("days", "Business days").placeholder("mon-fri").text())
         (form.field("hours", "Business hours").placeholder("08:00-18:00").text())

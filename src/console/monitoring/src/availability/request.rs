@@ -1,6 +1,6 @@
 //! Validates the parameters of an availability report. Performs no I/O.
 
-use elpis_api::availability::AvailabilityQuery;
+use elpis_api::availability::{AvailabilityQuery, Measure};
 use elpis_api::time::TimeInput;
 use elpis_availability::{BusinessHours, Combination, Definition, Percent, parse_period};
 use elpis_console_core::http::error::ApiError;
@@ -19,7 +19,10 @@ const MAX_NAMES_LEN: usize = 1000;
 /// A validated request.
 #[derive(Clone, Debug)]
 pub struct ReportRequest {
+    pub measure: Measure,
     pub selection: ModuleSelection,
+    /// The status page whose components replace the selection.
+    pub status_page: Option<String>,
     /// The rules. Its combination is a placeholder until the modules are known.
     pub definition: Definition,
     /// The combination that the user chose.
@@ -51,6 +54,36 @@ fn parse_names(text: &str) -> Result<String, String> {
         ..=MAX_NAMES_LEN => Ok(text.to_owned()),
         _ => Err(format!("longer than {MAX_NAMES_LEN} characters; use * as a wildcard")),
     }
+}
+
+pub fn parse_measure(text: &str) -> Result<Measure, String> {
+    match text.trim().to_lowercase().as_str() {
+        "uptime" => Ok(Measure::Uptime),
+        "modules" => Ok(Measure::Modules),
+        _ => Err("must be uptime (hosts, URLs and services) or modules".to_owned()),
+    }
+}
+
+/// Returns an error for each parameter that does not apply to what is measured.
+fn conflicts(query: &AvailabilityQuery, measure: Measure) -> Vec<String> {
+    let has = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.trim().is_empty());
+    let is_uptime = measure == Measure::Uptime;
+    let rules = [
+        (has(&query.status_page) && !is_uptime, "status_page: applies only to the measure uptime"),
+        (
+            has(&query.status_page) && (has(&query.agent) || has(&query.module) || has(&query.group)),
+            "status_page: its components are the rows, so leave agent, module and group empty",
+        ),
+        (
+            is_uptime && has(&query.combination),
+            "combination: applies only to the measure modules; to combine hosts or URLs, add a service",
+        ),
+        (
+            is_uptime && (has(&query.min) || has(&query.max)) && !has(&query.module),
+            "module: name the modules to which the value range applies",
+        ),
+    ];
+    rules.into_iter().filter(|(applies, _)| *applies).map(|(_, error)| error.to_owned()).collect()
 }
 
 /// Returns whether warning and unknown count as down.
@@ -134,6 +167,10 @@ impl ReportRequest {
         now: i64,
         mut errors: Errors,
     ) -> Result<ReportRequest, ApiError> {
+        let status_page = errors.parse("status_page", query.status_page.as_deref(), parse_names);
+        let default = if status_page.is_some() { Measure::Uptime } else { Measure::Modules };
+        let measure = errors.parse("measure", query.measure.as_deref(), parse_measure).unwrap_or(default);
+        errors.0.extend(conflicts(query, measure));
         let target = errors.parse("target", query.target.as_deref(), Percent::parse_target);
         let combination = errors.parse("combination", query.combination.as_deref(), Combination::parse);
         let (warning_is_down, unknown_is_down) =
@@ -170,7 +207,9 @@ impl ReportRequest {
             combination: Combination::All,
         };
         Ok(ReportRequest {
+            measure,
             selection: ModuleSelection::default(),
+            status_page,
             definition,
             combination,
             end: range.end,

@@ -3,7 +3,8 @@
 use super::request::ReportRequest;
 use super::service::{calculate_report, run_blocking};
 use elpis_api::availability::{
-    AvailabilityMetrics, AvailabilityReport, ModuleAvailability, format_percent, format_seconds,
+    AvailabilityMetrics, AvailabilityReport, Measure, ModuleAvailability, RowKind, format_for_target,
+    format_seconds,
 };
 use elpis_api::reports::{ReportInterval, ReportMetric, ReportSection, ReportTable, ReportValue};
 use elpis_availability::{Availability, BusinessHours, Definition};
@@ -13,19 +14,19 @@ use elpis_console_core::ui::report_table::{
 };
 use elpis_monitor::time::{format_time_of_day, format_weekdays};
 use elpis_reports::availability::report::{
-    describe_subject, format_coverage, is_low_coverage, sort_by_availability, verdict_label,
+    describe_subject, format_coverage, is_low_coverage, sort_by_availability,
 };
 use elpis_reports::availability::summary::style;
+use elpis_reports::labels::format_in_zone;
 use elpis_store::ScopedStore;
 use elpis_store::availability::SelectedModules;
 use jiff::tz::TimeZone;
-use std::collections::HashMap;
 use std::ops::Range;
 
 const TIMELINE_SLICES: i64 = 120;
 
-fn availability(metrics: &AvailabilityMetrics) -> ReportValue {
-    number(metrics.availability_percent, |percent| format_percent(Some(percent)))
+fn availability(metrics: &AvailabilityMetrics, target: Option<f64>) -> ReportValue {
+    number(metrics.availability_percent, |percent| format_for_target(Some(percent), target))
 }
 
 fn coverage(metrics: &AvailabilityMetrics) -> ReportValue {
@@ -42,12 +43,13 @@ fn outage_count(metrics: &AvailabilityMetrics) -> ReportValue {
 }
 
 fn verdict(metrics: &AvailabilityMetrics) -> ReportValue {
-    let (state, label) = verdict_label(metrics);
+    let (state, label) = metrics.verdict();
     status(state, label)
 }
 
 /// Describes in sentences what counts as down, and when.
-fn describe_rules(definition: &Definition, cluster_zone: &str) -> String {
+fn describe_rules(definition: &Definition, report: &AvailabilityReport) -> String {
+    let cluster_zone = &report.timezone;
     let mut down = vec![match definition.value_range.as_ref().map(|range| (*range.start(), *range.end())) {
         None => "the status critical".to_owned(),
         Some((min, f64::INFINITY)) => format!("a value below {min}"),
@@ -56,7 +58,15 @@ fn describe_rules(definition: &Definition, cluster_zone: &str) -> String {
     }];
     down.extend(definition.warning_is_down.then(|| "warning".to_owned()));
     down.extend(definition.unknown_is_down.then(|| "missing data".to_owned()));
-    let mut rules = format!("Down means {}. Scheduled downtime is excluded.", down.join(" or "));
+    let down = down.join(" or ");
+    let mut rules =
+        match report.modules.iter().any(|row| matches!(row.kind, RowKind::Host | RowKind::Component)) {
+            true => {
+                format!("A host is down while it neither responds nor reports. Otherwise, down means {down}.")
+            }
+            false => format!("Down means {down}."),
+        };
+    rules += " Scheduled downtime is excluded.";
     if definition.hours != BusinessHours::ALWAYS {
         let BusinessHours { days, hours: (from, to) } = definition.hours;
         let hours = match from == to {
@@ -74,10 +84,16 @@ fn headline_metrics(report: &AvailabilityReport) -> Vec<ReportMetric> {
     let warning = is_low_coverage(metrics.coverage_percent).then(|| "warning".to_owned());
     let estimated = if report.estimated { "estimated" } else { "" };
     let mut cards = vec![
-        with_detail(metric("Availability", Some("%"), availability(metrics)), estimated.to_owned()),
+        with_detail(
+            metric("Availability", Some("%"), availability(metrics, report.target_percent)),
+            estimated.to_owned(),
+        ),
         metric("Coverage", Some("%"), ReportValue { status: warning, ..coverage(metrics) }),
     ];
-    if let Some(target) = report.target_percent {
+    if let Some((target, (met, others))) = report.target_percent.zip(report.score()) {
+        let score = metric(&format!("Met the {target}% target"), None, status(metrics.verdict().0, &met));
+        cards.insert(0, with_detail(score, others));
+    } else if let Some(target) = report.target_percent {
         cards.push(metric(&format!("Target {target}%"), None, verdict(metrics)));
     }
     if let Some((budget_s, remaining_s)) = metrics.error_budget_s.zip(metrics.error_budget_remaining_s) {
@@ -116,20 +132,35 @@ fn breakdown(report: &AvailabilityReport) -> ReportTable {
         ("Scheduled downtime", Some(metrics.downtime_s)),
         ("Outside business hours", Some(metrics.outside_hours_s)),
     ];
-    let is_mean = report.combination == "average" && report.modules.len() > 1;
+    let title = match report.combination.as_str() {
+        "average" if report.modules.len() > 1 => "Time, on average per module",
+        _ if report.is_per_row() => "Time, summed over all rows",
+        _ => "Time",
+    };
     ReportTable {
-        title: if is_mean { "Time, on average per module" } else { "Time" }.to_owned(),
+        title: title.to_owned(),
         columns: parts.map(|(label, _)| numeric(label, "s")).into(),
         rows: vec![parts.map(|(_, seconds)| duration(seconds)).into()],
         ..ReportTable::default()
     }
 }
 
-fn modules(report: &AvailabilityReport, limit: usize) -> ReportTable {
+/// Returns a row's type, and when its monitoring began if that was within the period.
+pub(super) fn describe_kind(row: &ModuleAvailability, zone: &TimeZone) -> String {
+    let since = row.monitored_since.map(|at| format_in_zone(at, zone, ", since %-d %b %H:%M"));
+    format!("{}{}", row.kind.noun(), since.unwrap_or_default())
+}
+
+fn rows(report: &AvailabilityReport, limit: usize, zone: &TimeZone) -> ReportTable {
+    let is_uptime = report.measure == Measure::Uptime;
+    let (title, [first, second], selection) = match is_uptime {
+        true => ("Results", ["Name", "Type"], "least available"),
+        false => ("Modules", ["Agent", "Module"], "least available modules"),
+    };
     let has_target = report.target_percent.is_some();
     let mut columns = vec![
-        column("Agent"),
-        column("Module"),
+        column(first),
+        column(second),
         numeric("Availability", "%"),
         numeric("Coverage", "%"),
         numeric("Down", "s"),
@@ -139,8 +170,13 @@ fn modules(report: &AvailabilityReport, limit: usize) -> ReportTable {
     let exported =
         ["Up", "Unknown", "Monitoring outage", "Scheduled downtime", "Outside business hours", "MTTR"];
     columns.extend(exported.map(|name| export_only(numeric(name, "s"))));
-    let row = |ModuleAvailability { agent, module, metrics, .. }: &ModuleAvailability| {
-        let mut cells = vec![text(agent), text(module), availability(metrics), coverage(metrics)];
+    let row = |row: &ModuleAvailability| {
+        let metrics = &row.metrics;
+        let mut cells = match is_uptime {
+            true => vec![text(&row.name), text(describe_kind(row, zone))],
+            false => vec![text(&row.agent), text(&row.module)],
+        };
+        cells.extend([availability(metrics, report.target_percent), coverage(metrics)]);
         cells.extend([duration(down_s(metrics)), outage_count(metrics)]);
         cells.extend(has_target.then(|| verdict(metrics)));
         let times = [
@@ -154,20 +190,17 @@ fn modules(report: &AvailabilityReport, limit: usize) -> ReportTable {
         cells
     };
     let rows = report.modules.iter().take(limit).map(row).collect();
-    let modules = table(columns, rows, report.modules.len() as u64, "least available modules", "");
-    ReportTable { title: "Modules".to_owned(), ..modules }
+    let modules = table(columns, rows, report.modules.len() as u64, selection, "");
+    ReportTable { title: title.to_owned(), ..modules }
 }
 
 fn outages(report: &AvailabilityReport, limit: usize, zone: &TimeZone) -> ReportTable {
-    let name = |row: &ModuleAvailability| (row.id, format!("{} on {}", row.module, row.agent));
-    let names: HashMap<u32, String> = report.modules.iter().map(name).collect();
     let rows = report.outages.iter().take(limit).map(|outage| {
-        let modules: Vec<&str> =
-            outage.modules.iter().filter_map(|id| names.get(id).map(String::as_str)).collect();
         let end = if outage.recovered { time(outage.to, zone) } else { text("No recovery in this period") };
-        vec![time(outage.from, zone), end, duration(Some(outage.down_s)), text(modules.join(", "))]
+        vec![time(outage.from, zone), end, duration(Some(outage.down_s)), text(outage.names.join(", "))]
     });
-    let columns = vec![column("Start"), column("End"), numeric("Down", "s"), column("Modules")];
+    let subject = if report.measure == Measure::Uptime { "Name" } else { "Modules" };
+    let columns = vec![column("Start"), column("End"), numeric("Down", "s"), column(subject)];
     let if_empty = "No outage was recorded in this period.";
     let outages = table(columns, rows.collect(), report.metrics.outage_count, "latest outages", if_empty);
     ReportTable { title: "Outages".to_owned(), ..outages }
@@ -188,10 +221,14 @@ pub async fn load(
     run_blocking(move || {
         sort_by_availability(&mut report.modules);
         let mut tables = vec![breakdown(&report)];
-        tables.extend((report.modules.len() > 1).then(|| modules(&report, limit)));
+        match (report.measure, report.modules.len()) {
+            (Measure::Uptime, 1..) => tables.insert(0, rows(&report, limit, &zone)),
+            (Measure::Modules, 2..) => tables.push(rows(&report, limit, &zone)),
+            _ => {}
+        }
         tables.push(outages(&report, limit, &zone));
         Ok(ReportSection {
-            text: format!("{}. {}", describe_subject(&report), describe_rules(&definition, &report.timezone)),
+            text: format!("{}. {}", describe_subject(&report), describe_rules(&definition, &report)),
             metrics: headline_metrics(&report),
             timeline: timeline(&availability, &definition.period),
             tables,

@@ -1,13 +1,14 @@
 //! Loads the data of an availability report and calculates it, for the API and the pages.
 
 use super::request::ReportRequest;
-use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
+use super::uptime::Rows;
+use elpis_api::availability::{AvailabilityQuery, AvailabilityReport, Measure};
 use elpis_availability::{Availability, Combination};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_monitor::SampleSink;
 use elpis_reports::availability::input::{Input, LoadedSamples};
-use elpis_reports::availability::report;
+use elpis_reports::availability::{report, uptime};
 use elpis_store::availability::SelectedModules;
 use elpis_store::{ModuleRow, Scanned, ScopedStore};
 use std::ops::Range;
@@ -94,7 +95,40 @@ pub(super) async fn build_report(
     Box::pin(calculate_report(store, request, None, now)).await
 }
 
-/// Calculates a report for the given modules, or otherwise for those that the request selects.
+async fn select_rows(
+    store: &ScopedStore,
+    request: &ReportRequest,
+    given: Option<SelectedModules>,
+    now: i64,
+) -> Result<Rows, ApiError> {
+    let (selection, is_uptime) = (&request.selection, request.measure == Measure::Uptime);
+    let selected = match (&request.status_page, given) {
+        (Some(name), _) => return Rows::of_status_page(store, name, now).await,
+        (None, Some(given)) if is_uptime && given.modules.is_empty() => {
+            return Rows::of_agents(store, given.agents).await;
+        }
+        (None, Some(given)) => given,
+        (None, None) if is_uptime && selection.modules.is_empty() => {
+            let (agents, _) = store.select_agents(&selection.agents, selection.group, now).await?;
+            if agents.is_empty() {
+                return Err(ApiError::not_found(
+                    "no agent matches; check the names of the agent and the group",
+                ));
+            }
+            return Rows::of_agents(store, agents).await;
+        }
+        (None, None) => store.select_modules(selection, now).await?,
+    };
+    if selected.modules.is_empty() {
+        return Err(ApiError::not_found(
+            "no module matches; check the names of the agent, the module and the group",
+        ));
+    }
+    Ok(Rows::of_modules(selected))
+}
+
+/// Calculates a report for the given modules, or otherwise for what the request selects. Agents that are given without
+/// modules stand for their hosts, URLs and services.
 pub(super) async fn calculate_report(
     store: &ScopedStore,
     mut request: ReportRequest,
@@ -104,16 +138,8 @@ pub(super) async fn calculate_report(
     let Ok(Ok(slot)) = tokio::time::timeout(SLOT_TIMEOUT, REPORT_SLOT.acquire()).await else {
         return Err(ApiError::too_many_requests("this console is busy with other reports", SLOT_TIMEOUT));
     };
-    let selected = match modules {
-        Some(modules) => modules,
-        None => store.select_modules(&request.selection, now).await?,
-    };
-    let Some(agent) = selected.modules.first().map(|row| row.module.agent) else {
-        return Err(ApiError::not_found(
-            "no module matches; check the names of the agent, the module and the group",
-        ));
-    };
-    let is_one_agent = selected.modules.iter().all(|row| row.module.agent == agent);
+    let Rows { components, selected, note } = Box::pin(select_rows(store, &request, modules, now)).await?;
+    let is_one_agent = selected.modules.windows(2).all(|pair| pair[0].module.agent == pair[1].module.agent);
     request.definition.combination =
         request.combination.unwrap_or(if is_one_agent { Combination::All } else { Combination::Average });
     let period = &request.definition.period;
@@ -126,6 +152,12 @@ pub(super) async fn calculate_report(
     run_blocking(move || {
         // The calculation continues if the client disconnects, so it must hold the slot itself.
         let _slot = slot;
+        if request.measure == Measure::Uptime {
+            let (mut report, availability) =
+                uptime::build(&request.definition, request.end, request.target, &input, &components)?;
+            report.notes.extend(note);
+            return Ok((report, availability));
+        }
         let availability = input.calculate(&request.definition)?;
         Ok((
             report::build(&request.definition, request.end, request.target, &input, &availability),

@@ -12,12 +12,12 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_region, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_monitor::alert::{Downtime, Scope};
+use elpis_monitor::alert::{Downtime, Scope, name_list};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::setting::parse_line;
 use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::time::{format_time, zone_name};
-use elpis_monitor::{SettingValues, normalize_name};
+use elpis_monitor::{AgentId, SettingValues, normalize_name};
 use elpis_reports::labels::group_label;
 use elpis_store::{AddDowntime, Group, ScopeCoverage, SetDowntime};
 use jiff::tz::TimeZone;
@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 /// How long after a downtime that starts "now" an identical one counts as a repeated submission, in seconds.
 const RESUBMISSION_WINDOW_S: i64 = 300;
+const MAX_AGENTS_LEN: usize = 255;
 
 /// The form, with the data that reading and rendering it need.
 struct Editor<'a> {
@@ -53,6 +54,16 @@ pub(super) async fn show_new(
 ) -> Result<Response, ErrorPage> {
     let editor = Editor::load(&view, &app, None).await?;
     let mut form = FormState::new(input);
+    if !form.get("agents").is_empty() {
+        let names = editor.agent_list(form.get("agents")).await?;
+        if names.chars().count() > MAX_AGENTS_LEN {
+            form.add_error(
+                "agent",
+                "too many agents for one downtime; select them by a group, a tag or a * pattern",
+            );
+        }
+        form.set("agent", names);
+    }
     if form.get("for").is_empty() {
         form.set_duration("for", 7200);
     }
@@ -106,6 +117,18 @@ impl<'a> Editor<'a> {
         Ok(Editor { view, app, groups, zone, stored })
     }
 
+    /// Converts agent IDs, separated by commas, to the list that selects these agents by name.
+    async fn agent_list(&self, ids: &str) -> Result<String, ApiError> {
+        let ids: Result<Vec<AgentId>, _> = ids.split(',').map(|id| id.trim().parse().map(AgentId)).collect();
+        let ids = ids.map_err(|_| ApiError::bad_request("agents: must be agent IDs, separated by commas"))?;
+        let agents = self.view.caller.store(self.app)?.agent_settings_by_id(&ids, self.view.now).await?;
+        let entries = ids.iter().map(|id| match agents.get(id) {
+            Some(agent) => Ok(name_list::entry_for(&agent.name)),
+            None => Err(ApiError::not_found("one of these agents does not exist; select them again")),
+        });
+        Ok(entries.collect::<Result<Vec<_>, _>>()?.join(", "))
+    }
+
     /// Returns the values that describe the stored downtime.
     fn stored_values(&self) -> FormState {
         let mut form = FormState::default();
@@ -134,7 +157,7 @@ impl<'a> Editor<'a> {
     /// Reads and validates every field.
     async fn read(&self, form: &mut FormState) -> Result<Draft, ApiError> {
         let [agents, modules, reason] =
-            [("agent", 255), ("module", 600), ("reason", 500)].map(|(name, max_len)| {
+            [("agent", MAX_AGENTS_LEN), ("module", 600), ("reason", 500)].map(|(name, max_len)| {
                 let parsed = parse_line(form.get(name), max_len);
                 form.check(name, parsed)
             });

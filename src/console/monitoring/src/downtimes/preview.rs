@@ -32,6 +32,12 @@ pub(super) fn times(view: &View, downtime: Result<&Downtime, &str>, zone: &TimeZ
         Ok(downtime) => downtime,
         Err(why) => return html! { p.note { "Cannot show the schedule: " (why) "." } },
     };
+    if (1..=view.now).contains(&downtime.to) {
+        return html! { p.note {
+            strong { "This time is in the past: " (view.timestamp(downtime.from)) " to " (view.timestamp(downtime.to)) "." }
+            " A new downtime excludes it from availability reports, which cannot be undone."
+        } };
+    }
     let periods = schedule::occurrences(downtime, view.now, zone, SHOWN_OCCURRENCES);
     let has_no_gap =
         periods.windows(2).any(|pair| matches!(pair, [first, second] if second.start <= first.end));

@@ -35,9 +35,11 @@ async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Re
     let zones = zone_options(form.get("timezone"), "").into_iter().filter(|(name, _)| !name.is_empty());
     let recipients_hint = "Up to 50 email addresses, separated by commas. They receive everything in the report that the \
         owner may view.";
+    let report_hint = "A scheduled built-in report averages all modules. To send the availability of hosts, URLs and \
+        services, copy the report and schedule the copy.";
     let inputs = html! {
         (form.field("name", "Name").required().text())
-        (form.field("report", "Report").select(reports))
+        (form.field("report", "Report").hint(report_hint).select(reports))
         (form.field("format", "Format").select(FORMATS.map(|format| (format, format.to_uppercase()))))
         (form.field("recipients", "Recipients").hint(recipients_hint).required().text())
         (form.field("frequency", "Frequency").select(FREQUENCIES))

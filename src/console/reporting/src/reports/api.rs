@@ -71,7 +71,7 @@ pub(super) async fn generate(
     Query(query): Query<ReportQuery>,
 ) -> ApiResult {
     let store = caller.store(&app)?;
-    let (_, report) = service::open(&store, &key).await?;
+    let report = service::apply_measure(service::open(&store, &key).await?, &query)?;
     let (period, zone) = service::parse_query(&store, &query, &report.summary, app.now()).await?;
     let generated =
         Box::pin(load::load(&app, &store, &report, period, &zone, load::REQUEST_TIMEOUT)).await?.report;
@@ -86,7 +86,8 @@ pub(super) async fn download(
     Query(query): Query<ReportQuery>,
 ) -> Result<ReportFile, ApiError> {
     let store = caller.store(&app)?;
-    let ((_, report), format) = (service::open(&store, &key).await?, output::parse_format(&format)?);
+    let report = service::apply_measure(service::open(&store, &key).await?, &query)?;
+    let format = output::parse_format(&format)?;
     let (period, zone) = service::parse_query(&store, &query, &report.summary, app.now()).await?;
     let loaded = Box::pin(load::load(&app, &store, &report, period, &zone, load::REQUEST_TIMEOUT)).await?;
     output::to_file(loaded, format).await

@@ -38,7 +38,11 @@ const fn item_type(
 const SLA_SETTINGS: &[&str] =
     &["agent", "module", "group", "limit", "target", "combination", "down", "days", "hours", "min", "max"];
 
-pub(super) static TYPES: [ItemType; 8] = [
+const UPTIME_SETTINGS: &[&str] =
+    &["agent", "module", "group", "status_page", "limit", "target", "down", "days", "hours", "min", "max"];
+
+pub(super) static TYPES: [ItemType; 9] = [
+    item_type("uptime", "Availability", 1000, UPTIME_SETTINGS),
     item_type("sla", "Availability", 1000, SLA_SETTINGS),
     item_type("graph", "Graph", 0, &["agent", "module", "group", "graph"]),
     item_type("statistics", "Statistics", 1000, &["agent", "module", "group", "limit", "sum"]),
@@ -50,8 +54,12 @@ pub(super) static TYPES: [ItemType; 8] = [
 ];
 
 /// The name, type and description of every setting.
-pub(super) const SETTINGS: [(&str, FieldType, &str); 21] = [
-    ("type", FieldType::Text, "sla, graph, statistics, top, events, notifications, inventory or text"),
+pub(super) const SETTINGS: [(&str, FieldType, &str); 22] = [
+    (
+        "type",
+        FieldType::Text,
+        "uptime, sla, graph, statistics, top, events, notifications, inventory or text",
+    ),
     ("title", FieldType::Text, "The heading"),
     (
         "agent",
@@ -65,6 +73,7 @@ pub(super) const SETTINGS: [(&str, FieldType, &str); 21] = [
     ),
     ("group", FieldType::Text, "Only agents in this group and its subgroups"),
     ("graph", FieldType::Text, "The name of a saved graph, or id:ID"),
+    ("status_page", FieldType::Text, "The status page whose components are the rows of an uptime item"),
     ("limit", FieldType::Number, "The maximum number of rows in each table"),
     ("target", FieldType::Number, "The availability target, in percent"),
     ("combination", FieldType::Text, "How an SLA combines its modules: all, any or average"),
@@ -113,6 +122,7 @@ pub(super) fn applicable(mut values: SettingValues) -> SettingValues {
 /// What counts as up in an SLA item.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct SlaRules {
+    pub(super) status_page: Option<String>,
     pub(super) target: Option<f64>,
     pub(super) combination: Option<String>,
     pub(super) down: Option<String>,
@@ -123,9 +133,10 @@ pub(super) struct SlaRules {
 }
 
 impl SlaRules {
-    fn parse(parser: &mut Parser<'_>) -> SlaRules {
+    fn parse(parser: &mut Parser<'_>, measure: &str) -> SlaRules {
         let [down, days, hours] = ["down", "days", "hours"].map(|key| parser.get(key, parse_short_text));
         let rules = SlaRules {
+            status_page: parser.get("status_page", parse_short_text),
             target: parser.get("target", Percent::parse_target).map(Percent::to_f64),
             combination: parser.get("combination", Combination::parse).map(|one| one.name().to_owned()),
             down,
@@ -134,16 +145,30 @@ impl SlaRules {
             min: parser.get("min", parse_bound),
             max: parser.get("max", parse_bound),
         };
-        if let Err(error) = ReportRequest::for_period(&rules.to_query(), &(0..1), 1) {
+        let [agent, module, group] =
+            ["agent", "module", "group"].map(|key| parser.get(key, |text| Ok(text.to_owned())));
+        let query = AvailabilityQuery { agent, module, group, ..rules.to_query(measure) };
+        if let Err(error) = ReportRequest::for_period(&query, &(0..1), 1) {
             parser.require(false, &error.message);
         }
         rules
     }
 
-    pub(super) fn to_query(&self) -> AvailabilityQuery {
-        let SlaRules { target, combination, down, days, hours, min, max } = self.clone();
+    pub(super) fn to_query(&self, measure: &str) -> AvailabilityQuery {
+        let SlaRules { status_page, target, combination, down, days, hours, min, max } = self.clone();
         let [target, min, max] = [target, min, max].map(|number| number.map(|number| number.to_string()));
-        AvailabilityQuery { target, combination, down, days, hours, min, max, ..AvailabilityQuery::default() }
+        AvailabilityQuery {
+            measure: Some(measure.to_owned()),
+            status_page,
+            target,
+            combination,
+            down,
+            days,
+            hours,
+            min,
+            max,
+            ..AvailabilityQuery::default()
+        }
     }
 }
 
@@ -192,6 +217,8 @@ pub(super) enum SumScope {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Kind {
+    /// A type of its own, because earlier versions would ignore an option and report on all modules.
+    Uptime(SlaRules),
     Sla(SlaRules),
     Graph,
     Statistics {
@@ -240,7 +267,8 @@ fn parse_name(text: &str, valid: &[(&str, &str)]) -> Result<String, String> {
 
 fn parse_kind(parser: &mut Parser<'_>, name: &str) -> Kind {
     match name {
-        "sla" => Kind::Sla(SlaRules::parse(parser)),
+        "uptime" => Kind::Uptime(SlaRules::parse(parser, "uptime")),
+        "sla" => Kind::Sla(SlaRules::parse(parser, "modules")),
         "graph" => {
             parser.require_source(&WidgetKind::Graph);
             Kind::Graph

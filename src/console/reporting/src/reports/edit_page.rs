@@ -4,6 +4,7 @@ use super::page::{breadcrumbs, path};
 use super::{NAV_ENTRY, PAGE, html as report_html, load, service};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
+use elpis_api::availability::Measure;
 use elpis_api::reports::{ReportQuery, ReportSection};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
@@ -133,10 +134,11 @@ async fn to_command(
 ) -> Result<SaveReport, ApiError> {
     let items = match (id, form.get("copy")) {
         (Some(_), _) | (_, "") => None,
-        (None, key) => Some(service::copy_items(
-            &service::open(&view.caller.store(app)?, key).await?.1,
-            form.get("group"),
-        )?),
+        (None, key) => {
+            let (entry, saved) = service::open(&view.caller.store(app)?, key).await?;
+            let original = service::built_in(entry.reference, Measure::Uptime).unwrap_or(saved);
+            Some(service::copy_items(&original, form.get("group"))?)
+        }
     };
     let [name, description, group] =
         ["name", "description", "group"].map(|field| Some(form.get(field).to_owned()));
@@ -177,7 +179,7 @@ pub(super) async fn new(
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::default();
     if !query.get("copy").is_empty() {
-        let original = service::resolve(&view.caller.store(&app)?, query.get("copy")).await?;
+        let original = service::resolve(&view.caller.store(&app)?, query.get("copy")).await?.for_console();
         form = to_form(&original.summary);
         form.set("name", format!("Copy of {}", ellipsize(&original.summary.name, 90)));
         if original.is_built_in() {

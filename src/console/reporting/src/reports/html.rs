@@ -4,7 +4,7 @@ use super::load::LoadedReport;
 use elpis_api::reports::ReportSection;
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{assets, labelled_badge};
-use elpis_console_monitoring::graphs::page::swatch;
+use elpis_console_monitoring::graphs::export::swatch;
 use elpis_pdf::{Align, Axis, Block, LineChart, Metric, Table, Timeline, Tone};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -61,7 +61,7 @@ fn line_chart(chart: &LineChart) -> Markup {
                     polyline class={"curve " (class(index))} points=(points(run)) {}
                 } }
             }
-            @for (value, label) in &chart.y.ticks { text.value y={(y(*value)) "%"} dy="-4" { (label) } }
+            @for (value, label) in &chart.y.ticks { text y={(y(*value)) "%"} dx="-8" dy="4" text-anchor="end" { (label) } }
         }
         (time_labels(&chart.x))
         figcaption.keys { @for (index, series) in chart.series.iter().enumerate() { span { (swatch(&class(index))) (series.label) } } }

@@ -15,7 +15,7 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_console_monitoring::availability::form::rule_fields;
+use elpis_console_monitoring::availability::form::{combination_field, rule_fields};
 use elpis_monitor::SettingValues;
 use elpis_store::dashboards::{Widget, WidgetChange};
 use elpis_store::reports::Report;
@@ -41,12 +41,20 @@ fn fields(form: &FormState, source: &Markup) -> Markup {
     let any_or = |names: &[(&'static str, &str)]| {
         std::iter::once(("", "all")).chain(names.iter().map(|(name, _)| (*name, *name))).collect::<Vec<_>>()
     };
+    let types = TYPES.iter().map(|one| match one.name {
+        "uptime" => (one.name, "Availability of hosts, URLs and services"),
+        "sla" => (one.name, "Combined availability of modules"),
+        _ => (one.name, one.label),
+    });
     let statistics = [("average", "Average"), ("max", "Maximum"), ("min", "Minimum"), ("sum", "Sum")];
     let limit_hint = "Optional, up to 5,000. The default is 10 for a top list, 100 for events and notifications, and otherwise 1,000.";
     html! {
-        (form.field("type", "Type").select(TYPES.iter().map(|one| (one.name, one.label))))
+        (form.field("type", "Type").select(types))
         (form.field("title", "Title").hint("Optional. The default describes what the item shows.").text())
         (source)
+        (for_setting("status_page", &form.field("status_page", "Status page")
+            .hint("Optional: the name in its address. Its components are the rows, instead of agents and modules.").text()))
+        (for_setting("combination", &combination_field(form)))
         (for_setting("target", &html! {
             (form.field("target", "Target in percent").placeholder("99.9").hint("Optional.").text())
             (rule_fields(form))
@@ -110,8 +118,8 @@ async fn submit(
 ) -> Result<Response, ErrorPage> {
     let (id, mut values) = (report.summary.id, applicable(input.clone()));
     values.remove("csrf");
-    // The preselected group does not apply to a saved graph.
-    if values.get("graph").is_some_and(|graph| !graph.is_empty())
+    // The preselected group does not apply to a saved graph or a status page.
+    if ["graph", "status_page"].iter().any(|key| values.get(*key).is_some_and(|name| !name.is_empty()))
         && values.get("group") == Some(&report.summary.group)
     {
         values.remove("group");

@@ -139,12 +139,19 @@ impl Loader<'_> {
             natural_cmp(&a.agent_alias, &b.agent_alias)
                 .then_with(|| natural_cmp(&a.module.name, &b.module.name))
         });
+        Ok(SelectedModules { modules, ..self.only_agents(selection) })
+    }
+
+    fn only_agents(&self, selection: &Selection<'_>) -> SelectedModules {
         let agents = selection.agents.iter().filter_map(|row| self.agents.get(&row.agent.id));
-        Ok(SelectedModules { modules, agents: agents.map(|row| (row.agent.id, row.agent.clone())).collect() })
+        SelectedModules {
+            modules: Vec::new(),
+            agents: agents.map(|row| (row.agent.id, row.agent.clone())).collect(),
+        }
     }
 
     async fn graph(&self, item: &Widget) -> Result<ReportSection, Failure> {
-        let definition = widget::Definition { title: String::new(), kind: widget::Kind::Graph };
+        let definition = widget::Definition { kind: widget::Kind::Graph, ..Default::default() };
         let request = [WidgetRequest {
             definition: &definition,
             source: &item.source,
@@ -288,8 +295,21 @@ impl Loader<'_> {
                 heading = "Notes".to_owned();
                 Ok(ReportSection { text: text.clone(), ..ReportSection::default() })
             }
+            Kind::Uptime(rules) => {
+                let query =
+                    AvailabilityQuery { module: Some(source.module.clone()), ..rules.to_query("uptime") };
+                let request =
+                    ReportRequest::for_period(&query, &self.requested, self.now).map_err(Failure::of_read)?;
+                let selected = match source.module.is_empty() {
+                    true => self.only_agents(&selection),
+                    false => self.modules(item, &mut selection).await?,
+                };
+                Box::pin(sla::load(self.store, request, Some(selected), limit, self.zone.clone(), self.now))
+                    .await
+            }
             Kind::Sla(rules) => {
-                let request = ReportRequest::for_period(&rules.to_query(), &self.requested, self.now);
+                let request =
+                    ReportRequest::for_period(&rules.to_query("modules"), &self.requested, self.now);
                 let (request, modules) =
                     (request.map_err(Failure::of_read)?, self.modules(item, &mut selection).await?);
                 subject = subject_of(&modules).or(subject);
@@ -409,10 +429,11 @@ pub(super) async fn load(
         return Err(ApiError::bad_request("period: the period has not begun yet"));
     }
     let selects_modules = |item: &Widget| {
-        matches!(
-            Definition::from_stored(&item.options).kind,
-            Kind::Sla(_) | Kind::Statistics { .. } | Kind::Top { .. }
-        )
+        !item.source.module.is_empty()
+            || matches!(
+                Definition::from_stored(&item.options).kind,
+                Kind::Sla(_) | Kind::Statistics { .. } | Kind::Top { .. }
+            )
     };
     let module_names = match report.items.iter().any(selects_modules) {
         true => store.module_names().await?,
@@ -441,6 +462,10 @@ pub(super) async fn load_sla(
     let clock = ClusterClock::read(store, now).await?;
     let request = ReportRequest::parse(query, &clock, &store.groups().await?)?;
     let period = request.definition.period.clone();
+    let name = match &request.status_page {
+        Some(page) => format!("{}: availability report", store.status_page(page).await?.title),
+        None => "Availability report".to_owned(),
+    };
     let section = Box::pin(sla::load(store, request, None, MAX_ROWS, clock.zone.clone(), now)).await?;
     let conditions = [("Agents", &query.agent), ("Modules", &query.module), ("Group", &query.group)];
     let conditions = conditions.into_iter().filter_map(|(label, text)| {
@@ -448,7 +473,7 @@ pub(super) async fn load_sla(
     });
     let section =
         ReportSection { id: 1, kind: "sla".to_owned(), title: "Availability".to_owned(), ..section };
-    let mut loaded = with_heading("Availability report", &period, clock.zone, now, vec![section]);
+    let mut loaded = with_heading(&name, &period, clock.zone, now, vec![section]);
     loaded.report.description = conditions.collect::<Vec<_>>().join(" ");
     Ok(loaded)
 }

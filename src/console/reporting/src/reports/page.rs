@@ -1,6 +1,6 @@
 //! The list of reports, the page that shows one, and downloads.
 
-use super::generate::{ReportFile, ReportFormat};
+use super::generate::{ReportFile, ReportFormat, ReportRef};
 use super::service::{self, Entry};
 use super::{NAV_ENTRY, PAGE, api, html as report_html, load};
 use axum::extract::{Path, State};
@@ -11,6 +11,7 @@ use elpis_api::reports::ReportQuery;
 use elpis_api::time::TimeInput;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::form::FormState;
@@ -18,10 +19,11 @@ use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_monitoring::availability::form::{
-    CUSTOM_PERIOD, encode, period_field, period_label, time_fields,
+    CUSTOM_PERIOD, encode, measure_field, period_field, period_label, time_fields,
 };
 use elpis_reports::labels::group_label;
-use elpis_store::reports::ReportSummary;
+use elpis_store::ScopedStore;
+use elpis_store::reports::{Report, ReportSummary};
 use maud::{Markup, html};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -52,7 +54,7 @@ fn report_list(view: &View) -> List<'_, Entry> {
     let actions = move |entry: &Entry| {
         html! {
             (edit_links(view, entry))
-            a.button href={(path(entry.reference)) "/download/pdf"} { "PDF" span.vh { " of " (entry.summary.name) } }
+            a.button href={(path(entry.reference)) "/download/pdf" (if entry.is_built_in() { "?measure=uptime" } else { "" })} { "PDF" span.vh { " of " (entry.summary.name) } }
         }
     };
     let group = |entry: &Entry| match entry.is_built_in() {
@@ -76,6 +78,7 @@ pub(super) async fn list(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let entries = service::list(&view.caller.store(&app)?).await?;
+    let entries: Vec<Entry> = entries.into_iter().map(Entry::for_console).collect();
     let list = report_list(&view);
     let page = list.paginate(&query, entries);
     if query.wants_csv() {
@@ -102,7 +105,24 @@ fn to_query(form: &FormState) -> ReportQuery {
         from: time("from"),
         to: time("to"),
         timezone: value("timezone"),
+        measure: value("measure"),
     }
+}
+
+async fn generate(
+    app: &App,
+    store: &ScopedStore,
+    report: &Report,
+    query: &ReportQuery,
+) -> Result<load::LoadedReport, ApiError> {
+    let (period, zone) = service::parse_query(store, query, &report.summary, app.now()).await?;
+    Box::pin(load::load(app, store, report, period, &zone, load::REQUEST_TIMEOUT)).await
+}
+
+/// Returns whether the monthly report has measured nothing. Its first metric is the availability.
+fn has_no_availability(loaded: &load::LoadedReport) -> bool {
+    let first = loaded.report.sections.first().and_then(|section| section.metrics.first());
+    first.is_some_and(|metric| metric.value.number.is_none())
 }
 
 pub(super) async fn show(
@@ -113,17 +133,26 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let (entry, report) = service::open(&store, &key).await?;
-    let names = ["period", "from", "to", "timezone"].into_iter().filter(|name| !input.get(name).is_empty());
+    let names = ["period", "from", "to", "timezone", "measure"]
+        .into_iter()
+        .filter(|name| !input.get(name).is_empty());
     let mut form = FormState::new(names.map(|name| (name.to_owned(), input.get(name).to_owned())).collect());
     let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { &report.summary.period });
+    if entry.is_built_in() {
+        form.set_default("measure", "uptime");
+    }
+    let report = service::apply_measure((entry.clone(), report), &to_query(&form))?;
+    let mut result = generate(&app, &store, &report, &to_query(&form)).await;
+    let is_too_early = entry.reference == ReportRef::MonthlyAvailability
+        && !has_times
+        && input.get("period").is_empty()
+        && result.as_ref().is_ok_and(has_no_availability);
+    if is_too_early {
+        form.set("period", "this-month");
+        result = generate(&app, &store, &report, &to_query(&form)).await;
+    }
     let query = to_query(&form);
-    let result = match service::parse_query(&store, &query, &report.summary, view.now).await {
-        Ok((period, zone)) => {
-            Box::pin(load::load(&app, &store, &report, period, &zone, load::REQUEST_TIMEOUT)).await
-        }
-        Err(error) => Err(error),
-    };
     let (status, content) = match result {
         Ok(loaded) => (StatusCode::OK, report_html::render(&loaded, |_, _| html! {})),
         Err(error) if error.status.is_server_error() => return Err(error.into()),
@@ -154,8 +183,10 @@ pub(super) async fn show(
         }
         form.report-form method="get" action=(url) {
             (period_field(&form)) (time_fields(&form)) (input.hidden("timezone"))
+            @if entry.is_built_in() { (measure_field(&form)) }
             button.button { "Show" }
         }
+        @if is_too_early { p.note.info { "Nothing was measured last month, so this is the current month so far." } }
         (content)
     };
     Ok((status, view.render(&report.summary.name, NAV_ENTRY, &LiveUpdate::Refresh(0), &body)).into_response())

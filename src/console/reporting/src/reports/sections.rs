@@ -11,10 +11,9 @@ use elpis_console_core::ui::report_table::{
 use elpis_console_core::ui::{count_of, ellipsize};
 use elpis_console_monitoring::availability::statistics::coverage;
 use elpis_console_monitoring::notifications::page::STATE_FILTERS;
-use elpis_monitor::format::format_number;
+use elpis_monitor::format::{format_number, format_quantity};
 use elpis_monitor::{AgentId, ValueKind};
 use elpis_reports::labels::group_label;
-use elpis_reports::value::format_quantity;
 use elpis_reports::widgets::definition::Rank;
 use elpis_store::reports::{InventoryLines, PeriodNotifications};
 use elpis_store::{AgentRow, EventRow, ModuleRow, NotificationKind};
@@ -131,6 +130,7 @@ pub(super) fn events(
             text(&event.agent_alias),
             text(&event.module_name),
             description,
+            text(ellipsize(&event.summary, MAX_TEXT_CHARS)),
         ]
     };
     let columns = vec![
@@ -138,7 +138,8 @@ pub(super) fn events(
         column("Severity"),
         column("Agent"),
         export_only(column("Module")),
-        column("Event"),
+        export_only(column("Event")),
+        column("Description"),
     ];
     let rows = events.iter().take(limit).map(row).collect();
     let mut table =

@@ -3,13 +3,14 @@
 use super::definition::{Definition, Kind, SlaRules, applicable};
 use super::generate::ReportRef;
 use axum::http::StatusCode;
+use elpis_api::availability::Measure;
 use elpis_api::reports::ReportQuery;
 use elpis_api::time::TimeInput;
 use elpis_availability::NAMED_PERIODS;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::item_input::{in_item, parse_whole_number, to_text};
 use elpis_console_core::http::time_input::ClusterClock;
-use elpis_console_monitoring::availability::request::parse_range;
+use elpis_console_monitoring::availability::request::{parse_measure, parse_range};
 use elpis_monitor::SettingValues;
 use elpis_reports::widgets::definition::with_source;
 use elpis_store::ScopedStore;
@@ -35,6 +36,12 @@ impl Entry {
         !matches!(self.reference, ReportRef::Saved(_))
     }
 
+    /// Returns the entry as the console shows it, where a built-in report measures uptime.
+    pub(super) fn for_console(self) -> Entry {
+        let summary = built_in(self.reference, Measure::Uptime).map_or(self.summary, |report| report.summary);
+        Entry { reference: self.reference, summary }
+    }
+
     /// Returns the ID of a report that can be changed.
     pub(super) fn saved_id(&self) -> Result<u32, ApiError> {
         let text = "a built-in report cannot be changed or deleted; copy it, and change the copy";
@@ -43,19 +50,29 @@ impl Entry {
 }
 
 /// Returns a report that exists without any set-up; `None` = the reference is that of a saved one.
-fn built_in(reference: ReportRef) -> Option<Report> {
-    let sla = Kind::Sla(SlaRules { combination: Some("average".to_owned()), ..SlaRules::default() });
+pub(super) fn built_in(reference: ReportRef, measure: Measure) -> Option<Report> {
+    let (sla, monthly, weekly) = match measure {
+        Measure::Uptime => (
+            Kind::Uptime(SlaRules::default()),
+            "The availability of every host, URL and service, and its outages.",
+            "The least available hosts, URLs and services, critical events and alerts.",
+        ),
+        Measure::Modules => (
+            Kind::Sla(SlaRules { combination: Some("average".to_owned()), ..SlaRules::default() }),
+            "The availability of every module, and its outages.",
+            "The least available modules, critical events and alerts.",
+        ),
+    };
     let item = |title: &str, limit, kind| Definition { title: Some(title.to_owned()), limit, kind };
     let (name, description, period, definitions) = match reference {
         ReportRef::Saved(_) => return None,
         ReportRef::MonthlyAvailability => {
             let text = "Availability is the time up, divided by the time up or down. Coverage is the share of the time that \
-                        was measured. Time without data counts as neither up nor down. MTTR is the mean time to recovery.";
+                        was measured. Unknown time counts as neither up nor down. MTTR is the mean time to recovery.";
             let definitions = item("Definitions", None, Kind::Text { text: text.to_owned() });
-            let description = "The availability of every module, and its outages.";
             (
                 "Monthly availability",
-                description,
+                monthly,
                 "last-month",
                 vec![item("Availability", None, sla), definitions],
             )
@@ -67,7 +84,7 @@ fn built_in(reference: ReportRef) -> Option<Report> {
                 item("Critical events", Some(25), events),
                 item("Alert notifications", Some(25), Kind::Notifications),
             ];
-            ("Weekly summary", "The least available modules, critical events and alerts.", "7d", items)
+            ("Weekly summary", weekly, "7d", items)
         }
     };
     let item = |(id, definition): (u32, Definition)| Widget {
@@ -88,9 +105,9 @@ fn built_in(reference: ReportRef) -> Option<Report> {
 
 /// Lists the built-in reports, and then the saved ones by name.
 pub(super) async fn list(store: &ScopedStore) -> Result<Vec<Entry>, ApiError> {
-    let built_in = ReportRef::BUILT_IN
-        .into_iter()
-        .filter_map(|reference| Some(Entry { reference, summary: built_in(reference)?.summary }));
+    let built_in = ReportRef::BUILT_IN.into_iter().filter_map(|reference| {
+        Some(Entry { reference, summary: built_in(reference, Measure::Modules)?.summary })
+    });
     let saved = store.report_summaries().await?.into_iter();
     Ok(built_in
         .chain(saved.map(|summary| Entry { reference: ReportRef::Saved(summary.id), summary }))
@@ -116,7 +133,7 @@ pub(super) async fn resolve(store: &ScopedStore, text: &str) -> Result<Entry, Ap
 pub(super) async fn find(store: &ScopedStore, reference: ReportRef) -> Result<Report, ApiError> {
     let report = match reference {
         ReportRef::Saved(id) => store.custom_reports(Some(id)).await?.pop(),
-        _ => built_in(reference),
+        _ => built_in(reference, Measure::Modules),
     };
     report.ok_or_else(|| not_found(&reference.to_string()).into())
 }
@@ -128,8 +145,36 @@ pub(super) async fn open(store: &ScopedStore, text: &str) -> Result<(Entry, Repo
     Ok((entry, report))
 }
 
-pub(super) fn find_item<'a>(report: &'a Report, id: &str) -> Result<&'a Widget, ApiError> {
-    report.items.iter().find(|item| id.parse() == Ok(item.id)).ok_or_else(|| item_not_found(id).into())
+/// Returns the report to generate. The query chooses what a built-in one measures.
+pub(super) fn apply_measure(
+    (entry, report): (Entry, Report),
+    query: &ReportQuery,
+) -> Result<Report, ApiError> {
+    let Some(text) = query.measure.as_deref().filter(|text| !text.is_empty()) else { return Ok(report) };
+    let measure = parse_measure(text).map_err(|why| ApiError::bad_request(format!("measure: {why}")))?;
+    built_in(entry.reference, measure).ok_or_else(|| {
+        ApiError::bad_request(
+            "measure: applies only to built-in reports; add an item of the type uptime instead",
+        )
+    })
+}
+
+/// Finds an item by its ID, and otherwise by its title unless it is restricted.
+pub(super) fn find_item<'a>(report: &'a Report, key: &str) -> Result<&'a Widget, ApiError> {
+    if let Ok(id) = key.parse::<u32>() {
+        return report.items.iter().find(|item| item.id == id).ok_or_else(|| item_not_found(key).into());
+    }
+    let mut named = report.items.iter().filter(|item| {
+        let title = item.options["title"].as_str().filter(|_| item.names.is_some());
+        title.is_some_and(|title| title.to_lowercase() == key.to_lowercase())
+    });
+    match (named.next(), named.next()) {
+        (Some(item), None) => Ok(item),
+        (Some(_), Some(_)) => Err(ApiError::bad_request(format!(
+            "several items have the title {key:?}; `elpis report show` lists their IDs"
+        ))),
+        (None, _) => Err(item_not_found(key).into()),
+    }
 }
 
 /// Returns an item's settings; `None` = it is restricted, or this version does not support it.
@@ -171,7 +216,9 @@ pub(super) fn copy_items(original: &Report, group: &str) -> Result<WidgetChange,
         let why =
             "cannot be copied, because it refers to groups that you cannot view or needs a newer version";
         let mut values = to_text(&settings(item).ok_or_else(|| ApiError::bad_request(why))?);
-        let is_unlimited = item.source.group_id.is_none() && item.source.graph_id.is_none();
+        let is_unlimited = item.source.group_id.is_none()
+            && item.source.graph_id.is_none()
+            && !values.contains_key("status_page");
         if let Some(group) = item_group(group).filter(|_| is_unlimited) {
             values.insert("group".to_owned(), group.to_owned());
         }

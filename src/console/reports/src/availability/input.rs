@@ -1,9 +1,13 @@
 //! What was read for a calculation.
 
-use elpis_availability::{Availability, Definition, Environment, ModuleHistory, TooManyChanges};
+use crate::availability::components::Component;
+use elpis_availability::{
+    Availability, Definition, Environment, ModuleHistory, State, Timeline, TooManyChanges,
+};
 use elpis_monitor::ModuleId;
 use elpis_store::ModuleRow;
 use elpis_store::availability::{AvailabilityData, SelectedModules};
+use jiff::tz::TimeZone;
 use std::collections::HashMap;
 
 /// The input of a calculation.
@@ -49,16 +53,42 @@ impl Input {
     pub fn calculate(&self, definition: &Definition) -> Result<Availability, CalculationError> {
         let histories: Vec<_> =
             self.selected.modules.iter().map(|row| self.history(row)).collect::<Result<_, _>>()?;
-        let environment = Environment {
-            zone: &elpis_store::zone(&self.data.settings),
+        let zone = elpis_store::zone(&self.data.settings);
+        elpis_availability::calculate(definition, &self.environment(&zone), &histories)
+            .map_err(|TooManyChanges| CalculationError::TooManyChanges)
+    }
+
+    /// Like [`Input::calculate`], with a timeline for each component. Members that were not read do not count.
+    pub fn calculate_uptime(
+        &self,
+        definition: &Definition,
+        components: &[Component],
+    ) -> Result<Vec<Timeline<State>>, CalculationError> {
+        let (modules, mut sets) = (self.modules_by_id(), Vec::new());
+        for component in components {
+            let members = component.members.iter().filter_map(|(id, signal)| {
+                Some(self.history(modules.get(id)?).map(|history| (history, *signal)))
+            });
+            sets.push(members.collect::<Result<Vec<_>, _>>()?);
+        }
+        let zone = elpis_store::zone(&self.data.settings);
+        elpis_availability::calculate_uptime(definition, &self.environment(&zone), &sets)
+            .map_err(|TooManyChanges| CalculationError::TooManyChanges)
+    }
+
+    pub(crate) fn modules_by_id(&self) -> HashMap<ModuleId, &ModuleRow> {
+        self.selected.modules.iter().map(|row| (row.module.id, row)).collect()
+    }
+
+    fn environment<'a>(&'a self, zone: &'a TimeZone) -> Environment<'a> {
+        Environment {
+            zone,
             holidays: &self.data.settings.calendar,
             unknown_interval: self.data.settings.unknown_interval,
             monitoring_outages: &self.data.monitoring_outages,
             downtimes: &self.data.downtimes,
             retained_since: self.cutoff(self.data.retention.statuses),
-        };
-        elpis_availability::calculate(definition, &environment, &histories)
-            .map_err(|TooManyChanges| CalculationError::TooManyChanges)
+        }
     }
 }
 

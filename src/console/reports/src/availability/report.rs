@@ -3,12 +3,13 @@
 use crate::availability::input::Input;
 pub use elpis_api::availability::is_low_coverage;
 use elpis_api::availability::{
-    AvailabilityMetrics, AvailabilityReport, ModuleAvailability, OutageEntry, format_percent,
+    AvailabilityMetrics, AvailabilityReport, Measure, ModuleAvailability, OutageEntry, format_percent,
 };
 use elpis_availability::{Availability, Definition, Outage, Percent, Totals, mean_time_to_recovery};
 use elpis_monitor::downsample::can_downsample;
 use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::time::zone_name;
+use elpis_store::ModuleRow;
 
 const MAX_OUTAGES: usize = 1000;
 const MAX_MODULES_PER_OUTAGE: usize = 5;
@@ -17,16 +18,6 @@ const MAX_MODULES_PER_OUTAGE: usize = 5;
 pub fn ignored_note(count: usize) -> Option<String> {
     (count > 0)
         .then(|| format!("Not included: {} without any data in the period.", count_of(count, "module")))
-}
-
-/// Returns the status and the label of a target's result. A target that was met with little data is not shown as healthy.
-pub fn verdict_label(metrics: &AvailabilityMetrics) -> (&'static str, &'static str) {
-    match metrics.target_met {
-        Some(true) if is_low_coverage(metrics.coverage_percent) => ("unknown", "Met, low coverage"),
-        Some(true) => ("normal", "Met"),
-        Some(false) => ("critical", "Missed"),
-        None => ("unknown", "No data"),
-    }
 }
 
 /// Returns the sort key of a percentage.
@@ -44,7 +35,8 @@ pub fn sort_by_availability(modules: &mut [ModuleAvailability]) {
 /// Names the modules of a report, and how they are combined.
 pub fn describe_subject(report: &AvailabilityReport) -> String {
     match report.modules.as_slice() {
-        [only] => format!("{} on {}", ellipsize(&only.module, 100), ellipsize(&only.agent, 100)),
+        [only] => ellipsize(&only.name, 200),
+        _ if report.measure == Measure::Uptime => report.describe_rows(),
         all => match report.combination.as_str() {
             "all" => format!("{} modules that must all be up", all.len()),
             "any" => format!("{} modules of which one must be up", all.len()),
@@ -55,14 +47,29 @@ pub fn describe_subject(report: &AvailabilityReport) -> String {
 
 /// An SLA target.
 #[derive(Clone, Copy)]
-struct Target {
+pub(super) struct Target {
     percent: Percent,
     /// The business hours that remain in the period, in seconds.
     future_s: i64,
 }
 
+impl Target {
+    /// `end` is the requested end of the period, which may be in the future.
+    pub(super) fn new(percent: Percent, definition: &Definition, end: i64, input: &Input) -> Target {
+        let (settings, remaining) = (&input.data.settings, definition.period.end..end);
+        let future = definition.hours.timeline(&remaining, &elpis_store::zone(settings), &settings.calendar);
+        let open = future.spans().filter(|(_, is_open)| *is_open);
+        Target { percent, future_s: open.map(|(span, _)| span.end - span.start).sum() }
+    }
+}
+
 /// `totals` is the sum of `count` timelines, and the durations are their means.
-fn metrics(totals: &Totals, count: usize, outages: &[Outage], target: Option<Target>) -> AvailabilityMetrics {
+pub(super) fn metrics(
+    totals: &Totals,
+    count: usize,
+    outages: &[Outage],
+    target: Option<Target>,
+) -> AvailabilityMetrics {
     let count = i64::try_from(count).unwrap_or(i64::MAX).max(1);
     let mean = |seconds: i64| (seconds + count / 2).div_euclid(count);
     let availability = totals.availability();
@@ -80,7 +87,7 @@ fn metrics(totals: &Totals, count: usize, outages: &[Outage], target: Option<Tar
         outside_hours_s: mean(totals.outside_hours_s),
         outage_count: outages.len() as u64,
         mttr_s: mean_time_to_recovery(outages.iter()),
-        target_met: availability.zip(target).map(|(availability, target)| availability >= target.percent),
+        target_met: target.and_then(|target| totals.meets(target.percent, target.future_s * count)),
         error_budget_s: budget_s.map(|budget_s| budget_s / count),
         // Rounds down, so that an exceeded budget stays negative.
         error_budget_remaining_s: budget_s.map(|budget_s| (budget_s - totals.down_s).div_euclid(count)),
@@ -147,52 +154,84 @@ pub fn build(
     input: &Input,
     availability: &Availability,
 ) -> AvailabilityReport {
-    let rows = &input.selected.modules;
-    let zone = elpis_store::zone(&input.data.settings);
-    let future =
-        definition.hours.timeline(&(definition.period.end..end), &zone, &input.data.settings.calendar);
-    let future_s =
-        future.spans().filter(|(_, is_open)| *is_open).map(|(span, _)| span.end - span.start).sum();
-    let target = target_percent.map(|percent| Target { percent, future_s });
-    let modules = rows.iter().zip(&availability.modules).map(|(row, timeline)| ModuleAvailability {
+    let target = target_percent.map(|percent| Target::new(percent, definition, end, input));
+    let rows =
+        input.selected.modules.iter().zip(&availability.modules).map(|(row, timeline)| ModuleAvailability {
+            metrics: metrics(&Totals::sum(timeline.spans()), 1, &Outage::find_all(timeline), target),
+            ..describe_module(row)
+        });
+    let outages = Vec::from_iter(availability.overall().iter().flat_map(Outage::find_all));
+    let overall =
+        metrics(&availability.totals(&definition.period), availability.overall().len(), &outages, target);
+    assemble(definition, target_percent, input, availability, rows.collect(), overall)
+}
+
+/// Returns a module's row without metrics.
+pub(super) fn describe_module(row: &ModuleRow) -> ModuleAvailability {
+    ModuleAvailability {
         id: row.module.id.0,
+        name: format!("{} on {}", row.module.name, row.agent_alias),
+        agent_id: row.module.agent.0,
         agent: row.agent_alias.clone(),
         module: row.module.name.clone(),
-        metrics: metrics(&Totals::sum(timeline.spans()), 1, &Outage::find_all(timeline), target),
-    });
-    let (outages, owners): (Vec<Outage>, Vec<Option<usize>>) = availability.outages().into_iter().unzip();
-    let entries = outages.iter().zip(owners).take(MAX_OUTAGES).map(|(outage, owner)| {
+        ..ModuleAvailability::default()
+    }
+}
+
+fn latest_outages(availability: &Availability, rows: &[ModuleAvailability]) -> Vec<OutageEntry> {
+    let entries = availability.outages().into_iter().take(MAX_OUTAGES).map(|(outage, owner)| {
         let down: Vec<usize> = match owner {
             Some(index) => vec![index],
             None => availability.down_at(outage.span.start).take(MAX_MODULES_PER_OUTAGE).collect(),
         };
+        let (modules, names) = down
+            .into_iter()
+            .filter_map(|index| rows.get(index))
+            .map(|row| (row.id, row.name.clone()))
+            .unzip();
         OutageEntry {
             from: outage.span.start,
             to: outage.span.end,
             down_s: outage.down_s,
             recovered: outage.has_recovered,
-            modules: down.into_iter().filter_map(|index| Some(rows.get(index)?.module.id.0)).collect(),
+            modules,
+            names,
         }
     });
-    let overall =
-        metrics(&availability.totals(&definition.period), availability.overall().len(), &outages, target);
-    let estimates = estimate_notes(definition, input);
+    entries.collect()
+}
+
+/// Adds the outages and the notes to the metrics. `rows` are in the order of the timelines.
+pub(super) fn assemble(
+    definition: &Definition,
+    target: Option<Percent>,
+    input: &Input,
+    availability: &Availability,
+    rows: Vec<ModuleAvailability>,
+    overall: AvailabilityMetrics,
+) -> AvailabilityReport {
+    let mut notes = estimate_notes(definition, input);
+    let estimated = !notes.is_empty();
+    notes.extend(ignored_note(availability.ignored));
+    notes.extend(coverage_notes(definition, input, &overall));
+    let is_inconclusive =
+        |one: &AvailabilityMetrics| one.error_budget_s.is_some() && one.target_met.is_none();
+    if is_inconclusive(&overall) || rows.iter().any(|row| is_inconclusive(&row.metrics)) {
+        notes.push("Inconclusive means that the time without data exceeds the error budget.".to_owned());
+    }
     AvailabilityReport {
         from: definition.period.start,
         to: definition.period.end,
-        timezone: zone_name(&zone).to_owned(),
-        target_percent: target_percent.map(Percent::to_f64),
+        timezone: zone_name(&elpis_store::zone(&input.data.settings)).to_owned(),
+        target_percent: target.map(Percent::to_f64),
+        measure: Measure::Modules,
+        met_count: target.map(|_| rows.iter().filter(|row| row.metrics.target_met == Some(true)).count()),
         combination: definition.combination.name().to_owned(),
-        estimated: !estimates.is_empty(),
-        notes: [
-            estimates,
-            Vec::from_iter(ignored_note(availability.ignored)),
-            coverage_notes(definition, input, &overall),
-        ]
-        .concat(),
+        estimated,
+        notes,
         metrics: overall,
-        modules: modules.collect(),
-        outages: entries.collect(),
+        outages: latest_outages(availability, &rows),
+        modules: rows,
     }
 }
 

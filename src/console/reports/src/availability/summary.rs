@@ -2,7 +2,7 @@
 
 use crate::availability::input::{CalculationError, Input};
 use crate::availability::report::{format_coverage, ignored_note, is_low_coverage};
-use elpis_availability::{BusinessHours, Combination, Definition, Percent, Totals};
+use elpis_availability::{Combination, Definition, Percent, Totals};
 use std::ops::Range;
 
 pub const SLICES: i64 = 60;
@@ -39,19 +39,21 @@ pub struct AvailabilitySummary {
     pub note: Option<String>,
     /// For each of the period's equal intervals: the name of a state, and the height of its bar in percent.
     pub slices: Vec<(&'static str, u8)>,
+    totals: Totals,
+}
+
+impl AvailabilitySummary {
+    /// Returns whether too much time has no data to say that a target, in percent, was met.
+    pub fn is_inconclusive(&self, target: f64) -> bool {
+        self.totals.meets(Percent::from_f64(target), 0).is_none()
+    }
 }
 
 pub fn summarize(input: &Input, period: &Range<i64>) -> Result<AvailabilitySummary, CalculationError> {
     let is_one_agent =
         input.selected.modules.windows(2).all(|pair| pair[0].module.agent == pair[1].module.agent);
-    let result = input.calculate(&Definition {
-        period: period.clone(),
-        hours: BusinessHours::ALWAYS,
-        value_range: None,
-        warning_is_down: false,
-        unknown_is_down: false,
-        combination: if is_one_agent { Combination::All } else { Combination::Average },
-    })?;
+    let combination = if is_one_agent { Combination::All } else { Combination::Average };
+    let result = input.calculate(&Definition { combination, ..Definition::by_status(period.clone()) })?;
     let totals = result.totals(period);
     let coverage = totals.coverage().map(Percent::to_f64);
     let boundary = |index: i64| period.start + (period.end - period.start) * index / SLICES;
@@ -65,5 +67,6 @@ pub fn summarize(input: &Input, period: &Range<i64>) -> Result<AvailabilitySumma
         is_low_coverage: is_low_coverage(coverage),
         note: ignored_note(result.ignored),
         slices: (0..SLICES).map(slice).collect(),
+        totals,
     })
 }

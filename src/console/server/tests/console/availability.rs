@@ -78,7 +78,7 @@ async fn metrics_match_a_calculation_by_hand() {
     let expected = json!({
         "availability_percent": 90.4761, "coverage_percent": 87.5, "target_met": false, "error_budget_s": 756,
         "error_budget_remaining_s": 756 - 7200, "mttr_s": 7200, "combination": "all",
-        "outages": [{ "from": day + HOUR, "to": day + 3 * HOUR, "down_s": 7200, "recovered": true, "modules": [1] }],
+        "outages": [{ "from": day + HOUR, "to": day + 3 * HOUR, "down_s": 7200, "recovered": true, "modules": [1], "names": ["http on web-1"] }],
     });
     for (name, value) in expected.as_object().unwrap() {
         assert_eq!(&report[name], value, "{name}");
@@ -181,10 +181,9 @@ async fn pages_and_the_command_line_show_the_metrics() {
     let world = World::start().await;
     let day = setup(&world).await;
     let mut web = WebClient::signed_in(&world).await;
-    let url = format!("/availability?agent=web-1&target=99&from={day}&to={}", day + DAY);
+    let url = format!("/availability?measure=modules&agent=web-1&target=99&from={day}&to={}", day + DAY);
     let page = web.get(&url).await.text;
-    for part in
-        ["90.4761%", "87.5% coverage", "Missed", "1 h 47 min over", "=load&lt;b&gt;", "Coverage is low"]
+    for part in ["90.4%", "87.5% coverage", "Missed", "1 h 47 min over", "=load&lt;b&gt;", "Coverage is low"]
     {
         assert!(page.contains(part), "{part}: {page}");
     }
@@ -196,9 +195,10 @@ async fn pages_and_the_command_line_show_the_metrics() {
             && invalid.text.contains("not a valid period")
             && !invalid.text.contains("\"<b>")
     );
-    for path in ["/agents/web-1", "/modules/1"] {
+    // The host kept reporting while its module was critical.
+    for (path, week) in [("/agents/web-1", "period=7d\">100%"), ("/modules/1", "period=7d\">9")] {
         let page = web.get(path).await.text;
-        assert!(page.contains("period=24h\">100%") && page.contains("period=7d\">9"), "{page}");
+        assert!(page.contains("period=24h\">100%") && page.contains(week), "{page}");
     }
 
     let console = ConsoleProcess::start(&world, &[]).await;
@@ -214,7 +214,7 @@ async fn pages_and_the_command_line_show_the_metrics() {
     assert_eq!((&report["availability_percent"], &report["down_s"]), (&json!(95.238), &json!(3600)));
     assert!(run("--target 50").contains("50%, met, low coverage"));
     let text = run("--target 99");
-    assert!(text.contains("90.4761% with 87.5% coverage") && text.contains("99%, missed"), "{text}");
+    assert!(text.contains("90.4% with 87.5% coverage") && text.contains("99%, missed"), "{text}");
 
     // During a rolling update, the tables do not exist yet.
     world

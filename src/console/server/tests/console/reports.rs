@@ -77,9 +77,9 @@ async fn every_item_has_the_same_contents_in_every_format() {
     let table = |section: usize, index: usize| rows(&sections[section]["tables"][index]);
     let metric =
         |section: usize, index: usize| sections[section]["metrics"][index]["value"]["text"].as_str().unwrap();
-    assert_eq!([0, 1, 2, 4].map(|index| metric(0, index)), ["90.4761%", "87.5%", "Missed", "1"], "{report}");
+    assert_eq!([0, 1, 2, 4].map(|index| metric(0, index)), ["90.4%", "87.5%", "Missed", "1"], "{report}");
     assert_eq!(table(0, 0), ["19 h|2 h|2 h|1 h|0 s|0 s"]);
-    assert!(table(0, 1)[0].starts_with("web-1|=load<b>|93.75%|100%|1 h 30 min|1|Missed"), "{report}");
+    assert!(table(0, 1)[0].starts_with("web-1|=load<b>|93.7%|100%|1 h 30 min|1|Missed"), "{report}");
     // `http` is 9 for two hours and 5 for 19 hours, and has one sample every five minutes.
     assert_eq!(table(1, 0), ["web-1|http|5|5.38|9|1356|87.5%|", "web-2|http|7|7|7|2016|100%|"]);
     assert_eq!(
@@ -87,7 +87,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
         (vec!["1|web-1|http|9|5.38|5|87.5%|".to_owned()], &json!("Highest maximum"))
     );
     assert_eq!(sections[2]["notes"], json!(["Not ranked: 1 module without a value for this period."]));
-    assert!(table(3, 0)[0].ends_with("00:01:00|critical|web-1|http|<i>second"), "{report}");
+    assert!(table(3, 0)[0].contains("00:01:00|critical|web-1|http|<i>second|"), "{report}");
     assert_eq!(sections[3]["tables"][0]["note"], "Showing 1 of 2: the latest events.");
     assert_eq!([0, 1, 2].map(|index| metric(4, index)), ["1", "0", "1"]);
     assert!(table(5, 0).len() == 1 && table(5, 0)[0].starts_with("web-2||Databases|"), "{report}");
@@ -111,7 +111,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
         assert_contains(
             &page,
             &[
-                "90.4761%",
+                "90.4%",
                 "&lt;i&gt;second",
                 "&lt;script&gt;alert(1)&lt;/script&gt; 🙂",
                 "<polyline",
@@ -134,7 +134,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
     assert!(csv.header("content-disposition").starts_with("attachment; filename=\"shop-b-20"));
     assert_contains(
         &admin.get("/availability?agent=web-1").await.text,
-        &["/availability/download/pdf?agent=web-1&amp;period=30d"],
+        &["/availability/download/pdf?agent=web-1&amp;measure=uptime&amp;period=30d"],
     );
     assert_eq!(admin.get("/reports/1?from=tomorrow").await.status, 400);
 
@@ -159,7 +159,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
         ("add Copy --group Databases --copy-from weekly-summary", "report 2 added"),
         ("item set copy 1 --group= --agent web-1 --combination= --target 90", "target"),
         ("show copy", "target=90"),
-        (&format!("generate copy {period} --format csv"), "\"Target 90%\",\"Met, low coverage\""),
+        (&format!("generate copy {period} --format csv"), "\"Target 90%\",\"Inconclusive\""),
         (&format!("generate 1 {period} --out all.pdf"), "saved all.pdf"),
         (&format!("generate 1 {period} --format json"), "Old service"),
         (&format!("sla --agent web-1 {period} --format pdf --out sla.pdf"), "saved sla.pdf"),
@@ -167,7 +167,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
         assert_contains(&run(&mut elpis(), &format!("report {line}")), &[expected]);
     }
     for (file, expected) in
-        [("all.pdf", ["90.4761%", "Old service", "1356"]), ("sla.pdf", ["90.4761%", "=load<b>", "Outages"])]
+        [("all.pdf", ["90.4%", "Old service", "1356"]), ("sla.pdf", ["90.4%", "=load<b>", "Outages"])]
     {
         assert_contains(&run(&mut std::process::Command::new("pdftotext"), &format!("{file} -")), &expected);
     }
@@ -227,7 +227,7 @@ async fn builder_edits_reports_within_the_users_groups() {
     let mut kim = WebClient::open(&world).await;
     assert_eq!(kim.post("/sign-in", &format!("name=kim&password={password}")).await.status, 303);
     let page = kim.get("/reports/1/edit").await.text;
-    assert_contains(&page, &["http on web-2", "Shows only your groups."]);
+    assert_contains(&page, &["web-2. A host is down", "Shows only your groups."]);
     assert!(!page.contains("web-1") && !page.contains("Secret name"), "{page}");
     let csrf = input_value(&page, "csrf");
     for (path, form, status) in [

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReportCommand {
-    /// Calculate the availability of modules, with their outages and the error budget
+    /// Calculate the availability of hosts, URLs, services or modules, with their outages and the error budget
     ///
-    /// Example: `elpis report sla --agent web-1 --module HTTP --period last-month --target 99.9`
+    /// Example: `elpis report sla --measure uptime --group Shop --period last-month --target 99.9`
     #[command(visible_alias = "availability")]
     Sla(Box<SlaOptions>),
     /// List the built-in and custom reports
@@ -61,6 +61,12 @@ pub(crate) enum ReportCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct SlaOptions {
+    /// uptime has one row for each host, URL and service. modules (the default) combines all matching modules
+    #[arg(long, value_name = "uptime|modules")]
+    pub(crate) measure: Option<String>,
+    /// A status page whose components are the rows. Implies --measure uptime
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["agent", "module", "group"])]
+    pub(crate) status_page: Option<String>,
     /// Agent names, separated by commas and with * as a wildcard, tags such as tag:env:prod, or an ID such as id:12
     #[arg(long)]
     pub(crate) agent: Option<String>,
@@ -138,6 +144,9 @@ pub(crate) struct GenerateOptions {
     /// The time zone of the period and of all times, such as Europe/Madrid; the cluster's by default
     #[arg(long, value_name = "ZONE")]
     pub(crate) timezone: Option<String>,
+    /// For a built-in report: uptime lists hosts, URLs and services, and modules (the default) averages all modules
+    #[arg(long, value_name = "uptime|modules")]
+    pub(crate) measure: Option<String>,
     #[command(flatten)]
     pub(crate) output: OutputOptions,
 }
@@ -159,11 +168,11 @@ pub(crate) struct ReportOptions {
 pub(crate) enum ReportItemCommand {
     /// Add an item to a report
     ///
-    /// Example: `elpis report item add Shop sla --agent "web-*" --module HTTP --target 99.9`
+    /// Example: `elpis report item add Shop uptime --agent "web-*" --target 99.9`
     Add {
         /// ID or name of the report
         report: String,
-        /// sla, graph, statistics, top, events, notifications, inventory or text
+        /// uptime, sla, graph, statistics, top, events, notifications, inventory or text
         #[arg(value_name = "TYPE")]
         kind: String,
         #[command(flatten)]
@@ -173,8 +182,8 @@ pub(crate) enum ReportItemCommand {
     Set {
         /// ID or name of the report
         report: String,
-        /// ID of the item; `elpis report show` lists them
-        item: u32,
+        /// ID or title of the item; `elpis report show` lists them
+        item: String,
         #[command(flatten)]
         options: Box<ReportItemOptions>,
     },
@@ -183,8 +192,8 @@ pub(crate) enum ReportItemCommand {
     Delete {
         /// ID or name of the report
         report: String,
-        /// ID of the item
-        item: u32,
+        /// ID or title of the item
+        item: String,
     },
 }
 
@@ -206,28 +215,32 @@ pub(crate) struct ReportItemOptions {
     /// For graph: a saved graph's name or id:ID, instead of --agent, --module and --group
     #[arg(long, value_name = "NAME")]
     graph: Option<String>,
+    /// For uptime: a status page whose components are the rows, instead of --agent, --module and --group
+    #[arg(long, value_name = "NAME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status_page: Option<String>,
     /// The maximum number of rows in each table, up to 5000
     #[arg(long, value_name = "N")]
     limit: Option<String>,
-    /// For sla: the availability target, such as 99.9
+    /// For uptime and sla: the availability target, such as 99.9
     #[arg(long, value_name = "PERCENT")]
     target: Option<String>,
     /// For sla: all, any or average. The default is all for one agent, and otherwise average
     #[arg(long, value_name = "RULE")]
     combination: Option<String>,
-    /// For sla: the statuses that count as down besides critical, separated by commas: warning, unknown
+    /// For uptime and sla: the statuses that count as down besides critical, separated by commas: warning, unknown
     #[arg(long, value_name = "STATUSES")]
     down: Option<String>,
-    /// For sla: business days, such as mon-fri
+    /// For uptime and sla: business days, such as mon-fri
     #[arg(long, value_name = "DAYS")]
     days: Option<String>,
-    /// For sla: business hours in the cluster's time zone, such as 08:00-18:00
+    /// For uptime and sla: business hours in the cluster's time zone, such as 08:00-18:00
     #[arg(long, value_name = "HOURS")]
     hours: Option<String>,
-    /// For sla: the lowest value that counts as up. With --min or --max, the values decide instead of the status
+    /// For uptime and sla: the lowest value that counts as up. With --min or --max, the values decide instead of the status
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     min: Option<String>,
-    /// For sla: the highest value that counts as up
+    /// For uptime and sla: the highest value that counts as up
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     max: Option<String>,
     /// For top: highest (the default) or lowest

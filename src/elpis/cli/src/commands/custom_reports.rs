@@ -88,11 +88,13 @@ pub(super) async fn generate(
     scope: &GlobalOptions,
     options: GenerateOptions,
 ) -> Result<()> {
-    let GenerateOptions { report, period, from, to, timezone, output } = options;
+    let GenerateOptions { report, period, from, to, timezone, measure, output } = options;
     let format =
         output.file_format(scope.json)?.context("specify --out FILE, or --format csv, html or json")?;
-    let query =
-        with_query("", &ReportQuery { period, from: from.map(TimeInput), to: to.map(TimeInput), timezone });
+    let query = with_query(
+        "",
+        &ReportQuery { period, from: from.map(TimeInput), to: to.map(TimeInput), timezone, measure },
+    );
     let base = path(&report);
     output.save(cluster, scope, format, (&base, &format!("{base}/data")), &query).await
 }
@@ -185,10 +187,10 @@ pub(super) async fn change_item(
             let body = json!(options);
             let is_empty = body.as_object().is_none_or(|fields| fields.values().all(Value::is_null));
             ensure!(!is_empty, "nothing to change: specify a setting, such as --title or --position");
-            (Method::PATCH, format!("{}/items/{item}", path(&report)), Some(body))
+            (Method::PATCH, format!("{}/items/{}", path(&report), url_encode(&item)), Some(body))
         }
         ReportItemCommand::Delete { report, item } => {
-            (Method::DELETE, format!("{}/items/{item}", path(&report)), None)
+            (Method::DELETE, format!("{}/items/{}", path(&report), url_encode(&item)), None)
         }
     };
     print_changes(scope, &cluster.call_api(method, &path, body.as_ref()).await?, false)

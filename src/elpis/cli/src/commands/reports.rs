@@ -2,14 +2,13 @@
 
 use super::api::{parse, with_query};
 use super::custom_reports;
-use super::table::truncate_cell;
 use crate::cli::{GlobalOptions, ReportCommand, SlaOptions};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
 use elpis_api::availability::{
-    AvailabilityMetrics, AvailabilityQuery, AvailabilityReport, ModuleAvailability, format_percent,
-    format_seconds, is_low_coverage,
+    AvailabilityMetrics, AvailabilityQuery, AvailabilityReport, Measure, ModuleAvailability, RowKind,
+    format_for_target, format_percent, format_seconds,
 };
 use elpis_node_api::Method;
 use jiff::Timestamp;
@@ -42,7 +41,10 @@ pub(super) async fn run(
 }
 
 async fn sla(cluster: &ClusterClient, scope: &GlobalOptions, options: SlaOptions) -> Result<()> {
+    let is_implicit = options.measure.is_none() && options.status_page.is_none() && options.module.is_none();
     let query = AvailabilityQuery {
+        measure: options.measure,
+        status_page: options.status_page,
         agent: options.agent,
         module: options.module,
         group: options.group,
@@ -68,20 +70,25 @@ async fn sla(cluster: &ClusterClient, scope: &GlobalOptions, options: SlaOptions
         true => output::print_json(&response),
         false => print_report(&parse(&response)?),
     }
+    if is_implicit && !scope.json {
+        output::print_line(
+            "\nThis counts all modules. For the uptime of hosts, URLs and services, add --measure uptime.",
+        );
+    }
     Ok(())
 }
 
-fn verdict(metrics: &AvailabilityMetrics) -> &'static str {
-    match metrics.target_met {
-        Some(true) if is_low_coverage(metrics.coverage_percent) => "met, low coverage",
-        Some(true) => "met",
-        Some(false) => "missed",
-        None => "no data",
-    }
+fn verdict(metrics: &AvailabilityMetrics) -> String {
+    metrics.verdict().1.to_lowercase()
 }
 
-fn module_name(module: &ModuleAvailability) -> String {
-    truncate_cell(output::sanitize(&format!("{} / {}", module.agent, module.module)))
+fn module_name(row: &ModuleAvailability) -> String {
+    let name = if row.kind == RowKind::Module {
+        format!("{} / {}", row.agent, row.module)
+    } else {
+        row.name.clone()
+    };
+    output::sanitize(&name)
 }
 
 fn print_report(report: &AvailabilityReport) {
@@ -96,15 +103,29 @@ fn print_report(report: &AvailabilityReport) {
         output::print_line(&format!("{:<24}{value}", format!("{label}:")));
     }
     report.notes.iter().for_each(|note| output::print_line(&output::sanitize(note)));
+    let starts = Vec::from_iter(report.modules.iter().filter_map(|row| row.monitored_since));
+    match (starts.as_slice(), report.modules.len()) {
+        ([], _) => {}
+        ([since], 1) => {
+            output::print_line(&format!("Monitored since {}; earlier time does not count.", time(*since)))
+        }
+        (_, total) => output::print_line(&format!(
+            "{} of {total} were first monitored within the period; their earlier time does not count.",
+            starts.len()
+        )),
+    }
     if report.modules.len() > 1 {
         print_modules(report);
     }
     if report.outages.is_empty() {
         return;
     }
+    let subject = if report.measure == Measure::Uptime { "NAME" } else { "MODULES" };
     let rows = report.outages.iter().take(MAX_OUTAGES).map(|outage| {
         let modules =
-            outage.modules.iter().filter_map(|id| report.modules.iter().find(|module| module.id == *id));
+            outage.modules.iter().zip(&outage.names).filter_map(|(id, name)| {
+                report.modules.iter().find(|row| row.id == *id && row.name == *name)
+            });
         let end = if outage.recovered { time(outage.to) } else { "no recovery".to_owned() };
         vec![
             time(outage.from),
@@ -115,7 +136,7 @@ fn print_report(report: &AvailabilityReport) {
     });
     output::print(&format!(
         "\n{}",
-        output::table(&["START", "END", "DOWN", "MODULES"], &rows.collect::<Vec<_>>(), "")
+        output::table(&["START", "END", "DOWN", subject], &rows.collect::<Vec<_>>(), "")
     ));
     if report.outages.len() > MAX_OUTAGES {
         output::print_line(&format!("These are the latest {MAX_OUTAGES} outages; --json lists more."));
@@ -125,13 +146,18 @@ fn print_report(report: &AvailabilityReport) {
 fn summary(report: &AvailabilityReport) -> Vec<(&'static str, String)> {
     let metrics = &report.metrics;
     let modules = match report.modules.as_slice() {
-        [only] => ("Module", module_name(only)),
+        [only] if only.kind == RowKind::Module => ("Module", module_name(only)),
+        [only] => ("Measured", format!("{} {}", only.kind.noun(), module_name(only))),
+        _ if report.measure == Measure::Uptime => {
+            ("Measured", format!("{} (durations are sums)", report.describe_rows()))
+        }
         all => ("Modules", format!("{} (combination: {})", all.len(), report.combination)),
     };
-    let [availability, coverage] =
-        [metrics.availability_percent, metrics.coverage_percent].map(format_percent);
+    let availability = format_for_target(metrics.availability_percent, report.target_percent);
+    let coverage = format_percent(metrics.coverage_percent);
+    let result = report.score().map_or_else(|| verdict(metrics), |(met, _)| format!("{met} met the target"));
     let mut lines = vec![modules, ("Availability", format!("{availability} with {coverage} coverage"))];
-    lines.extend(report.target_percent.map(|target| ("Target", format!("{target}%, {}", verdict(metrics)))));
+    lines.extend(report.target_percent.map(|target| ("Target", format!("{target}%, {result}"))));
     let durations = [
         ("Error budget", metrics.error_budget_s),
         ("Error budget left", metrics.error_budget_remaining_s),
@@ -150,18 +176,19 @@ fn summary(report: &AvailabilityReport) -> Vec<(&'static str, String)> {
 }
 
 fn print_modules(report: &AvailabilityReport) {
-    let mut headings = vec!["MODULE", "AVAILABILITY", "COVERAGE", "DOWN", "OUTAGES"];
+    let subject = if report.measure == Measure::Uptime { "NAME" } else { "MODULE" };
+    let mut headings = vec![subject, "AVAILABILITY", "COVERAGE", "DOWN", "OUTAGES"];
     headings.extend(report.target_percent.map(|_| "TARGET"));
     let rows = report.modules.iter().map(|module| {
         let metrics = &module.metrics;
         let mut row = vec![
             module_name(module),
-            format_percent(metrics.availability_percent),
+            format_for_target(metrics.availability_percent, report.target_percent),
             format_percent(metrics.coverage_percent),
             format_seconds(metrics.down_s),
             metrics.outage_count.to_string(),
         ];
-        row.extend(report.target_percent.map(|_| verdict(metrics).to_owned()));
+        row.extend(report.target_percent.map(|_| verdict(metrics)));
         row
     });
     output::print(&format!("\n{}", output::table(&headings, &rows.collect::<Vec<_>>(), "")));

@@ -1,9 +1,11 @@
 //! Selects the modules of a report.
 
-use crate::db::pool::run;
+use crate::db::command::json_ids;
+use crate::db::pool::{read, run};
 use crate::db::scoped::scoped_reads;
 use crate::monitoring::alerts::subtree;
-use crate::{ModuleRow, ScopedStore, Store, StoreError, TaggedModules, boxed};
+use crate::monitoring::queries;
+use crate::{AgentRow, ModuleRow, ScopedStore, Store, StoreError, TaggedModules, boxed};
 use elpis_monitor::alert::{Scope, name_list};
 use elpis_monitor::{Agent, AgentId, GroupId, ModuleId};
 use futures_util::TryStreamExt;
@@ -35,7 +37,55 @@ pub struct SelectedModules {
     pub agents: HashMap<AgentId, Agent>,
 }
 
+fn by_id(rows: Vec<AgentRow>) -> HashMap<AgentId, Agent> {
+    rows.into_iter().map(|row| (row.agent.id, row.agent)).collect()
+}
+
 impl Store {
+    /// Returns those of these agents that exist.
+    #[boxed]
+    pub async fn agent_settings_by_id(
+        &self,
+        ids: &[AgentId],
+        now: i64,
+    ) -> Result<HashMap<AgentId, Agent>, StoreError> {
+        if ids.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let mut rows: Vec<AgentRow> = read!(self, "reading agents", |c| {
+            let query = sqlx::query(queries::AGENTS_BY_IDS).bind(json_ids(ids.iter().map(|id| id.0)));
+            let rows = query.fetch_all(&mut *c).await?;
+            queries::rows::agents(c, &rows, now).await
+        })?;
+        rows.retain(|row| self.scope().contains(row.agent.group.0));
+        Ok(by_id(rows))
+    }
+
+    /// Returns the agents that meet the conditions of a [`ModuleSelection`], and these conditions as a scope.
+    #[boxed]
+    pub async fn select_agents(
+        &self,
+        key: &str,
+        group: Option<GroupId>,
+        now: i64,
+    ) -> Result<(HashMap<AgentId, Agent>, Scope), StoreError> {
+        let mut scope = Scope::default();
+        let is_list = key.is_empty() || name_list::has_tags(key);
+        let named = if is_list { None } else { self.resolve_agent(key, now).await? };
+        let mut rows = match named {
+            Some(row) => vec![row],
+            None => {
+                scope.agents = key.to_owned();
+                self.agents(now).await?
+            }
+        };
+        if let Some(group) = group {
+            scope.groups = read!(self, "reading subgroups", |c| Ok(subtree(c, group.0).await?))?;
+        }
+        rows.retain(|row| scope.covers_agent(&row.agent));
+        Ok((by_id(rows), scope))
+    }
+
     /// Returns the selected modules.
     ///
     /// # Errors
@@ -46,7 +96,6 @@ impl Store {
         selection: &ModuleSelection,
         now: i64,
     ) -> Result<SelectedModules, StoreError> {
-        let mut scope = Scope { modules: selection.modules.clone(), ..Scope::default() };
         let id = selection.modules.strip_prefix("id:").and_then(|id| id.parse().ok()).map(ModuleId);
         let agent_key = match (selection.agents.as_str(), id) {
             ("", Some(id)) => match self.module(id).await? {
@@ -55,23 +104,10 @@ impl Store {
             },
             (key, _) => key.to_owned(),
         };
-        let is_list = agent_key.is_empty() || name_list::has_tags(&agent_key);
-        let named = if is_list { None } else { self.resolve_agent(&agent_key, now).await? };
-        let candidates = match named {
-            Some(row) => vec![row],
-            None => {
-                scope.agents = agent_key;
-                self.agents(now).await?
-            }
-        };
-        let mut agents: HashMap<AgentId, Agent> =
-            candidates.into_iter().map(|row| (row.agent.id, row.agent)).collect();
+        let (agents, scope) = self.select_agents(&agent_key, selection.group, now).await?;
+        let scope = Scope { modules: selection.modules.clone(), ..scope };
         let mut conn = self.acquire().await?;
         let ids: Vec<ModuleId> = run!(conn, "selecting modules", |c| {
-            if let Some(group) = selection.group {
-                scope.groups = subtree(c, group.0).await?;
-            }
-            agents.retain(|_, agent| scope.covers_agent(agent));
             let tagged = TaggedModules::read_if(scope.needs_module_tags(), c, self.scope()).await?;
             let list = serde_json::Value::from_iter(agents.keys().map(|agent| agent.0)).to_string();
             let mut rows = sqlx::query_as::<_, (u32, u32, String)>(MODULE_NAMES).bind(list).fetch(c);
@@ -105,6 +141,8 @@ impl Store {
 impl ScopedStore {
     scoped_reads! {
         Store, |store| store;
+        agent_settings_by_id(ids: &[AgentId], now: i64) -> Result<HashMap<AgentId, Agent>, StoreError>;
+        select_agents(key: &str, group: Option<GroupId>, now: i64) -> Result<(HashMap<AgentId, Agent>, Scope), StoreError>;
         select_modules(selection: &ModuleSelection, now: i64) -> Result<SelectedModules, StoreError>;
     }
 }

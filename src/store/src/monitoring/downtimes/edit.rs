@@ -133,6 +133,10 @@ impl Command for SetDowntime {
         merged.check()?;
         let zone = crate::db::timezone::read(c).await?;
         let mut after = Downtime { id: self.id, ..merged.resolve(c, now, &zone).await? };
+        if (1..=now).contains(&after.to) {
+            let why = "from: that time is in the past, which a change does not affect; add a downtime for it instead";
+            return Err(StoreError::invalid(why).into());
+        }
         if after.from == before.from {
             after.from = before.earliest_start_after_edit(&after, now, &zone);
         }
