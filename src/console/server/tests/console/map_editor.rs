@@ -6,6 +6,7 @@ use crate::downtimes::ok;
 use crate::graph_layers::take_screenshots;
 use crate::news_and_links::{assert_contains, assert_refused};
 use crate::share_links::{add_user, share};
+use crate::support::console_process::{ConsoleProcess, elpis};
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -119,4 +120,28 @@ async fn hosts_are_added_and_linked_on_one_page() {
         "const map = document.querySelector('.map-scroll'); return map.scrollWidth - map.clientWidth";
     assert_eq!(driver.run(overflow).await, 0);
     assert_eq!(driver.console_errors().await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_linked_map_is_put_on_a_shared_dashboard_from_the_command_line() {
+    let world = start().await;
+    let console = ConsoleProcess::start_with_authority(&world).await;
+    for (line, expected) in [
+        ("map add Site --group Web", "added"),
+        ("map add-item Site --agent db-001", "agent 1"),
+        ("map add-item Site --agent app-002", "agent 2"),
+        ("map add-item Site --from db-001 --to app-002 --agent app-002 --interface Gi0/1", "module 52"),
+        ("map set-item Site 3 --module db-001/Uptime", "module 28"),
+        ("dashboard add Shop --group Web", "added"),
+        ("dashboard widget add Shop map --map Site", "Site"),
+        ("dashboard widget add Shop uptime --variable group", "variable"),
+        ("dashboard add Copy --copy-of Shop", "added"),
+        ("dashboard show Copy", "Site"),
+        ("share create Lobby --dashboard Copy --user admin --group-only", "sign-in: Web\n"),
+    ] {
+        let run = || elpis().args(line.split(' ')).env("ELPIS_DEV_DIR", console.dir.path()).output();
+        let output = tokio::task::block_in_place(run).unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success() && text.contains(expected), "{line}: {text}");
+    }
 }
