@@ -1,7 +1,7 @@
 // Changes a page's time range without loading the page, and passes a chosen range on to other pages with graphs.
 "use strict";
 (() => {
-  const PAGES_WITH_RANGE = /^\/(modules\/\d+|agents\/id:\d+(\/graphs)?)$/;
+  const PAGES_WITH_RANGE = /^\/((modules|web-checks)\/\d+|agents\/id:\d+(\/graphs)?)$/;
 
   /** @param {string} url */
   const navigate = (url) => {

@@ -191,18 +191,18 @@ queueMicrotask(() => {
 
     draw() {
       const area = this.querySelector(".graph-area");
-      if (!(area instanceof HTMLElement) || !this.dataset.plot || !area.clientWidth) return;
-      /** @type {Plot} */
-      const plot = JSON.parse(this.dataset.plot);
       const isolated = this.entries.findIndex((entry) => nameOf(entry) === isolatedNames.get(this.key));
       this.querySelectorAll("button.graph-series").forEach((button, index) => { button.ariaPressed = String(index === isolated); });
       this.fitLegend();
+      if (!(area instanceof HTMLElement) || !this.dataset.plot || !area.clientWidth) return;
+      /** @type {Plot} */
+      const plot = JSON.parse(this.dataset.plot);
       const alone = plot.curves[isolated];
       if (alone?.own_axis) plot.axes = plot.axes.map((axis, index) => (index === alone.axis && alone.own_axis) || { ...axis, ticks: [] });
       // Thresholds and unknown periods are those of the first module.
       if (isolated > 0) Object.assign(plot, { levels: [], areas: plot.areas.filter((one) => one.class === "highlight") });
       const options = this.options(plot, area, (index) => isolated < 0 || index === isolated);
-      const data = UPlot.join([[plot.span], ...plot.curves.map(toTable)]);
+      const data = UPlot.join([[plot.span], ...plot.curves.map(toTable).reverse()]);
       this.chart?.destroy();
       area.replaceChildren(this.tooltip);
       this.chart = new UPlot(options, data, area);
@@ -237,7 +237,8 @@ queueMicrotask(() => {
         height: area.clientHeight,
         padding: [fontPx, sizes.length > 1 ? 0 : right, 0, 0],
         legend: { show: false },
-        series: [{}, ...lines],
+        // The first line is drawn last, on top.
+        series: [{}, ...lines.toReversed()],
         scales: {
           x: { time: false, range: plot.span },
           ...Object.fromEntries(plot.axes.map(({ low, high }, index) => [`y${index}`, { range: [low, high] }])),

@@ -65,6 +65,7 @@ impl Graphs {
         let Some((first, others)) = ids.split_first() else { return html! {} };
         let mut chart = Chart::of_modules(loaded, &self.range);
         chart.highlight = self.highlight;
+        chart.is_named_by_title = matches!(rows, [row] if title.contains(&row.module.name));
         adjust(&mut chart);
         html! { div.graph-card {
             div.graph-head {
@@ -72,7 +73,7 @@ impl Graphs {
                     (ellipsize(title, 80))
                 }
                 (remark)
-                @if let Some(url) = controls::add_to_dashboard_url(view, &ids) {
+                @if let Some(url) = controls::add_to_dashboard_url(view, None, &ids) {
                     a.graph-action href=(url) data-dialog title="Add to dashboard" aria-label={"Add to dashboard: " (ellipsize(title, 80))} {
                         svg.graph-icon viewBox="0 0 16 16" aria-hidden="true" { path d="M2 2h4v4H2zm8 0h4v4h-4zM2 10h4v4H2zm10-1v6m-3-3h6" {} }
                     }

@@ -50,6 +50,8 @@ pub struct Chart {
     pub(super) lines: Vec<Line>,
     /// Whether the first line has a band from its minimum to its maximum.
     pub(super) has_band: bool,
+    /// Whether a title names the only module, so that the legend need not.
+    pub(super) is_named_by_title: bool,
     pub(super) unknown: Vec<(i64, i64)>,
     pub(super) highlight: Option<(i64, i64)>,
     /// The time of the first value, if there is no earlier data.
@@ -68,6 +70,7 @@ impl Chart {
             units: Vec::new(),
             lines: Vec::new(),
             has_band: false,
+            is_named_by_title: false,
             unknown: Vec::new(),
             highlight: None,
             first_value_at: None,
@@ -182,7 +185,7 @@ impl Chart {
     fn legend_entry(&self, line: &Line, size: Size) -> Markup {
         let (label, is_alone) = (self.label(line), self.lines.len() == 1);
         let url = format!("/modules/{}?{}", line.module, self.range.query());
-        let name = html! { (swatch(&line.class)) span.vh[is_alone && size == Size::Card] { (label) } };
+        let name = html! { (swatch(&line.class)) span.vh[self.is_named_by_title] { (label) } };
         html! { li {
             @if is_alone {
                 a.graph-series href=[(size == Size::Fill).then_some(&url)] title=(label) { (name) }

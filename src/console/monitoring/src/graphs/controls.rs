@@ -62,8 +62,15 @@ pub(crate) fn save_link(view: &View, modules: &[ModuleId], range_s: i64) -> Mark
     } }
 }
 
-/// Returns the URL of the dialog that adds a graph of these modules to a dashboard, if the user may do that.
-pub(super) fn add_to_dashboard_url(view: &View, modules: &[ModuleId]) -> Option<String> {
+/// Returns the URL of the dialog that adds the saved graph, or else these modules, to a dashboard, if the user may.
+pub(super) fn add_to_dashboard_url(
+    view: &View,
+    saved_graph: Option<u32>,
+    modules: &[ModuleId],
+) -> Option<String> {
     let path = "/dashboards/add-graph";
-    view.may_open(path).then(|| format!("{path}?module={}", join_ids(modules)))
+    view.may_open(path).then(|| match saved_graph {
+        Some(id) => format!("{path}?graph={id}"),
+        None => format!("{path}?module={}", join_ids(modules)),
+    })
 }

@@ -41,8 +41,8 @@ pub(crate) struct ModuleGraph {
     comparison: Comparison,
     /// Whether older events than the marked ones may exist within the range.
     has_more_events: bool,
-    /// The first module with its agent, if this is a saved graph. Its modules are then not part of the URL.
-    saved_label: Option<String>,
+    /// The ID, and the first module with its agent, if this is a saved graph. Its modules are then not part of the URL.
+    saved: Option<(u32, String)>,
 }
 
 fn mark(module: &Module, event: &ModuleEvent) -> Marker {
@@ -119,13 +119,14 @@ impl ModuleGraph {
             chart,
             comparison,
             has_more_events,
-            saved_label: None,
+            saved: None,
         })
     }
 
     /// Loads a saved graph, whose modules must be numeric. Thresholds, events and the table of values refer to `first`.
     pub(crate) async fn load_saved(
         store: &ScopedStore,
+        id: u32,
         first: &ModuleRow,
         others: &[&ModuleRow],
         options: GraphOptions,
@@ -133,8 +134,8 @@ impl ModuleGraph {
     ) -> Result<ModuleGraph, ErrorPage> {
         let with_others = options.with_modules(others.iter().map(|row| row.module.id.0).collect());
         let graph = Box::pin(ModuleGraph::load(store, first, with_others, now)).await?;
-        let saved_label = Some(module_label(&first.module.name, &first.agent_alias));
-        Ok(ModuleGraph { options, saved_label, ..graph })
+        let saved = Some((id, module_label(&first.module.name, &first.agent_alias)));
+        Ok(ModuleGraph { options, saved, ..graph })
     }
 
     pub(crate) fn options(&self) -> &GraphOptions {
@@ -197,7 +198,7 @@ impl ModuleGraph {
         let added = || self.comparison.added.iter().map(|added| added.row.module.id);
         let svg_query = self.options.with_modules(added().map(|id| id.0).collect()).query_string();
         let all_modules: Vec<_> = std::iter::once(id).chain(added()).collect();
-        let is_editable = !self.module.is_text() && self.saved_label.is_none();
+        let is_editable = !self.module.is_text() && self.saved.is_none();
         html! {
             header { h2 { "Graph" } (picker::render(&self.options.range, &self.options.overlay_params())) }
             @if self.history.history_unavailable { div.pad { (controls::history_unavailable_notice()) } }
@@ -216,13 +217,13 @@ impl ModuleGraph {
                     a href=(csv) download={"module-" (id) ".csv"} { "Save as CSV" }
                     a href={"/modules/" (id) "/graph.svg" (svg_query)} download={"module-" (id) ".svg"} { "Save as SVG" }
                     @if is_editable { (controls::save_link(view, &all_modules, to - from)) }
-                    @if let Some(url) = controls::add_to_dashboard_url(view, &all_modules).filter(|_| !self.module.is_text()) {
+                    @if let Some(url) = controls::add_to_dashboard_url(view, self.saved.as_ref().map(|(id, _)| *id), &all_modules).filter(|_| !self.module.is_text()) {
                         a href=(url) data-dialog { "Add to dashboard…" }
                     }
                 }
             }
             @if is_editable { (self.comparison.render(&self.options)) }
-            @if let Some(label) = self.saved_label.as_ref().filter(|_| all_modules.len() > 1) {
+            @if let Some((_, label)) = self.saved.as_ref().filter(|_| all_modules.len() > 1) {
                 p.pad.muted { "Overlays, the data table and the CSV file refer to " (label) "." }
             }
             @if !self.chart.marks.is_empty() { (self.event_table()) }

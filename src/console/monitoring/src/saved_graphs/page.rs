@@ -121,7 +121,7 @@ pub(super) async fn show(
         rows.iter().partition(|row| row.module.is_text());
     let plot = match drawn.split_first() {
         Some((first, others)) => {
-            Some(Box::pin(ModuleGraph::load_saved(&store, first, others, options, view.now)).await?)
+            Some(Box::pin(ModuleGraph::load_saved(&store, graph.id, first, others, options, view.now)).await?)
         }
         None => None,
     };

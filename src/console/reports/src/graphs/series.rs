@@ -74,9 +74,9 @@ pub fn threshold_range(module: &Module, threshold: &Threshold) -> Option<(f64, f
         return None;
     }
     match (threshold.inverse, threshold.max > threshold.min) {
-        (false, true) => Some((threshold.min, threshold.max)),
-        (false, false) => Some((threshold.min, f64::INFINITY)),
-        (true, false) => Some((f64::NEG_INFINITY, threshold.min)),
+        (false, true) => Some((threshold.entered_min(), threshold.max)),
+        (false, false) => Some((threshold.entered_min(), f64::INFINITY)),
+        (true, false) => Some((f64::NEG_INFINITY, threshold.entered_min())),
         (true, true) => None,
     }
 }

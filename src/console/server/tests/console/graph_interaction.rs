@@ -3,6 +3,7 @@
 use crate::accessibility::{check_page, load_axe};
 use crate::downtimes::ok;
 use crate::graph_layers::{start_with_outage, take_screenshots};
+use crate::share_links::share;
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use serde_json::{Value, json};
@@ -177,6 +178,11 @@ async fn twenty_graphs_share_the_crosshair_and_zoom_without_a_page_load() {
     take_screenshots(&driver, "zoomed").await;
     driver.devtools("Emulation.setEmulatedMedia", json!({ "media": "print" })).await;
     wait_for(&driver, "all('elpis-graph')[0].chart.series[2].dash.length > 0").await;
-    driver.screenshot("print").await;
+
+    driver.set_color_scheme("light").await;
+    driver.devtools("Network.clearBrowserCookies", json!({})).await;
+    driver.goto(&format!("https://{}{}", world.listen, share(&world, "dashboard", "admin").await)).await;
+    hover(&driver, 0.3, "Memory used").await;
+    driver.screenshot("shared").await;
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
 }

@@ -196,5 +196,9 @@ async fn picks_and_removes_a_module_in_the_browser() {
     driver
         .wait_until("the right axis is gone", std::time::Duration::from_secs(9), axes, |count| count == 0)
         .await;
+    let show_file = "const image = new Image(); image.src = '/modules/20/graph.svg?with=21,36&p95=on'; \
+        document.body.prepend(image); image.decode().then(() => arguments[0](image.naturalWidth))";
+    assert_eq!(driver.run_async(show_file).await, 1040);
+    driver.screenshot("file").await;
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
 }

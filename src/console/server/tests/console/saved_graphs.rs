@@ -28,7 +28,10 @@ async fn a_comparison_is_saved_and_shows_a_deleted_module_as_missing() {
     let world = start().await;
     let mut admin = WebClient::signed_in(&world).await;
     let link = "/graphs/new?modules=20,21&amp;range=86400";
-    assert_contains(&admin.get("/modules/20?with=21&span=1d").await.text, &[link]);
+    assert_contains(
+        &admin.get("/modules/20?with=21&span=1d").await.text,
+        &[link, "/dashboards/add-graph?module=20,21"],
+    );
     let csrf = input_value(&admin.get(&link.replace("&amp;", "&")).await.text, "csrf");
     let form = format!("csrf={csrf}&name=%3Cb%3ELoad&range=1d&listed=20,21&module-20=yes&module-21=yes");
     let picked = admin.post("/graphs/new", &format!("{form}&modules=40")).await;
@@ -40,7 +43,14 @@ async fn a_comparison_is_saved_and_shows_a_deleted_module_as_missing() {
     let saved = admin.post("/graphs/new", &format!("{form}&modules=40&save=yes")).await;
     assert_eq!(saved.header("location"), "/graphs/1?done=saved");
     let page = admin.get("/graphs/1?with=22").await.text;
-    assert_contains(&page, &["<h1>&lt;b&gt;Load</h1>", "/modules/20/graph.svg?span=86400&amp;with=21,40\""]);
+    assert_contains(
+        &page,
+        &[
+            "<h1>&lt;b&gt;Load</h1>",
+            "/dashboards/add-graph?graph=1",
+            "/modules/20/graph.svg?span=86400&amp;with=21,40\"",
+        ],
+    );
 
     ok(&world, "DELETE", "modules/20", Value::Null).await;
     assert_contains(&admin.get("/graphs/1").await.text, &["Module 20 is missing", "/modules/21/graph.svg"]);
