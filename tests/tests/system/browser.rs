@@ -121,6 +121,15 @@ async fn nothing_looks_healthy_without_quorum() {
     driver.sign_in(dev.read("admin.password").trim()).await;
     driver.wait_text("replicated").await;
     driver.screenshot("1-healthy").await;
+    let check = format!("tcp {}", dev.env("ELPIS_SINK"));
+    dev.run(&["check", "add", &check, "--agent", "shop", "--name", "Port", "--interval", "2"]);
+    dev.run(&["status-page", "add", "shop", "--component", "shop/Port"]);
+    let status_page = "return fetch('/status/shop').then((response) => response.text())";
+    let wait_for_status = async |text: &str| {
+        let has_text = |page: &Value| page.as_str().is_some_and(|page| page.contains(text));
+        driver.wait_until(text, TIMEOUT, status_page, has_text).await;
+    };
+    wait_for_status("All systems operational").await;
 
     // One node fails: its database is unreachable, and no profile change is reported.
     dev.run(&["dev", "kill", "n1"]);
@@ -141,6 +150,7 @@ async fn nothing_looks_healthy_without_quorum() {
         .await;
     driver.wait_in(&card_selector("n2"), "up; no updates since").await;
     driver.screenshot("3-no-quorum").await;
+    wait_for_status("This is the last known state, as of").await;
     assert_eq!(driver.run("return document.querySelectorAll('.st.normal').length").await, 0);
     let status = dev.run(&["cluster", "status"]);
     assert!(status.contains("unreachable (was up)") && !status.contains("replicated"), "{status}");
@@ -149,7 +159,7 @@ async fn nothing_looks_healthy_without_quorum() {
     driver.goto(&format!("{third}/agents")).await;
     driver.wait_text("This page needs the database").await;
     driver.wait_in("#outage", "no quorum").await;
-    driver.wait_in("header.bar", "Settings").await;
+    driver.wait_in("header.bar", "Help").await;
     driver.screenshot("4-error-page").await;
     let timing = "const done = arguments[0]; fetch('/agents').then((response) => done(response.headers.get('server-timing')))";
     let timing = driver.run_async(timing).await;

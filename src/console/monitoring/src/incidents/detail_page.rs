@@ -11,6 +11,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
 use elpis_monitor::format::format_size;
 use elpis_reports::labels::{format_span, group_label};
+use elpis_store::event_summary;
 use elpis_store::incidents::{CLOSED, MAX_ATTACHMENT_BYTES};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -105,7 +106,7 @@ fn severity_badge(severity: &str) -> Markup {
 
 /// Renders a linked problem or event.
 pub(super) fn link_summary(view: &View, link: &IncidentLink) -> Markup {
-    let text = ellipsize(&link.text, 160);
+    let text = ellipsize(&event_summary(&link.text, "", ""), 160);
     html! { div {
         @if let Some(module) = link.module { a href={"/modules/" (module)} { (text) } } @else { (text) }
         span.under-line { (severity_badge(&link.severity)) " " (link.kind) " · " (view.timestamp(link.at)) }

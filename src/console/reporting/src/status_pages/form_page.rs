@@ -11,9 +11,7 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState, advanced};
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::{ErrorPage, View, flash};
 use elpis_monitor::{SettingValues, normalize_name};
-use elpis_store::status_pages::{
-    Component, MAX_NAME_CHARS, MAX_SUGGESTIONS, PAGE_SETTINGS, SaveStatusPage, StatusPage,
-};
+use elpis_store::status_pages::{Component, MAX_NAME_CHARS, PAGE_SETTINGS, SaveStatusPage, StatusPage};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -63,10 +61,7 @@ fn name_from(title: &str) -> String {
 fn component_fields(form: &FormState, rows: &[Row], chosen: usize) -> Markup {
     html! { fieldset.component-picker {
         legend { "Components" }
-        p.muted.small {
-            "Visitors see only the public names. Up to " (MAX_SUGGESTIONS)
-            " checks and services, and as many hosts, are suggested; search for others."
-        }
+        p.muted.small { "Visitors see only the public names. Search for anything that is not suggested." }
         div.tools {
             input type="search" name="search" value=(form.get("search")) aria-label="Search for components" placeholder="Name of a module or host";
             button.button name=(ACTION_FIELD) value="preview" formnovalidate { "Search" }

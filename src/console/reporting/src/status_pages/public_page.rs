@@ -2,7 +2,7 @@
 
 use super::public_path;
 use super::snapshot::{DAYS, Day, Incident, Level, Page, STALE_BANNER, Source, States, incidents};
-use elpis_api::availability::format_percent;
+use elpis_api::availability::format_for_target;
 use elpis_monitor::format::format_span;
 use elpis_monitor::time::zone_name;
 use elpis_reports::labels::format_in_zone;
@@ -111,8 +111,11 @@ fn legend() -> Markup {
     html! { ul.sp-legend aria-hidden="true" { @for (level, label) in entries { li data-level=(level.state()) { (label) } } } }
 }
 
+/// Has two decimals, because a tenth of a percent of 90 days is two hours.
 fn uptime(day: Day) -> Option<String> {
-    day.totals().availability().map(|percent| format!("{} uptime", format_percent(Some(percent.to_f64()))))
+    day.totals()
+        .availability()
+        .map(|percent| format!("{} uptime", format_for_target(Some(percent.to_f64()), Some(99.99))))
 }
 
 fn describe(day: Day) -> String {

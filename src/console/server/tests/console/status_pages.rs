@@ -11,6 +11,8 @@ use crate::support::console_process::{ConsoleProcess, elpis, wait_until};
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use elpis_console::ConsoleConfig;
 use elpis_test_devices::free_address;
 use serde_json::{Value, json};
@@ -51,7 +53,7 @@ async fn a_page_shows_only_what_was_chosen_and_follows_its_sources() {
     let world = start().await;
     let mut visitor = WebClient::open(&world).await;
     let page = visitor.wait_for(SHOP, HEALTHY).await;
-    assert_contains(&page, &["Website", "API &lt;v2&gt;", "95.2% uptime, 1 h down, 3 h without data"]);
+    assert_contains(&page, &["Website", "API &lt;v2&gt;", "95.23% uptime, 1 h down, 3 h without data"]);
     assert_eq!(page.matches("data-day=").count(), 2 * 90);
 
     schedule_downtime(&world, "web-2").await;
@@ -191,7 +193,10 @@ async fn a_console_without_visitors_has_the_last_state_after_a_restart_without_a
     let mut restarted = WebClient::open_at(address, &dir.path().join("console.crt")).await;
     let mut other = WebClient::open(&world).await;
     for page in [restarted.get(SHOP).await.text, other.wait_for(SHOP, "Current status unavailable").await] {
-        assert_contains(&page, &["last known state, as of <time", "Last known: Operational", "95.2% uptime"]);
+        assert_contains(
+            &page,
+            &["last known state, as of <time", "Last known: Operational", "95.23% uptime"],
+        );
         assert!(!page.contains(HEALTHY) && !page.contains(r#"sp-state" data-level="normal""#), "{page}");
     }
     *world.lease.lock().unwrap() = true;
@@ -261,7 +266,7 @@ async fn three_urls_are_published_in_six_clicks() {
     let axe = load_axe();
     let inspect = async |name: &str| {
         take_screenshots(&driver, name).await;
-        for (width, theme) in [(390, "dark"), (1440, "light")] {
+        for (width, theme) in [(390, "light"), (390, "dark"), (1440, "dark"), (1440, "light")] {
             driver.set_viewport(width, 900).await;
             driver.set_color_scheme(theme).await;
             assert_eq!(check_page(&driver, &axe, width, name).await, Vec::<String>::new());
@@ -287,14 +292,25 @@ async fn three_urls_are_published_in_six_clicks() {
     driver.wait_text("Edit Service status").await;
     driver.run("document.getElementsByName('name.1')[0].value = ''").await;
     driver.fill("[name='name.1']", "Website").await;
+    driver.fill("[name=search]", "API.ex").await;
     driver.click("[name=up][value='1']").await;
     let first_name = "return document.getElementsByName('name.0')[0]?.value";
     driver
         .wait_until("the row has moved", Duration::from_secs(60), first_name, |name| name == "Website")
         .await;
+    let offered =
+        driver.run("return document.querySelector('.component-picker').innerText").await.to_string();
+    assert!(offered.contains("api.example (host)") && !offered.contains("shop.example (host)"), "{offered}");
     driver.click("main form button.main").await;
     driver.wait_text("Post an incident update").await;
     assert_eq!(components().await[0]["source"], published[1]["source"]);
+    let logo = world.dir.path().join("logo.png");
+    let pixel =
+        "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==";
+    std::fs::write(&logo, STANDARD.decode(pixel).unwrap()).unwrap();
+    driver.fill("#f-file", logo.to_str().unwrap()).await;
+    driver.click("form[action$='/logo'] button").await;
+    driver.wait_text("The logo is published.").await;
     schedule_downtime(&world, "api*").await;
     driver.fill("#f-title", "Slow checkout").await;
     driver.fill("#f-text", "Some payments take longer than usual. We are looking into it.").await;

@@ -20,7 +20,7 @@ use std::fmt;
 /// Maximum number of components on a page.
 pub const MAX_COMPONENTS: usize = 50;
 /// Maximum number of suggested modules, and of suggested hosts.
-pub const MAX_SUGGESTIONS: u32 = 25;
+const MAX_SUGGESTIONS: u32 = 25;
 /// The source of a component whose agent or module was deleted, or has left the page's group.
 const MISSING: &str = "(missing)";
 
@@ -57,7 +57,7 @@ pub struct Component {
     /// `AGENT` or `AGENT/MODULE`.
     #[serde(skip)]
     pub source: String,
-    /// The same with the agent's alias.
+    /// The source as the console names it.
     #[serde(skip)]
     pub label: String,
     #[serde(skip)]
@@ -65,21 +65,15 @@ pub struct Component {
 }
 
 impl Component {
-    fn of_host((agent, group, source, label): HostColumns) -> Component {
-        Component {
-            name: default_name(&label),
-            agent: AgentId(agent),
-            source,
-            label,
-            group,
-            ..Component::default()
-        }
+    fn of_host((agent, group, source, alias): HostColumns) -> Component {
+        let (name, label) = (default_name(&alias), format!("{alias} (host)"));
+        Component { name, agent: AgentId(agent), source, label, group, ..Component::default() }
     }
 
     fn of_module((agent, group, agent_name, alias, id, name): ModuleColumns) -> Component {
-        let host =
-            Component::of_host((agent, group, format!("{agent_name}/{name}"), format!("{alias}/{name}")));
-        Component { name: default_name(&name), module: Some(ModuleId(id)), ..host }
+        let label = if name.contains(&alias) { name.clone() } else { format!("{name} on {alias}") };
+        let host = Component::of_host((agent, group, format!("{agent_name}/{name}"), alias));
+        Component { name: default_name(&name), module: Some(ModuleId(id)), label, ..host }
     }
 
     /// Returns whether the source is a module, and its ID.
@@ -229,8 +223,15 @@ impl Store {
                 sqlx::query_as(SUGGESTED_HOSTS).bind(&search).bind_scope(self.scope()).bind(MAX_SUGGESTIONS);
             let hosts: Vec<HostColumns> = query.fetch_all(&mut *c).await?;
             let mut all: Vec<Component> = modules.into_iter().map(Component::of_module).collect();
+            for one in &mut all {
+                if let Some(address) = one.name.strip_prefix("https://") {
+                    one.name = address.trim_end_matches('/').to_owned();
+                }
+            }
             distinguish(&mut all, |_| false);
+            let module_count = all.len();
             all.extend(hosts.into_iter().map(Component::of_host));
+            distinguish(&mut all, |index| index < module_count);
             Ok(all)
         })
     }
