@@ -298,7 +298,7 @@ impl Inventory {
         let (suppressed, mut problems): (Vec<&Problem>, Vec<&Problem>) =
             all.partition(|one| one.attention() == Attention::Suppressed);
         problems.sort_by_key(|one| {
-            (one.attention(), severity_rank(one.status_name()), Reverse(one.since), one.id())
+            (one.attention(), severity_rank(one.status_name()), Reverse(one.began()), one.id())
         });
         if problems.len() > limit {
             selection.notes.push(format!("Showing {limit} of {} problems.", problems.len()));

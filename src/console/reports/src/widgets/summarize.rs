@@ -343,7 +343,7 @@ impl Details<'_> {
                 value: row
                     .map(|row| ellipsize(&row.module.display_value(&row.state.data), 24))
                     .unwrap_or_default(),
-                since: problem.since,
+                since: problem.began(),
                 is_acknowledged: problem.acknowledgement.is_some(),
             });
         }
