@@ -121,7 +121,10 @@ pub(super) fn outages(report: &AvailabilityReport, zone: &TimeZone) -> Markup {
                     td.name { @for (id, name) in outage.modules.iter().zip(&outage.names) {
                         @if let Some(row) = find(*id, name) { div { (link(row)) } }
                     } }
-                    td { (time(outage.from)) }
+                    td { @match outage.modules.first() {
+                        Some(id) => { a href={"/problems/" (id) "-" (outage.from)} title="Show the cause" data-dialog { (time(outage.from)) } }
+                        None => { (time(outage.from)) }
+                    } }
                     td.less { @if outage.recovered { (time(outage.to)) } @else { "No recovery in this period" } }
                     td.num.nowrap { (format_seconds(outage.down_s)) }
                 } } }
