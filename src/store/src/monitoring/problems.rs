@@ -357,7 +357,11 @@ impl Store {
         filter: &ProblemFilter,
     ) -> Result<Vec<Problem>, StoreError> {
         let states = self.enabled_agent_states(now).await?;
-        Ok(self.select_problems(&states, now, filter).await?.problems)
+        let mut problems = self.select_problems(&states, now, filter).await?.problems;
+        if !problems.is_empty() {
+            self.add_records(&mut problems).await?;
+        }
+        Ok(problems)
     }
 
     /// Returns one page of the current problems. `now` is cluster time.

@@ -145,7 +145,8 @@ fn subject(row: &NotificationRow) -> Markup {
     html! {
         (state(row))
         @if row.module_count > 1 { " " a href={"/agents/id:" (row.agent)} { (row.module_count) " modules on " (row.payload.agent) } }
-        @else if row.module.0 > 0 { " " a href={"/modules/" (row.module)} { (ellipsize(&row.payload.module, 80)) " on " (row.payload.agent) } }
+        @else if row.module.0 > 0 { " " a href={"/problems/" (row.module) "-" (row.payload.began)} { (ellipsize(&row.payload.module, 80)) " on " (row.payload.agent) } }
+        @if row.kind == NotificationKind::Fired && !row.payload.reason.is_empty() { small { (ellipsize(&row.payload.reason, 160)) } }
         @if !row.payload.resolution.is_empty() { small { (row.payload.resolution) } }
     }
 }

@@ -51,11 +51,8 @@ pub(super) fn owner_notice(view: &View, id: ModuleId, group: GroupId, ack: &Ackn
 /// Renders the menu entries that both a row and a record have.
 pub(super) fn menu_entries(view: &View, problem: &Problem) -> Markup {
     let (id, group) = (problem.id(), problem.group_id);
-    let snooze = html! {
-        @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) disabled[!view.writable] { (label) } }
-    };
     html! {
-        @if problem.acknowledgement.is_none() && view.may_in(&ACK, group) { (form(view, "/problems/ack", id, &snooze)) hr; }
+        (note_form(view, problem))
         @if view.may_in(&ACK, group) { a href={"/incidents/from-problems?id=" (id)} { "Add to incident" } }
         @if view.may_in(&downtimes::ADD, group) {
             a href={"/downtimes/new?agent=" (url_encode(&entry_for(&problem.agent_name))) "&module=" (url_encode(&entry_for(&problem.module)))} data-dialog { "Schedule downtime…" }
@@ -69,7 +66,10 @@ fn note_form(view: &View, problem: &Problem) -> Markup {
     let fields = html! {
         label { "Note" input type="text" name="note" maxlength="1000" autocomplete="off" required; }
         @if let Some(key) = problem.record { button formaction={"/problems/" (key) "/notes"} disabled[!view.writable] { "Add note" } }
-        @if is_unacknowledged { button disabled[!view.writable] { "Acknowledge with note" } }
+        @if is_unacknowledged {
+            button disabled[!view.writable] { "Acknowledge with note" }
+            @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) formnovalidate disabled[!view.writable] { (label) } }
+        }
     };
     html! {
         @if view.may_in(&NOTE, problem.group_id) && (is_unacknowledged || problem.record.is_some()) {
@@ -82,7 +82,6 @@ fn note_form(view: &View, problem: &Problem) -> Markup {
 pub(super) fn cell(view: &View, problem: &Problem, title: &str, connect: &Markup) -> Markup {
     let (id, group) = (problem.id(), problem.group_id);
     let menu = html! {
-        (note_form(view, problem))
         @if let Some(ack) = &problem.acknowledgement { (owner_buttons(view, id, group, ack)) }
         (menu_entries(view, problem))
         (connect)

@@ -100,7 +100,7 @@ fn describe_list<'a>(
         (query.hidden("agent"))
         div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
     };
-    List::new("resolved problem", columns(view, query.wants_csv())).filters(filters).empty(html! {
+    List::new("problem", columns(view, query.wants_csv())).filters(filters).empty(html! {
         strong { "No resolved problems" } "When a problem ends, it stays here with its cause for " (RETENTION_DAYS) " days."
     })
 }

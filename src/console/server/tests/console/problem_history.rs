@@ -1,7 +1,6 @@
 //! The records of problems: the Resolved tab, the side panel, notes, owners, and the density of the list.
 
 use crate::accessibility::{check_page, load_axe};
-use crate::alerts::sign_in_viewer;
 use crate::downtimes::{input_value, ok};
 use crate::support::driver::Driver;
 use crate::support::fixtures;
@@ -96,7 +95,12 @@ async fn a_resolved_problem_keeps_its_cause_and_what_else_changed() {
     assert_eq!(event["event"], "Module 'Cart' is going to CRITICAL (0)");
     assert_eq!(event["summary"], format!("Cart is down: {ERROR}"));
 
-    let mut viewer = sign_in_viewer(&world).await;
+    let user = json!({ "name": "robin", "role": "viewer", "group": "Applications", "password": "correct-horse-battery" });
+    ok(&world, "POST", "users", user).await;
+    let mut viewer = WebClient::open(&world).await;
+    assert_eq!(viewer.post("/sign-in", "name=robin&password=correct-horse-battery").await.status, 303);
+    assert_eq!(viewer.get("/api/v1/problems/resolved").await.header("x-total-count"), "1");
+    assert_eq!(viewer.get(&format!("/problems/a3-{}", began - 90_000)).await.status, 404);
     let page = viewer.get(&format!("/problems/{record}")).await.text;
     assert!(
         page.contains("tar 61%") && !page.contains("nightly backup") && !page.contains("Add note"),
@@ -125,7 +129,7 @@ async fn a_resolved_problem_keeps_its_cause_and_what_else_changed() {
     // During a rolling update, the tables do not exist yet.
     world.db.undo_migration("DROP TABLE tproblem_record, tproblem_update").await.unwrap();
     ok(&world, "POST", "problems/20/ack", json!({})).await;
-    for path in ["/", "/problems/resolved", "/events", "/modules/20"] {
+    for path in ["/", "/problems/resolved", "/events", "/modules/55"] {
         assert_eq!(viewer.get(path).await.status, 200, "{path}");
     }
 }
@@ -207,7 +211,7 @@ async fn inspect(driver: &Driver, name: &str) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_list_is_compact_and_yesterdays_outage_is_two_clicks_away() {
     let driver = Driver::start("problem-history").await;
-    let (world, _) = world_with_outage().await;
+    let (world, began) = world_with_outage().await;
     fixtures::add_alerts(&world).await;
     let service =
         ok(&world, "POST", "services", json!({ "name": "Shop", "members": ["app-002/Cart"] })).await;
@@ -256,5 +260,8 @@ async fn the_list_is_compact_and_yesterdays_outage_is_two_clicks_away() {
     driver.click("dialog [data-close]").await;
     driver.wait_in("main .problem-owner", "Acknowledged by admin").await;
     driver.screenshot("module").await;
+    driver.goto(&format!("https://{}/problems/55-{began}", world.listen)).await;
+    driver.wait_in("main .steps", "Moved the backup").await;
+    inspect(&driver, "page").await;
     assert_eq!(driver.console_errors().await, Vec::<String>::new());
 }

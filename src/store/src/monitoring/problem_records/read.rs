@@ -55,10 +55,10 @@ statements! {
     RESOLVED = concat!(select!(), matching!(),
         " ORDER BY r.ended DESC, r.id_agent DESC, r.id_agent_module DESC, r.began DESC LIMIT ? OFFSET ?");
     COUNT = concat!("SELECT COUNT(*) FROM (SELECT 1 ", matching!(), " LIMIT ?) few");
-    /// Prefers the exact key. Otherwise the latest record explains a time best, which may be that of the whole agent.
+    /// Prefers the exact key. Otherwise it finds the latest record that was known at the time, which may be the agent's.
     BY_KEY = concat!(select!(), visible!(), " AND r.id_agent=COALESCE((SELECT id_agent FROM tagent_module WHERE id_agent_module=?), ?) \
-        AND r.id_agent_module IN (0, ?) AND (r.began=? OR (r.opened_at<=? AND (r.ended=0 OR r.closed_at>=?))) \
-        ORDER BY (r.id_agent_module=? AND r.began=?) DESC, r.began DESC LIMIT 1");
+        AND r.id_agent_module IN (0, ?) AND r.began<=? AND (r.ended=0 OR GREATEST(r.ended, r.closed_at)>=?) \
+        ORDER BY (r.id_agent_module=? AND r.began=?) DESC, r.opened_at<=? DESC, r.began DESC LIMIT 1");
     OPEN = "SELECT r.id_agent, r.id_agent_module, r.began, r.note FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tproblem_record r FORCE INDEX (ended) ON r.ended=0 AND r.id_agent=v.id";
 }
@@ -230,7 +230,7 @@ impl Store {
         let RecordKey { agent: AgentId(agent), module: ModuleId(module), began: at } = key;
         read!(self, "reading a problem", |c| {
             let query = sqlx::query(BY_KEY).bind_scope(self.scope()).bind(module).bind(agent).bind(module);
-            let query = query.bind(at).bind(at).bind(at).bind(module).bind(at);
+            let query = query.bind(at).bind(at).bind(module).bind(at).bind(at);
             let row = or_default_before_migration(query.fetch_optional(&mut *c).await)?;
             Ok(row.as_ref().map(parse).transpose()?)
         })
@@ -249,8 +249,9 @@ impl Store {
         }
         for problem in problems {
             let of_agent = (problem.status == Status::Unknown).then_some(ModuleId(0));
-            let found =
-                of_agent.iter().chain(&problem.modules).find_map(|id| open.get(&(problem.agent, *id)));
+            let of_agent = of_agent.and_then(|id| open.get(&(problem.agent, id)));
+            let own = problem.modules.iter().find_map(|id| open.get(&(problem.agent, *id)));
+            let found = if problem.module.is_empty() { of_agent.or(own) } else { own.or(of_agent) };
             problem.record = found.map(|(key, _)| *key);
             let note = found.map(|(_, note)| note).filter(|note| !note.is_empty());
             problem.note =

@@ -2,7 +2,8 @@
 
 use super::{duration, find, load, not_found};
 use crate::graphs::batch::Graphs;
-use crate::graphs::range::{MAX_GRID_RANGE_S, TimeRange};
+use crate::graphs::picker;
+use crate::graphs::range::{MAX_GRID_RANGE_S, RangeQuery, TimeRange};
 use crate::problems::connect::ConnectButtons;
 use crate::problems::describe::{Description, record_url, subject_url};
 use crate::problems::resolved::{day_and_time, period};
@@ -11,6 +12,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use elpis_api::problems::records::{ProblemStep, RelatedChanges};
 use elpis_console_core::app::App;
+use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, count_of, ellipsize, labelled_badge};
 use elpis_monitor::format::group_label;
@@ -34,6 +36,7 @@ fn graph_span(record: &ProblemRecord, now: i64) -> (i64, i64) {
 pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Path(reference): Path<String>,
+    Query(query): Query<RangeQuery>,
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
@@ -57,12 +60,15 @@ pub(crate) async fn show(
     let others: Vec<&ModuleRow> =
         detail.changes.deviations.iter().take(MAX_GRAPHS).filter_map(|one| row(one.id)).collect();
     let rows: Vec<&ModuleRow> = others.iter().copied().chain(own).collect();
-    let range = TimeRange::fixed(graph_span(&record, view.now), view.now, &view.zone);
+    let range = match query.is_empty() {
+        true => TimeRange::fixed(graph_span(&record, view.now), view.now, &view.zone),
+        false => query.resolve(&view, 3_600, MAX_GRID_RANGE_S)?,
+    };
     let graphs = Box::pin(Graphs::load(&store, &rows, &range)).await?;
     let graphs = graphs.highlight((key.began, record.ended.unwrap_or(view.now)));
 
     let description = Description::of_record(&record);
-    let body = html! { div.panel.sheet.problem-sheet {
+    let sheet = html! { div.panel.sheet.problem-sheet {
         div.pad {
             (heading(&view, &record, &description, open))
             @if let Some(problem) = open { (current_state(&view, problem, &description, &connect)) }
@@ -86,6 +92,7 @@ pub(crate) async fn show(
             }
         }
     } };
+    let body = html! { @if !rows.is_empty() { div.problem-range { (picker::render(&range, &[])) } } (sheet) };
     let live = LiveUpdate::Refresh(if record.ended.is_none() { 30 } else { 0 });
     Ok(view.render(&description.title, "Problems", &live, &body))
 }
@@ -98,7 +105,7 @@ fn heading(view: &View, record: &ProblemRecord, description: &Description, open:
             a.button href=(if record.ended.is_some() { "/problems/resolved" } else { "/" }) data-close { "Close" }
         }
         div.problem-meta {
-            @if record.ended.is_none() { (badge(open.map_or(record.status_name(), Problem::status_name))) }
+            @if record.ended.is_none() { (labelled_badge(open.map_or(record.status_name(), Problem::status_name), "open")) }
             @else if record.resolution.is_empty() { (labelled_badge("normal", "resolved")) }
             @else { (labelled_badge("unknown", "closed")) }
             span { (period(view, record)) }
@@ -144,7 +151,7 @@ fn changes(view: &View, changes: &RelatedChanges, range: &TimeRange) -> Markup {
             }
             @for one in &changes.texts {
                 dt { (link(one.id, &one.module)) }
-                dd title={"Reported " (day_and_time(view, one.at))} { (ellipsize(&one.value, 300)) }
+                dd { (ellipsize(&one.value, 300)) " " small.muted.nowrap { (day_and_time(view, one.at)) } }
             }
             dt { "Configuration" }
             @match changes.configuration.as_deref() {
