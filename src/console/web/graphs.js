@@ -113,7 +113,9 @@ queueMicrotask(() => {
     }
     /** @param {Area} area */
     area({ class: kind, span, values, label }) {
-      const width = Math.max(2, this.x(span[1]) - this.x(span[0])), left = Math.min(this.x(span[0]), this.width - width);
+      // Whole pixels leave no seam between neighbours.
+      const [begin = 0, end = 0] = span.map((at) => Math.round(this.x(at)));
+      const width = Math.max(2, end - begin), left = Math.min(begin, this.width - width);
       const [bottom, top] = values?.map((value) => this.y(value)) ?? [this.height, 0], fill = FILLS[kind];
       if (fill) this.fill(colour(fill[0]), fill[1], `M${left} ${top}h${width}V${bottom}H${left}z`);
       if (!values && width > widestLabel([[0, label]], this.font) + 8) this.text(colour("muted"), label, left + width / 2, this.height / 2, "center");

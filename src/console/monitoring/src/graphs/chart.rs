@@ -142,9 +142,9 @@ impl Chart {
         self.units.iter().position(|unit| *unit == line.unit)
     }
 
-    /// Returns whether all modules are up or down, and are therefore drawn as state bars.
+    /// Returns whether the modules are drawn as state bars, which show up as normal and down as critical.
     pub(super) fn has_state_bars(&self) -> bool {
-        self.units == [AxisUnit::Boolean]
+        self.units == [AxisUnit::Boolean] && !self.lines.iter().any(|line| line.has_own_thresholds)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -20,7 +20,9 @@ pub(crate) async fn start_with_outage() -> (World, i64) {
             "INSERT INTO tsample_row SELECT m.seq, {now}-300*t.seq, 0, IF(m.seq=36, 9, 1)*ROUND(50+49*SIN(t.seq/9+m.seq)) \
              FROM seq_20_to_39 m, seq_1_to_288 t WHERE t.seq NOT BETWEEN 25 AND 49"
         ),
-        "UPDATE tagent_module SET id_type_module=2 WHERE id_agent_module IN (34, 35)".to_owned(),
+        "UPDATE tagent_module SET id_type_module=2, min_warning=0, max_warning=0, max_critical=0, \
+         min_critical=(id_agent_module=35) WHERE id_agent_module IN (34, 35)"
+            .to_owned(),
         "UPDATE tsample_row SET data=(data>3) WHERE id_agent_module IN (34, 35)".to_owned(),
         format!(
             "INSERT INTO tevent (id_agent, id_agent_module, utimestamp, event_type, severity, event) VALUES \
@@ -120,6 +122,14 @@ async fn agent_tab_pages_small_graphs() {
         "{page}"
     );
     assert!(!page.contains("no earlier data"), "{page}");
+    // Module 35 is critical while it is up, which a green bar would hide.
+    for (id, has_state_bar) in [(34, true), (35, false)] {
+        assert_eq!(
+            web.get(&format!("/modules/{id}")).await.text.contains("class=\"state normal\""),
+            has_state_bar,
+            "{id}"
+        );
+    }
     let day = web.get("/agents/id:1/graphs?span=86400&q=cpu").await.text;
     assert_eq!(day.matches("<elpis-graph").count(), 1, "{day}");
     assert_contains(

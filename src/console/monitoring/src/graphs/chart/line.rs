@@ -18,6 +18,8 @@ pub(in crate::graphs) struct Line {
     pub(super) remark: &'static str,
     /// The CSS class that gives the line its colour and pattern.
     pub(super) class: String,
+    /// Whether up may be a problem, or down may be none.
+    pub(super) has_own_thresholds: bool,
     interval_s: i64,
 }
 
@@ -29,7 +31,18 @@ impl Line {
             0 => durations.get(durations.len() / 2).map_or(0, |median| USUAL_INTERVAL_S.min(*median)),
             own => i64::from(own),
         };
-        Line { module: module.id, series, unit: AxisUnit::of(module), label, remark: "", class, interval_s }
+        let has_own_thresholds =
+            [&module.warning, &module.critical].iter().any(|one| one.inverse || one.min != one.max);
+        Line {
+            has_own_thresholds,
+            module: module.id,
+            series,
+            unit: AxisUnit::of(module),
+            label,
+            remark: "",
+            class,
+            interval_s,
+        }
     }
 
     /// Returns the vertices of each uninterrupted part of the line, in strictly ascending order of time.
