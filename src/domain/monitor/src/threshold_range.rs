@@ -1,4 +1,4 @@
-//! Parses and formats threshold ranges: `90..`, `..10`, `10..20`, `!10..20`, `none`
+//! Parses and formats threshold ranges: `90..`, `>90`, `..10`, `<=10`, `10..20`, `!10..20`, `none`
 //! (docs/how-to/settings.md, "Set thresholds").
 
 use crate::{RangeBound, Threshold, parse_threshold_bound};
@@ -38,7 +38,11 @@ impl Threshold {
             }
         } else if let Some(low) = bare.strip_prefix(">=").or_else(|| bare.strip_prefix('≥')) {
             Threshold::at_least(number(low, RangeBound::Lower)?)
-        } else if let Some(high) = bare.strip_prefix('<').filter(|rest| !rest.starts_with('=')) {
+        } else if let Some(low) = bare.strip_prefix('>') {
+            Threshold::at_least(just_above(number(low, RangeBound::Lower)?))
+        } else if let Some(high) = bare.strip_prefix("<=").or_else(|| bare.strip_prefix('≤')) {
+            Threshold::below(just_above(number(high, RangeBound::Upper)?))
+        } else if let Some(high) = bare.strip_prefix('<') {
             Threshold::below(number(high, RangeBound::Upper)?)
         } else {
             return Err(syntax_error(input, bare, unit));
@@ -63,6 +67,12 @@ impl Threshold {
         Err(format!("the upper bound {max} is not above the lower bound {min}; put the lower number first"))
     }
 
+    /// Returns `min` as it was entered: 80 for `>80`, which is stored as the next number above 80.
+    pub fn entered_min(&self) -> f64 {
+        let below = if self.min == just_above(0.0) { 0.0 } else { self.min.next_down() };
+        if below.to_string().len() + 1 < self.min.to_string().len() { below } else { self.min }
+    }
+
     /// Formats the threshold in the syntax that [`Threshold::parse`] accepts.
     pub fn format(&self) -> String {
         let pattern = self.text.as_str();
@@ -80,6 +90,9 @@ impl Threshold {
         match (self.min, self.max) {
             (min, max) if min == max => OFF.to_owned(),
             (min, max) if max > min => format!("{not}{min}..{max}"),
+            (min, _) if min != self.entered_min() => {
+                format!("{}{}", if self.inverse { "<=" } else { ">" }, self.entered_min())
+            }
             (min, _) if self.inverse => format!("..{min}"),
             (min, _) => format!("{min}.."),
         }
@@ -107,6 +120,9 @@ impl Threshold {
                 format!("at < {} or ≥ {}", number(min), number(max))
             }
             (min, max) if max > min => format!("at ≥ {} and < {}", number(min), number(max)),
+            (min, _) if min != self.entered_min() => {
+                format!("{} {}", if self.inverse { "at ≤" } else { "above" }, number(self.entered_min()))
+            }
             (min, _) if self.inverse => format!("below {}", number(min)),
             (min, _) => format!("at ≥ {}", number(min)),
         }
@@ -116,6 +132,11 @@ impl Threshold {
     pub fn is_enabled(&self) -> bool {
         !self.text.as_str().is_empty() || self.min != self.max || (self.percentage && self.min != 0.0)
     }
+}
+
+/// Returns the next number that the database can store. Stored ranges include their lower bound, so this excludes `n`.
+fn just_above(n: f64) -> f64 {
+    if n == 0.0 { f64::MIN_POSITIVE } else { n.next_up().min(f64::MAX) }
 }
 
 fn parse_pattern(text: &str) -> Result<Threshold, String> {
@@ -184,6 +205,10 @@ mod tests {
             ("90..", "90..", "at ≥ 90\u{a0}%"),
             ("90%..", "90..", "at ≥ 90\u{a0}%"),
             (">= 90", "90..", "at ≥ 90\u{a0}%"),
+            ("> 80", ">80", "above 80\u{a0}%"),
+            (">0", ">0", "above 0\u{a0}%"),
+            (">-0.3", ">-0.3", "above -0.3\u{a0}%"),
+            ("<= 10", "<=10", "at ≤ 10\u{a0}%"),
             ("0..", "0..", "at ≥ 0\u{a0}%"),
             ("-5..", "-5..", "at ≥ -5\u{a0}%"),
             ("..10", "..10", "below 10\u{a0}%"),
@@ -212,10 +237,23 @@ mod tests {
     }
 
     #[test]
+    fn a_strict_comparison_excludes_its_bound() {
+        for (input, normal, warning) in [(">80", 80.0, 80.00001), (">0", 0.0, 0.00001), ("<=0", 0.00001, 0.0)]
+        {
+            let mut module =
+                crate::Module::with_defaults(crate::AgentId(0), "m", crate::ModuleType::GENERIC_DATA);
+            module.warning = Threshold::parse(input, "", false).unwrap();
+            let statuses = [normal, warning]
+                .map(|n| crate::threshold::evaluate(&module, "", Some(n), None, "").unwrap());
+            assert_eq!(statuses, [crate::Status::Normal, crate::Status::Warning], "{input}");
+        }
+    }
+
+    #[test]
     fn invalid_range_error_suggests_syntax() {
         for (input, part) in [
             ("90", "90.. for 90 or more"),
-            ("> 90", "90.. for 90 or more"),
+            ("= 90", "90.. for 90 or more"),
             ("90:", "colon"),
             ("20..10", "put the lower number first"),
             ("..", "no bound"),

@@ -29,12 +29,21 @@ pub fn settings_form<T>(
     form: &FormState,
     delete: &Markup,
 ) -> Markup {
+    // Only numeric modules have a unit.
+    let unit = settings
+        .iter()
+        .find(|one| one.name == "unit" && (one.applies_to)(object))
+        .map(|one| (one.get)(object));
     let fields = |is_basic: bool| {
         html! {
             @for setting in settings.iter().filter(|one| (one.applies_to)(object) && basic.contains(&one.name) == is_basic) {
                 @let current = (setting.get)(object);
                 @let is_reference = setting.name == "community" && is_only_references(&current);
-                (form.setting_with(setting, &current, |field| if is_reference { field.text() } else { setting_input(setting, field) }))
+                (form.setting_with(setting, &current, |field| match (setting.name, &unit) {
+                    ("warning" | "critical", Some(unit)) => field.threshold(unit),
+                    _ if is_reference => field.text(),
+                    _ => setting_input(setting, field),
+                }))
             }
         }
     };

@@ -18,6 +18,7 @@
 mod field;
 mod selector;
 mod settings;
+mod threshold;
 mod time;
 
 pub use field::{Field, Picker};
@@ -47,7 +48,8 @@ pub struct FormState {
 }
 
 impl FormState {
-    pub fn new(values: SettingValues) -> FormState {
+    pub fn new(mut values: SettingValues) -> FormState {
+        threshold::join_inputs(&mut values);
         FormState { values, ..FormState::default() }
     }
 

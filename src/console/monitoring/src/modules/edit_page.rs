@@ -94,6 +94,7 @@ pub(crate) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let id = parse_module_path(&id)?;
+    let input = FormState::new(input).values().clone();
     if input.get("order").is_some_and(|order| order == "try") {
         return Ok(redirect(&format!("/modules/{id}?{}#limits", threshold_preview_query(&input))));
     }

@@ -14,7 +14,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, changed_values, preview_button, preview_region};
 use elpis_console_core::ui::{ErrorPage, View, count_of, flash, url_encode};
-use elpis_monitor::setting::{apply_changes, module_settings};
+use elpis_monitor::setting::{FieldType, apply_changes, module_settings};
 use elpis_monitor::{Module, SettingValues};
 use elpis_store::{ModulePattern, ModuleRow, ScopedStore, SetModules, SettingsUpdate};
 use maud::{Markup, html};
@@ -121,7 +121,14 @@ pub(super) fn panel(
         SETTINGS.into_iter().filter_map(|name| module_settings().iter().find(|one| one.name == name));
     let fields = html! {
         (view.csrf())
-        div.cols.even { @for setting in settings { (form.setting(setting, module)) } }
+        div.cols.even { @for setting in settings {
+            @if setting.field_type == FieldType::Range {
+                (form.setting_with(setting, &(setting.get)(module), |field| match module.is_text() {
+                    true => field.hint("A regular expression, or none. Start with ! for values that do not match.").text(),
+                    false => field.threshold(&module.unit),
+                }))
+            } @else { (form.setting(setting, module)) }
+        } }
         (preview_region("threshold-preview", preview))
         div.tools.wrap-buttons {
             button.button.main disabled[!view.writable] { "Save thresholds" }
@@ -131,7 +138,7 @@ pub(super) fn panel(
     };
     html! {
         section.panel #limits {
-            header { h2 { "Thresholds" } span.muted.small { "90.. means ≥ 90; ..10 means < 10; 10..20 means ≥ 10 and < 20" } }
+            header { h2 { "Thresholds" } }
             form.pad method="post" action={"/modules/" (module.id) (graph_query)} data-live-preview { (form.with_summary(&fields)) }
         }
     }

@@ -207,9 +207,9 @@ fn macros(
         ("_alert_times_fired_", fired.to_string()),
         ("_alert_priority_", (priority as u8).to_string()),
         ("_alert_text_severity_", format!("{priority:?}")),
-        ("_warning_threshold_min_", module.warning.min.to_string()),
+        ("_warning_threshold_min_", module.warning.entered_min().to_string()),
         ("_warning_threshold_max_", module.warning.max.to_string()),
-        ("_critical_threshold_min_", module.critical.min.to_string()),
+        ("_critical_threshold_min_", module.critical.entered_min().to_string()),
         ("_critical_threshold_max_", module.critical.max.to_string()),
     ];
     list.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()

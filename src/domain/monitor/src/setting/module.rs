@@ -115,7 +115,7 @@ static COMMON: &[Setting<Module>] = &[
     Setting {
         name: "warning",
         label: "Warning threshold",
-        help: "Values that cause a warning: 80.. (80 or more), ..10 (below 10), 10..20 (at least 10 and \
+        help: "Values that cause a warning: 80.. (80 or more), >80, ..10 (below 10), 10..20 (at least 10 and \
             below 20), !10..20 (outside that range) or none. For text modules, a regular expression",
         field_type: FieldType::Range,
         applies_to: always,

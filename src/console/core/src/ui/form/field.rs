@@ -166,15 +166,15 @@ impl<'a> Field<'a> {
         self.form.values.get(self.name).map_or(self.default, String::as_str)
     }
 
-    fn id(&self) -> String {
+    pub(super) fn id(&self) -> String {
         format!("f-{}", self.name)
     }
 
-    fn invalid(&self) -> Option<&'static str> {
+    pub(super) fn invalid(&self) -> Option<&'static str> {
         self.form.error_at(self.name).map(|_| "true")
     }
 
-    fn described_by(&self) -> Option<String> {
+    pub(super) fn described_by(&self) -> Option<String> {
         let ids = [("e", self.invalid().is_some()), ("h", !self.hint.is_empty())];
         let ids =
             ids.iter().filter(|(_, exists)| *exists).map(|(prefix, _)| format!("{prefix}-{}", self.name));
