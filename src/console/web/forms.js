@@ -194,11 +194,12 @@
     if (target instanceof HTMLSelectElement && target.form?.matches(".filters")) target.form.requestSubmit();
     if (!(target instanceof HTMLInputElement) || !target.closest(".mark")) return;
     const boxes = [...(target.closest("table")?.querySelectorAll("td.mark input") ?? [])].filter((box) => box instanceof HTMLInputElement);
-    if (target.matches("[data-select-page]")) for (const box of boxes) box.checked = target.checked;
+    if (target.matches("[data-select-page]")) for (const box of boxes.filter((box) => !box.closest("tr")?.hidden)) box.checked = target.checked;
     const selected = boxes.filter((box) => box.checked).length, selectPage = target.closest("table")?.querySelector("[data-select-page]");
     if (selectPage instanceof HTMLInputElement) {
-      selectPage.checked = selected === boxes.length;
-      selectPage.indeterminate = selected > 0 && selected < boxes.length;
+      const shown = boxes.filter((box) => !box.closest("tr")?.hidden);
+      selectPage.checked = shown.every((box) => box.checked);
+      selectPage.indeterminate = !selectPage.checked && shown.some((box) => box.checked);
     }
     // Deselecting a row must also withdraw it from "all matching".
     const allMatching = document.querySelector("#selection [name=all]");

@@ -1,10 +1,10 @@
 //! Network checks.
 
-mod agent;
+pub(crate) mod agent;
 pub(crate) mod api;
+pub(crate) mod community;
 pub mod default_names;
-pub(crate) mod page;
-mod series_picker;
+pub(crate) mod line;
 pub mod service;
 pub(crate) mod test_run;
 
@@ -13,17 +13,11 @@ use elpis_api::checks::{
     AddCheckRequest, AddedCheck, AddedChecks, BulkAddRequest, Check, CheckTest, TestCheckRequest,
 };
 use elpis_api::common::PageQuery;
-use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::feature::Feature;
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations};
-use elpis_console_core::http::routing::{get, post};
 
-pub(super) static FEATURE: Feature = Feature {
-    operations: OPERATIONS,
-    pages: &[page!("/checks/add", &ADD, get(page::show))],
-    forms: &[page!("/checks/add", &ADD, post(page::submit), actions: [("test", &TEST)])],
-    manual: "how-to/checks",
-    ..Feature::EMPTY
-};
+pub(super) static FEATURE: Feature =
+    Feature { operations: OPERATIONS, manual: "how-to/checks", ..Feature::EMPTY };
 
 operations! {
     LIST = op!("check list", GET "/api/v1/checks", View, api::list, NO_PARAMS, "List network checks with their targets and intervals")

@@ -2,7 +2,7 @@
 
 mod api;
 mod config;
-mod form_page;
+pub(crate) mod form_page;
 mod host_list;
 mod list_page;
 mod review;

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(missing_debug_implementations)] // only the console uses these types
 
+mod add;
 pub mod admission;
 mod agent_config;
 mod agent_inventory;
@@ -10,9 +11,12 @@ mod collections;
 pub mod discovery;
 pub mod enrollment;
 mod export;
+mod fields;
+mod held_secrets;
 pub mod mibs;
 pub mod policies;
 pub mod push;
+mod recent;
 mod run_history;
 mod snmp;
 mod sync;
@@ -22,6 +26,7 @@ use elpis_console_core::feature::Feature;
 
 /// Menu entries and configuration sections with equal positions keep this order.
 pub static FEATURES: &[&Feature] = &[
+    &add::FEATURE,
     &admission::FEATURE,
     &agent_config::FEATURE,
     &agent_inventory::FEATURE,

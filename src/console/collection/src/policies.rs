@@ -3,8 +3,9 @@
 mod api;
 mod config;
 mod detail_page;
-mod form_page;
+pub(crate) mod form_page;
 mod list_page;
+pub(crate) mod membership;
 pub mod origin;
 pub(crate) mod owner;
 pub(crate) mod preview;
@@ -55,7 +56,7 @@ pub(super) static FEATURE: Feature = Feature {
     ..Feature::EMPTY
 };
 
-fn page_url(name: &str) -> String {
+pub(crate) fn page_url(name: &str) -> String {
     format!("{PAGE}/{}", url_encode(name))
 }
 

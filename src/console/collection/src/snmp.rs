@@ -1,9 +1,9 @@
 //! Browsing an SNMP device, and adding the checks that it offers.
 
 mod api;
+mod offer_list;
 mod offers;
 mod page;
-mod recent;
 mod service;
 
 use elpis_access::Permission::EditChecks;

@@ -1,9 +1,13 @@
 //! Templates: named sets of checks, thresholds and alert rules, which [policies](super::policies) apply to agents.
 
 mod api;
+mod apply;
+mod apply_page;
 mod config;
 mod detail_page;
 mod editor_page;
+mod from_agent;
+mod from_agent_page;
 mod list_page;
 mod service;
 
@@ -22,6 +26,8 @@ use maud::{Markup, html};
 
 /// Not below [`PAGE`], where it would hide a template of the same name.
 const ADD_PAGE: &str = "/add-template";
+const FROM_AGENT_PAGE: &str = "/add-template/from-agent";
+const APPLY_PAGE: &str = "/templates/apply";
 const NAV_ENTRY: &str = "Settings";
 
 pub(super) static FEATURE: Feature = Feature {
@@ -30,12 +36,16 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[
         page!("/templates", &LIST, get(list_page::show)),
         page!("/add-template", &ADD, get(editor_page::new)),
+        page!("/add-template/from-agent", &FROM_AGENT, get(from_agent_page::show)),
+        page!("/templates/apply", &APPLY, get(apply_page::show)),
         page!("/templates/{name}", &SHOW, get(detail_page::show)),
         page!("/templates/{name}/edit", &SET, get(editor_page::edit)),
         page!("/templates/{name}/delete", &DELETE, get(detail_page::confirm_deletion)),
     ],
     forms: &[
         page!("/add-template", &ADD, post(editor_page::add)),
+        page!("/add-template/from-agent", &FROM_AGENT, post(from_agent_page::submit)),
+        page!("/templates/apply", &APPLY, post(apply_page::submit)),
         page!("/templates/{name}/edit", &SET, post(editor_page::set)),
         page!("/templates/{name}/delete", &DELETE, post(delete_by_form(DeleteTemplate, PAGE))),
     ],
@@ -70,6 +80,12 @@ operations! {
     COPY = op!("template copy", POST "/api/v1/templates/{name}/copy", EditChecks, api::copy, name_in_path,
         "Copy a template under a new name")
         .body::<CopyTemplateRequest>().response::<Changes>();
+    FROM_AGENT = op!("template from-agent", POST "/api/v1/agents/{agent}/template", EditChecks, api::from_agent, api::from_agent_fields,
+        "Add a template with an agent's checks and thresholds")
+        .response::<Changes>().cli(Cli::CHANGES.arguments(&["name"]).example("web-1 'Shop server'"));
+    APPLY = op!("template apply", POST "/api/v1/templates/{name}/apply", EditChecks, api::apply, api::apply_fields,
+        "Add agents to a template's policy, which is created if necessary")
+        .response::<Changes>().cli(Cli::CHANGES.arguments(&["agents"]).example("'SSH server' web-1,web-2 --variables port=2222"));
     DELETE = op!("template delete", DELETE "/api/v1/templates/{name}", EditChecks, delete_by_api(DeleteTemplate), name_in_path,
         "Delete a template that no policy uses")
         .response::<Deleted>();

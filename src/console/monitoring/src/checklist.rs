@@ -79,7 +79,7 @@ async fn load_steps(
             "Create a channel and a rule that notifies it.",
             notifies,
         ),
-        step("Add a check", "/checks/add", "Ping a host or test a port.", sources.has_check),
+        step("Add a check", "/add", "Enter a URL, a host or a network.", sources.has_check),
         step(
             "Connect an agent",
             "/agents/install",

@@ -88,9 +88,12 @@ fn long_timeout(path: &str) -> Option<Duration> {
         _ if path.starts_with("/api/v1/discovery/tasks/") && path.split('/').nth(6) == Some("accept") => {
             Some(BULK_TIMEOUT)
         }
-        "/api/v1/checks/test" | "/api/v1/snmp/browse" | "/api/v1/snmp/checks" | "/api/v1/remote/test" => {
-            Some(TEST_CHECK_TIMEOUT)
-        }
+        "/api/v1/checks/test"
+        | "/api/v1/discovery/probe"
+        | "/api/v1/discovery/hosts"
+        | "/api/v1/snmp/browse"
+        | "/api/v1/snmp/checks"
+        | "/api/v1/remote/test" => Some(TEST_CHECK_TIMEOUT),
         _ => None,
     }
 }

@@ -135,6 +135,17 @@ impl DeviceType {
         self.names().1
     }
 
+    /// Returns the ID in `tconfig_os` that fits the type.
+    pub fn operating_system(self) -> u16 {
+        match self {
+            DeviceType::Linux => 1,
+            DeviceType::Windows => 9,
+            DeviceType::Host => 10,
+            DeviceType::Router | DeviceType::Switch | DeviceType::Firewall | DeviceType::AccessPoint => 11,
+            DeviceType::Ups | DeviceType::Printer => 14,
+        }
+    }
+
     fn names(self) -> (&'static str, &'static str) {
         match self {
             DeviceType::Router => ("router", "Router"),

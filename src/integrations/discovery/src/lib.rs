@@ -27,9 +27,10 @@ pub use device::{
     ScanResult, SnmpInfo, SuggestedTemplate,
 };
 pub use matching::{DeviceMatch, Matches, PreviousResult, match_devices};
+pub use naming::sanitize as agent_name;
 pub use options::{
     CredentialResolver, DEFAULT_RATE, MAX_RATE, Progress, ReverseDns, ScanError, ScanOptions, SnmpCredential,
 };
 pub use ports::{MAX_PORTS, Ports};
-pub use scan::scan;
+pub use scan::{NO_SNMP_RESPONSE, scan};
 pub use targets::{InputError, MAX_ADDRESSES, Targets};

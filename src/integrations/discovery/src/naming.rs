@@ -31,7 +31,7 @@ const USELESS_NAMES: &[&str] = &[
 ];
 
 /// Converts a name that a device or a name server supplied to an agent name, unless it is useless as one.
-pub(crate) fn sanitize(text: &str) -> Option<String> {
+pub fn sanitize(text: &str) -> Option<String> {
     let words =
         text.split(|c: char| !c.is_alphanumeric() && !"._".contains(c)).filter(|word| !word.is_empty());
     let joined = words.collect::<Vec<_>>().join("-");

@@ -22,7 +22,8 @@ use sweep::Presence;
 const CONCURRENT_ADDRESSES: usize = 256;
 /// Number of hosts that are identified, or whose checks are tried, at a time.
 const CONCURRENT_HOSTS: usize = 64;
-const NO_SNMP_RESPONSE: &str = "No host could be read by SNMP. Check the community or credentials, the SNMP port, and that the \
+/// The warning of a scan in which no host accepted an SNMP credential.
+pub const NO_SNMP_RESPONSE: &str = "No host could be read by SNMP. Check the community or credentials, the SNMP port, and that the \
     devices accept requests from this cluster's nodes; then scan again before you accept the hosts.";
 
 /// Scans the targets, and calls `on_progress` after each address and device. Dropping the future cancels the scan.

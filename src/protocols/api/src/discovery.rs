@@ -151,3 +151,21 @@ pub struct HostsChanged {
     /// The number of selected hosts that were skipped because of their state.
     pub skipped: usize,
 }
+
+/// Something that probing a host has found: a check that is proposed, one that is not, or a warning.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HostFinding {
+    /// The proposed name of the agent.
+    pub agent: String,
+    /// The proposed group.
+    pub group: String,
+    /// The check's template; empty for an open port and for a warning.
+    pub template: String,
+    /// The name of the check or SNMP table; empty for a warning.
+    pub check: String,
+    /// Whether adding the host creates the check.
+    pub proposed: bool,
+    /// The current value, the reason why there is none, or the warning.
+    pub result: String,
+}

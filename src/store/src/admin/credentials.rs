@@ -65,6 +65,11 @@ impl Credential {
             && self.secret.as_ref().is_some_and(|secret| is_client_certificate(secret.expose()))
     }
 
+    /// Returns whether both credentials have the same secret.
+    pub fn has_secret_of(&self, other: &Credential) -> bool {
+        self.secret.is_some() && self.secret == other.secret
+    }
+
     /// Returns the secret, unless it cannot be decrypted.
     pub(crate) fn secret(&self) -> Option<&Secret> {
         self.secret.as_ref()

@@ -70,6 +70,16 @@ pub struct NewCheck {
     pub module: Module,
 }
 
+impl NewCheck {
+    /// Returns the address of a new agent with these checks: their first target. It is the agent's name if they have
+    /// none, or if one of them contacts the agent's address.
+    pub fn agent_address<'a>(name: &str, checks: impl Iterator<Item = &'a NewCheck>) -> String {
+        let targets = checks.filter_map(|new| Some(new.module.check.as_ref()?.target.as_str()));
+        let targets: Vec<&str> = targets.filter(|target| !target.is_empty()).collect();
+        targets.first().copied().filter(|_| !targets.contains(&"auto")).unwrap_or(name).to_owned()
+    }
+}
+
 /// Adds checks. An existing check with the same settings is left unchanged. Fails if a different module
 /// already has the name.
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +138,11 @@ impl Command for AddChecks<'_> {
             return Err(StoreError::invalid(text).into());
         }
         // Lock agents first, then counters and rows in ID order, like every other writer.
-        let rows: Vec<Agent> = names.iter().map(|name| Agent { group, ..default_agent(name, now) }).collect();
+        let new_agent = |(name, list): (&String, &Vec<usize>)| {
+            let address = NewCheck::agent_address(name, list.iter().map(|i| &checks[*i]));
+            Agent { group, address, ..default_agent(name, now) }
+        };
+        let rows: Vec<Agent> = by_agent.iter().map(new_agent).collect();
         let ids = insert_agents(c, &rows, "the console", now).await?;
         let mut agents: BTreeMap<AgentId, (String, Vec<usize>)> = BTreeMap::new();
         for (id, (name, list)) in ids.into_iter().zip(by_agent) {

@@ -8,6 +8,7 @@
 //! ```
 
 mod accept;
+mod add_host;
 mod commands;
 mod hosts;
 mod known_agents;
@@ -17,6 +18,7 @@ mod snmp_access;
 mod tasks;
 
 pub use accept::{AcceptHosts, Accepted, AgentProposal, TemplateProposal};
+pub use add_host::AddHost;
 pub(crate) use commands::resume;
 pub use commands::{CancelScan, DeleteTask, IgnoreHosts, RequestScan, SaveTask};
 pub use hosts::{Host, HostCounts, HostState, HostSummary, MAX_HOSTS};

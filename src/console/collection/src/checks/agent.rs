@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 
 /// An index of agents by ID, name and alias, so that a bulk request needs only one query.
 #[derive(Default)]
-pub(super) struct AgentIndex {
+pub(crate) struct AgentIndex {
     by_id: HashMap<u32, String>,
     names: HashSet<String>,
     /// Agent names by alias.
@@ -15,7 +15,7 @@ pub(super) struct AgentIndex {
 }
 
 impl AgentIndex {
-    pub(super) fn new(agents: Vec<(AgentId, String, String)>) -> AgentIndex {
+    pub(crate) fn new(agents: Vec<(AgentId, String, String)>) -> AgentIndex {
         let mut names = AgentIndex::default();
         for (id, name, alias) in agents {
             names.by_id.insert(id.0, name.clone());
@@ -27,7 +27,7 @@ impl AgentIndex {
 
     /// Resolves `id:ID`, a name or an alias to an agent name. An unknown name is returned unchanged; that
     /// agent is then created, as it is for a check without an agent.
-    pub(super) fn resolve(&self, key: String) -> Result<String, ApiError> {
+    pub(crate) fn resolve(&self, key: String) -> Result<String, ApiError> {
         if let Some(Ok(id)) = key.strip_prefix("id:").map(str::parse::<u32>) {
             let name = self.by_id.get(&id).cloned();
             return name.ok_or_else(|| ApiError::not_found(format!("agent {key} not found")));
@@ -48,7 +48,7 @@ impl AgentIndex {
     }
 
     /// Returns the name of the agent for a check: the one that `key` refers to, or else the check's target.
-    pub(super) fn resolve_for(&self, key: Option<String>, module: &Module) -> Result<String, ApiError> {
+    pub(crate) fn resolve_for(&self, key: Option<String>, module: &Module) -> Result<String, ApiError> {
         match key {
             Some(key) => self.resolve(key.trim_end_matches(' ').to_owned()),
             None => match module.check.as_ref().map_or("", |check| check.target.as_str()) {
@@ -65,12 +65,12 @@ impl AgentIndex {
         }
     }
 
-    pub(super) fn contains(&self, name: &str) -> bool {
+    pub(crate) fn contains(&self, name: &str) -> bool {
         self.names.contains(name)
     }
 
     /// Describes the agent `name`, which does not exist. `find_similar` searches for an agent that may have been meant.
-    pub(super) fn missing(&self, name: &str, find_similar: bool) -> MissingAgent {
+    pub(crate) fn missing(&self, name: &str, find_similar: bool) -> MissingAgent {
         let candidates =
             self.names.iter().chain(self.by_alias.keys()).take_while(|_| find_similar && name.len() <= 255);
         let similar = candidates.filter(|other| !other.is_empty() && is_typo_of(name, other)).min().cloned();
@@ -79,22 +79,22 @@ impl AgentIndex {
 }
 
 /// An agent that does not exist.
-pub(super) struct MissingAgent {
+pub(crate) struct MissingAgent {
     name: String,
     /// An existing name or alias that differs only by a typing error.
     similar: Option<String>,
 }
 
 impl MissingAgent {
-    pub(super) fn advance_notice(&self) -> String {
+    pub(crate) fn advance_notice(&self) -> String {
         self.describe("does not exist and will be created when you add the check")
     }
 
-    pub(super) fn created_notice(&self) -> String {
+    pub(crate) fn created_notice(&self) -> String {
         self.describe("did not exist and was created")
     }
 
-    pub(super) fn not_found(&self) -> ApiError {
+    pub(crate) fn not_found(&self) -> ApiError {
         ApiError::not_found(self.describe("does not exist, so the check was not added"))
     }
 

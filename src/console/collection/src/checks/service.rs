@@ -4,7 +4,9 @@ use super::agent::{AgentIndex, MissingAgent};
 use super::default_names::{DefaultNames, omits_text, stored_checks};
 use crate::mibs::names::OidResolver;
 use crate::push;
+use elpis_access::Permission::ManageCredentials;
 use elpis_api::checks::{AddCheckRequest, AddedCheck};
+use elpis_console_admin::credentials;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::batches::Batches;
@@ -14,8 +16,12 @@ use elpis_monitor::check::definition;
 use elpis_monitor::setting::{Invalid, apply_changes, module_settings};
 use elpis_monitor::time::Unit;
 use elpis_monitor::{Module, SettingValues, normalize_name};
+use elpis_store::discovery::AddHost;
 use elpis_store::{AddChecks, ModuleRow, NewCheck, ScopedStore};
 use std::collections::{BTreeMap, HashSet};
+
+/// Checks, and those of their agents that do not exist, by name.
+pub(crate) type ParsedChecks = (Vec<NewCheck>, BTreeMap<String, MissingAgent>);
 
 /// Returns the check's target as `host`, or `host:port` if it has a port.
 pub fn target(row: &ModuleRow) -> String {
@@ -28,7 +34,7 @@ pub fn target(row: &ModuleRow) -> String {
 }
 
 /// Parses the definition of a request, and applies its script and certificate authorities.
-pub(super) fn parse_request(request: &AddCheckRequest, interval_s: u32) -> Result<Module, String> {
+pub(crate) fn parse_request(request: &AddCheckRequest, interval_s: u32) -> Result<Module, String> {
     let mut module = definition::parse(&request.check, request.name.as_deref(), interval_s)?;
     let documents = [("script", &request.script), ("ca", &request.ca)];
     let values: SettingValues =
@@ -60,10 +66,10 @@ async fn read_agents(
 
 /// Parses check requests and resolves their agents. The companions of URLs follow all requested checks, unless the agent already
 /// has a check of their name. Also returns the agents that do not exist, by name.
-pub(super) async fn parse_requests(
+pub(crate) async fn parse_requests(
     store: &ScopedStore,
     requests: Vec<AddCheckRequest>,
-) -> Result<(Vec<NewCheck>, BTreeMap<String, MissingAgent>), ApiError> {
+) -> Result<ParsedChecks, ApiError> {
     let is_bulk = requests.len() > 1;
     let (mut parsed, mut oids) = (Vec::with_capacity(requests.len()), OidResolver::new(store));
     for (number, mut request) in (1..).zip(requests) {
@@ -133,12 +139,21 @@ pub(crate) async fn add_one(
     app: &App,
     request: AddCheckRequest,
 ) -> Result<AddedCheck, ApiError> {
+    add_parsed(caller, app, &parse_requests(&caller.store(app)?, vec![request]).await?, "").await
+}
+
+/// Adds a check with its companions. See [`insert_in_group`] for `group`.
+pub(crate) async fn add_parsed(
+    caller: &Caller,
+    app: &App,
+    (check, missing): &ParsedChecks,
+    group: &str,
+) -> Result<AddedCheck, ApiError> {
     let store = caller.store(app)?;
-    let (check, missing) = parse_requests(&store, vec![request]).await?;
     if check.iter().any(|new| new.module.is_push()) {
         push::urls::require_support(app)?;
     }
-    let added = insert_checks(caller, app, &check).await?;
+    let added = insert_in_group(caller, app, check, group).await?;
     let (module, new) =
         added.first().ok_or_else(|| ApiError::internal("the database did not add the check; try again"))?;
     let agent = store.resolve_agent(&format!("id:{}", module.agent), app.now()).await?;
@@ -159,6 +174,35 @@ pub(crate) async fn add_one(
         agent_created: !missing.is_empty(),
         notice,
     })
+}
+
+/// Adds the checks that a form has defined for one agent, which is created in `group` if necessary. Their community
+/// becomes a credential if the caller may store one. Without a group, this is [`insert_checks`].
+pub(crate) async fn insert_in_group(
+    caller: &Caller,
+    app: &App,
+    checks: &[NewCheck],
+    group: &str,
+) -> Result<Vec<(Module, bool)>, ApiError> {
+    let Some(name) = checks.first().and_then(|new| new.agent.clone()).filter(|_| !group.is_empty()) else {
+        return insert_checks(caller, app, checks).await;
+    };
+    let (store, mut checks) = (caller.store(app)?, checks.to_vec());
+    let (existing, groups) =
+        (store.agents_with_names(std::slice::from_ref(&name)).await?.pop(), store.groups().await?);
+    let group = groups
+        .into_iter()
+        .find(|one| existing.as_ref().map_or(one.name == group, |agent| agent.group == one.id));
+    let group = group.ok_or_else(|| Invalid::field("group", "choose an existing group"))?;
+    let address =
+        existing.map_or_else(|| NewCheck::agent_address(&name, checks.iter()), |agent| agent.address);
+    let mut credential = None;
+    if caller.access().has_in(ManageCredentials, group.id.0) && credentials::ensure_supported(app).is_ok() {
+        credential = super::community::extract(&store, &mut checks, (&name, &address, &group.name)).await?;
+    }
+    let command =
+        AddHost { name, address, group: group.name, credential, checks: &checks, ..AddHost::default() };
+    Ok(caller.execute(app, &command).await?.output)
 }
 
 /// Adds checks in batches and returns each stored module with `true` if it is new. After an error, the

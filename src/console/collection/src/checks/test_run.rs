@@ -3,6 +3,7 @@
 //! The console runs the test itself, with the network server's prober and limits. Both services have the same network
 //! access and no capabilities: ICMP uses unprivileged ping sockets.
 
+use super::agent::MissingAgent;
 use super::service::parse_requests;
 use axum::http::StatusCode;
 use elpis_api::checks::{AddCheckRequest, CheckTest, OfferedMetric, TestCheckRequest, TestedSeries};
@@ -18,8 +19,9 @@ use elpis_monitor::{
     format_with_precision, parse_number, process,
 };
 use elpis_probe::{Limits, Outcome, ProbeResult, Prober};
-use elpis_reports::value::format_value;
+use elpis_store::NewCheck;
 use elpis_store::credentials::referenced_names;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -49,7 +51,17 @@ pub(super) async fn run(
     let TestCheckRequest { check, agent, script, ca } = request;
     let request = AddCheckRequest { check, agent, script, ca, ..AddCheckRequest::default() };
     let (checks, missing) = parse_requests(&caller.store(app)?, vec![request]).await?;
-    let parsed = checks.first().and_then(|new| Some((new, new.module.check.as_ref()?)));
+    run_parsed(caller, app, checks.first(), &missing).await
+}
+
+/// Runs one of the checks that [`parse_requests`] has returned.
+pub(crate) async fn run_parsed(
+    caller: &Caller,
+    app: &App,
+    new: Option<&NewCheck>,
+    missing: &BTreeMap<String, MissingAgent>,
+) -> Result<CheckTest, ApiError> {
+    let parsed = new.and_then(|new| Some((new, new.module.check.as_ref()?)));
     let (new, check) = parsed.ok_or_else(|| ApiError::bad_request("only network checks can be tested"))?;
     if new.module.is_push() {
         return Err(ApiError::bad_request("a push check has nothing to run; add it, and call its URL"));
@@ -134,7 +146,7 @@ fn describe_series(check: &Module, series: &Series, now: i64) -> TestedSeries {
     let summary = match (series.value, value) {
         (_, Some(value)) => {
             let module = Module { flip_flop: FlipFlop::default(), ..series_module(check, series) };
-            let shown = format_value(&module, &value.to_string());
+            let shown = module.display_value(&value.to_string());
             match evaluate(&module, value.to_string(), None, "", now).status {
                 status if status == Status::Normal.as_str() => shown,
                 status => format!("{shown} ({status})"),

@@ -2,6 +2,7 @@
 
 use super::task_page::breadcrumbs;
 use super::{NAV_ENTRY, NEW_PAGE, PAGE, page_url, service};
+use crate::held_secrets;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_console_admin::credentials;
@@ -157,6 +158,7 @@ async fn save(
     input: SettingValues,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(input);
+    held_secrets::restore(&mut form, &[COMMUNITY], view.caller.name());
     let mut values = form.values().clone();
     let community = values.remove(COMMUNITY).unwrap_or_default();
     values.retain(|name, _| TASK_SETTINGS.iter().any(|setting| setting.name == name));
@@ -166,6 +168,9 @@ async fn save(
     let mut command = service::save_command(app, stored.map(|settings| settings.name.clone()), values);
     command.start_scan = stored.is_none();
     let result = async {
+        if !form.is_valid() {
+            return Err(ApiError::bad_request(""));
+        }
         if !community.is_empty() {
             add_community(app, &view.caller, &mut command, &form, &community).await?;
         }
@@ -182,8 +187,14 @@ async fn save(
 }
 
 pub(super) async fn new(view: View) -> Result<Response, ErrorPage> {
-    require_all_groups(&view)?;
-    Ok(render(&view, None, &FormState::default()))
+    Ok(prefilled(&view, FormState::default())?)
+}
+
+/// Renders the form for a new task with what the user has entered elsewhere.
+pub(crate) fn prefilled(view: &View, mut form: FormState) -> Result<Response, ApiError> {
+    require_all_groups(view)?;
+    held_secrets::hold(&mut form, &[COMMUNITY], view.caller.name())?;
+    Ok(render(view, None, &form))
 }
 
 pub(super) async fn add(

@@ -30,7 +30,7 @@ fn template_field(template: &str) -> String {
     format!("template:{}", url_encode(&normalize_name(template)))
 }
 
-fn variable_field(template: &str, variable: &str) -> String {
+pub(crate) fn variable_field(template: &str, variable: &str) -> String {
     format!("{}:{variable}", template_field(template))
 }
 
@@ -122,7 +122,12 @@ fn to_form(spec: &PolicySpec) -> FormState {
     form
 }
 
-fn variable_input(form: &FormState, template: &str, variable: &Variable, credentials: &[String]) -> Markup {
+pub(crate) fn variable_input(
+    form: &FormState,
+    template: &str,
+    variable: &Variable,
+    credentials: &[String],
+) -> Markup {
     let name = variable_field(template, &variable.name);
     let label = format!("{}{}", variable.name, if variable.default.is_none() { " (required)" } else { "" });
     let default = variable.default.as_deref().unwrap_or_default();

@@ -52,6 +52,16 @@ fn render_action(PreviewAction { action, count, examples }: &PreviewAction) -> M
     }
 }
 
+pub(crate) fn changes(preview: &PolicyPreview) -> Markup {
+    html! {
+        @if preview.actions.is_empty() { p { "No modules will change now." } }
+        @for action in &preview.actions { (render_action(action)) }
+        @if preview.pending_tables > 0 { p {
+            (count_of(preview.pending_tables as usize, "SNMP table")) " will be read after you apply this. Checks for the rows are not listed here."
+        } }
+    }
+}
+
 /// Renders the end of a form: the preview, if there is one, and the buttons. Apply appears only with a preview.
 pub(crate) fn with_buttons(
     view: &View,
@@ -62,11 +72,7 @@ pub(crate) fn with_buttons(
     html! {
         @if let Some(preview) = preview { div #config-preview {
             h2 tabindex="-1" autofocus { "Preview for " (count_of(preview.agents as usize, "agent")) }
-            @if preview.actions.is_empty() { p { "No modules will change now." } }
-            @for action in &preview.actions { (render_action(action)) }
-            @if preview.pending_tables > 0 { p {
-                (count_of(preview.pending_tables as usize, "SNMP table")) " will be read after you apply this. Checks for the rows are not listed here."
-            } }
+            (changes(preview))
             input type="hidden" name=(PREVIEWED_FIELD) value=(fingerprint);
         } }
         div.tools {

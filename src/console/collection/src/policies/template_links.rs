@@ -6,7 +6,8 @@ use maud::{Markup, html};
 pub(crate) const PAGE: &str = "/templates";
 
 pub(crate) fn page_url(name: &str) -> String {
-    format!("{PAGE}/{}", url_encode(name))
+    // `/templates/apply` is another page, and names ignore case.
+    format!("{PAGE}/{}", url_encode(if name == "apply" { "Apply" } else { name }))
 }
 
 /// Renders a link to a template's page.

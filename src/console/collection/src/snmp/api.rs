@@ -45,5 +45,5 @@ pub(super) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes
             return Err(ApiError::bad_request(text));
         }
     }
-    Ok(json_response(&service::add(&caller, &app, &device, &is_selected, agent, interval_s).await?))
+    Ok(json_response(&service::add(&caller, &app, &device, &is_selected, (agent, ""), interval_s).await?))
 }

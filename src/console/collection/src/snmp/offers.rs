@@ -8,11 +8,10 @@ mod table;
 mod tests;
 
 use elpis_api::snmp::OfferedCheck;
-use elpis_monitor::format::{ellipsize, format_number};
+use elpis_monitor::format::{ellipsize, format_quantity, plain_number};
 use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Module, ModuleType, SettingValues, normalize_name};
 use elpis_probe::SnmpWalk;
-use elpis_reports::value::format_quantity;
 use std::collections::HashSet;
 use table::Column;
 
@@ -45,6 +44,16 @@ impl Category {
     }
 }
 
+/// The interface that a check belongs to.
+#[derive(Clone, Debug)]
+pub(super) struct Interface {
+    /// Its position among the device's interfaces.
+    pub(super) position: usize,
+    pub(super) label: String,
+    /// What the check measures: `status`, `traffic` or `errors`.
+    pub(super) measure: &'static str,
+}
+
 /// A check that a device offers.
 #[derive(Clone, Debug)]
 pub(super) struct Offer {
@@ -56,6 +65,7 @@ pub(super) struct Offer {
     /// The current value as a number, if it is one.
     number: Option<f64>,
     pub(super) is_recommended: bool,
+    pub(super) interface: Option<Interface>,
     module_type: &'static str,
     /// The module's settings besides its name, its description, and the device's address and credentials.
     settings: SettingValues,
@@ -72,6 +82,7 @@ impl Offer {
             value,
             number: None,
             is_recommended: false,
+            interface: None,
             module_type: NUMERIC,
             settings: location,
         }
@@ -84,16 +95,12 @@ impl Offer {
 
     /// Sets the unit, the factor that converts the device's numbers to it, and the device's current number.
     fn measuring(self, unit: &str, factor: f64, current: f64) -> Offer {
-        let value = format!("{} {unit}", format_number(current * factor)).trim_end().to_owned();
+        let value = format!("{} {unit}", plain_number(current * factor)).trim_end().to_owned();
         Offer { value, number: Some(current * factor), ..self }.with("unit", unit).with("multiply_by", factor)
     }
 
-    fn setting(&self, name: &str) -> String {
+    pub(super) fn setting(&self, name: &str) -> String {
         self.settings.get(name).cloned().unwrap_or_default()
-    }
-
-    pub(super) fn is_rate(&self) -> bool {
-        self.module_type == RATE
     }
 
     /// Formats the current value for the page.

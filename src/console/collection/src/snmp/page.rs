@@ -1,8 +1,11 @@
 //! The form for browsing a device, and the list of its checks to select from.
 
+use super::offer_list;
 use super::offers::Category;
-use super::recent;
 use super::service::{self, Device};
+use crate::add::placement;
+use crate::checks::line::{Kind, endpoint};
+use crate::recent::Recent;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -10,7 +13,6 @@ use elpis_api::SecretString;
 use elpis_api::snmp::SnmpDevice;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
-use elpis_console_core::auth::secrets::random_hex;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
@@ -21,13 +23,15 @@ use elpis_monitor::check::definition::MAX_INTERVAL_S;
 use elpis_monitor::format::count_of;
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::usm::{AuthProtocol, PrivProtocol};
-use elpis_store::AddChecks;
+use elpis_store::{AddChecks, Group};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
 
 const TITLE: &str = "Browse device";
 const SECRET_FIELDS: [&str; 3] = ["community", "auth_password", "priv_password"];
+
+static DEVICES: Recent<Device> = Recent::new(32);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -46,8 +50,18 @@ pub(super) async fn show(
             view.caller.store(&app)?.resolve_agent(&query.agent, app.now()).await.map_err(ApiError::from)?;
         let (name, address) =
             row.map_or((query.agent, String::new()), |row| (row.agent.name, row.agent.address));
+        // The agent's SNMP checks show how to reach it. Only references to credentials are copied, never secrets.
+        let checks = view.caller.store(&app)?.checks_of_agents(std::slice::from_ref(&name)).await?;
+        let snmp = checks
+            .iter()
+            .map(|(_, module)| module)
+            .find(|module| module.check_type().is_some_and(|one| one.name == "snmp"));
+        let mut values =
+            snmp.and_then(|module| Some(Kind::of(module)?.values_of(module))).unwrap_or_default();
+        values.retain(|name, value| !SECRET_FIELDS.contains(&name.as_str()) || !may_contain_secret(value));
+        form = FormState::new(values);
         form.set("agent", name);
-        form.set("target", address);
+        form.set("target", endpoint(&address, form.get("port")));
     }
     Ok(render_form(&view, &form, ""))
 }
@@ -72,18 +86,26 @@ pub(super) async fn browse(
             );
         }
     };
-    let device = match service::browse(&view.caller, &app, template).await {
-        Ok(device) => Arc::new(device),
+    let mut device = match service::browse(&view.caller, &app, template).await {
+        Ok(device) => device,
         Err(error) => return Ok((error.status, render_form(&view, &form, &error.message)).into_response()),
     };
-    let key = random_hex().map_err(|error| ApiError::internal(error.to_string()))?;
-    recent::insert(key.clone(), view.caller.name(), device.clone());
-    form.set("device", key);
-    let recommended = device.offers.iter().enumerate().filter(|(_, offer)| offer.is_recommended);
-    for (number, _) in recommended.take(AddChecks::MAX_CHECKS) {
-        form.set(&checkbox_name(number), "on");
+    if !offer_list::preselect(&mut form, &device.offers, AddChecks::MAX_CHECKS) {
+        device.warnings.push(format!(
+            "only the first {} checks are preselected, the most that can be added at once",
+            AddChecks::MAX_CHECKS
+        ));
     }
-    Ok(render_offers(&view, &form, &device))
+    let store = view.caller.store(&app)?;
+    let (groups, agents) =
+        (placement::writable_groups(&view.caller, &store).await?, store.agents(view.now).await?);
+    form.set("group", placement::propose(&groups, &agents, device.host(), ""));
+    if form.get("agent").is_empty() {
+        form.set("agent", service::propose_agent(&store, &device).await?);
+    }
+    let device = Arc::new(device);
+    form.set("device", DEVICES.insert(view.caller.name(), device.clone())?);
+    Ok(render_offers(&view, &groups, &form, &device))
 }
 
 pub(super) async fn add(
@@ -92,42 +114,48 @@ pub(super) async fn add(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(input);
-    let Some(device) = recent::find(form.get("device"), view.caller.name()) else {
+    let Some(device) = DEVICES.find(form.get("device"), view.caller.name()) else {
         let page =
             render_form(&view, &form, "the list has expired, so no check was added; browse the device again");
         return Ok((StatusCode::CONFLICT, page).into_response());
     };
+    let groups = placement::writable_groups(&view.caller, &view.caller.store(&app)?).await?;
     let interval_s =
         if form.get("interval").is_empty() { None } else { form.duration("interval", 1..=MAX_INTERVAL_S) };
     if !form.is_valid() {
-        return Ok((StatusCode::BAD_REQUEST, render_offers(&view, &form, &device)).into_response());
+        return Ok((StatusCode::BAD_REQUEST, render_offers(&view, &groups, &form, &device)).into_response());
     }
-    let is_selected: Vec<bool> =
-        (0..device.offers.len()).map(|number| form.is_checked(&checkbox_name(number))).collect();
+    let is_selected = offer_list::selection(&form, &device.offers);
     let agent = Some(form.get("agent").to_owned()).filter(|agent| !agent.is_empty());
-    Ok(match service::add(&view.caller, &app, &device, &is_selected, agent, interval_s.unwrap_or(0)).await {
-        Ok(added) => {
-            let existing = if added.unchanged > 0 {
-                format!("; {} already existed", added.unchanged)
-            } else {
-                String::new()
-            };
-            let text =
-                format!("Added {}{existing}. {}", count_of(added.created.len(), "check"), added.notice);
-            flash::redirect_with_text(
-                &view,
-                &format!("/agents/{}", url_encode(&added.agent)),
-                text.trim_end(),
-            )
-        }
-        Err(error) => {
-            (error.status, render_offers(&view, &form.with_errors(&error), &device)).into_response()
-        }
-    })
-}
-
-fn checkbox_name(number: usize) -> String {
-    format!("c{number}")
+    Ok(
+        match service::add(
+            &view.caller,
+            &app,
+            &device,
+            &is_selected,
+            (agent, form.get("group")),
+            interval_s.unwrap_or(0),
+        )
+        .await
+        {
+            Ok(added) => {
+                let existing = if added.unchanged > 0 {
+                    format!("; {} already existed", added.unchanged)
+                } else {
+                    String::new()
+                };
+                let text =
+                    format!("Added {}{existing}. {}", count_of(added.created.len(), "check"), added.notice);
+                flash::redirect_with_text(
+                    &view,
+                    &format!("/agents/{}", url_encode(&added.agent)),
+                    text.trim_end(),
+                )
+            }
+            Err(error) => (error.status, render_offers(&view, &groups, &form.with_errors(&error), &device))
+                .into_response(),
+        },
+    )
 }
 
 /// Reads the fields that apply to the selected version.
@@ -183,64 +211,38 @@ fn render_form(view: &View, form: &FormState, failure: &str) -> Response {
     )
 }
 
-fn render_offers(view: &View, form: &FormState, device: &Device) -> Response {
-    let agent_hint = format!("Defaults to {}. The agent is created if necessary.", device.host());
-    let fields = html! {
-        (view.csrf())
-        input type="hidden" name="device" value=(form.get("device"));
-        (form.field("agent", "Agent (optional)").hint(&agent_hint).picker(Picker::Agent))
-        (form.field("interval", "Interval").hint("How often the checks run. Leave empty for the agent's interval.").duration())
-        div.tools {
-            button.button.main disabled[!view.writable] { "Add selected checks" }
-            a.button.quiet href="/agents" { "Cancel" }
-        }
-    };
+fn render_offers(view: &View, groups: &[Group], form: &FormState, device: &Device) -> Response {
+    let fields = html! { div.cols.thirds {
+        (form.field("agent", "Agent").placeholder(device.host()).hint("It is created if necessary.").picker(Picker::Agent))
+        (placement::field(form, groups))
+        (form.field("interval", "Interval").hint("Leave empty for the agent's interval.").duration())
+    } };
     let body = html! {
         @for warning in &device.warnings { p.note { "The list may be incomplete: " (warning) } }
-        section.panel {
-            header { h2 { (device.host()) @if !device.name.is_empty() { " (" (device.name) ")" } } }
-            @if device.offers.is_empty() {
-                div.empty {
-                    strong { "The device offers no standard values" }
-                    "Check which OIDs these credentials may read, or " a href="/checks/add" { "add a check by its OID" } "."
-                }
-            } @else {
-                form #offers .pad method="post" action="/snmp/checks" { (form.with_summary(&fields)) }
+        @if device.offers.is_empty() {
+            div.panel.empty {
+                strong { "The device offers no standard values" }
+                "Check which OIDs these credentials may read, or " a href="/add?type=snmp" { "add a check by its OID" } "."
             }
-        }
-        @for category in Category::ALL { (category_panel(form, device, category)) }
+        } @else { form #offers .stack method="post" action="/snmp/checks" {
+            section.panel {
+                header { h2 { (device.host()) @if !device.name.is_empty() { " (" (device.name) ")" } } }
+                div.pad { (form.with_summary(&fields)) (view.csrf()) input type="hidden" name="device" value=(form.get("device")); }
+            }
+            input.needs-script type="search" data-filter-rows aria-label="Filter" placeholder="Filter by name, status or description";
+            @for category in Category::ALL { (offer_list::panel(form, &device.offers, category)) }
+            div.panel.pad.tools.offer-actions {
+                button.button.main disabled[!view.writable] { "Add selected checks" }
+                a.button.quiet href="/agents" { "Cancel" }
+                span #offer-count .muted role="status" {}
+            }
+        } }
     };
     render(view, &device.description, &body)
 }
 
-fn category_panel(form: &FormState, device: &Device, category: Category) -> Markup {
-    let offers: Vec<_> =
-        device.offers.iter().enumerate().filter(|(_, offer)| offer.category == category).collect();
-    let heading = category.heading();
-    html! { @if !offers.is_empty() { section.panel {
-        header {
-            h2 { (heading) }
-            @if offers.iter().any(|(_, offer)| offer.is_rate()) { span.muted { "A rate appears once its check has run twice." } }
-        }
-        div.scroll tabindex="0" role="region" aria-label=(heading) { table {
-            thead { tr {
-                th.mark { input.needs-script type="checkbox" data-select-page aria-label={"Select all: " (heading)}; span.vh { "Select" } }
-                th { "Check" } th { "Current value" } th.less { "Description" }
-            } }
-            tbody { @for (number, offer) in offers { tr {
-                @let name = checkbox_name(number);
-                td.mark { input type="checkbox" form="offers" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (offer.name)}; }
-                td.name { (offer.name) small.phone-only { (offer.description) } }
-                td { @if offer.is_rate() { span.muted { "needs a second sample" } } @else { (offer.format_value()) } }
-                td.text.muted.less { (offer.description) }
-            } } }
-        } }
-    } } }
-}
-
 fn render(view: &View, subtitle: &str, content: &Markup) -> Response {
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } }
         div.head { h1 { (TITLE) } span.sub { (subtitle) } }
         (content)
     };

@@ -1,7 +1,7 @@
 //! Logic for browsing devices that the API and the page share. As with a test run, the console contacts the device itself.
 
 use super::offers::{self, Offer};
-use crate::checks::service::{insert_checks, resolve_agent};
+use crate::checks::service::{insert_in_group, resolve_agent};
 use crate::checks::test_run::acquire_permit;
 use elpis_api::snmp::{AddedOfferedChecks, BrowsedDevice, SnmpDevice};
 use elpis_console_core::app::App;
@@ -12,7 +12,7 @@ use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Check, Module, SettingValues};
 use elpis_probe::{Limits, ProbeRequest, Prober};
 use elpis_store::credentials::referenced_names;
-use elpis_store::{AddChecks, NewCheck};
+use elpis_store::{AddChecks, NewCheck, ScopedStore};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,13 +99,25 @@ pub(super) async fn browse(caller: &Caller, app: &App, template: Module) -> Resu
     Ok(Device { template, name, description, offers, warnings })
 }
 
+/// Returns the device's own name, unless an agent is named after its host, or another device's agent has that name.
+pub(super) async fn propose_agent(store: &ScopedStore, device: &Device) -> Result<String, ApiError> {
+    let host = device.host().to_owned();
+    let Some(name) = elpis_discovery::agent_name(&device.name) else { return Ok(host) };
+    let agents = store.agents_with_names(&[name.clone(), host.clone()]).await?;
+    Ok(match agents.iter().find(|agent| agent.name == name) {
+        Some(agent) if agent.address == host => name,
+        None if agents.is_empty() => name,
+        _ => host,
+    })
+}
+
 /// Adds the offered checks for which `is_selected` is true, in one transaction.
 pub(super) async fn add(
     caller: &Caller,
     app: &App,
     device: &Device,
     is_selected: &[bool],
-    agent: Option<String>,
+    (agent, group): (Option<String>, &str),
     interval_s: u32,
 ) -> Result<AddedOfferedChecks, ApiError> {
     let selected: Vec<&Offer> = device
@@ -130,7 +142,7 @@ pub(super) async fn add(
             .map_err(|why| ApiError::bad_request(format!("{}: {why}", offer.name)))?;
         checks.push(NewCheck { agent: Some(agent.clone()), module: Module { interval_s, ..module } });
     }
-    let stored = insert_checks(caller, app, &checks).await?;
+    let stored = insert_in_group(caller, app, &checks, group).await?;
     let created: Vec<String> =
         stored.into_iter().filter_map(|(module, is_new)| is_new.then_some(module.name)).collect();
     let unchanged = checks.len() - created.len();

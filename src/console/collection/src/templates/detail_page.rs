@@ -117,7 +117,7 @@ pub(super) async fn show(
             span.sub { (origin_label(&summary)) }
             div.tools.end {
                 @if view.may(&ADD) && row.template.is_ok() {
-                    a.button.main href={(policies::ADD_PAGE) "?template=" (encoded)} { "Apply to agents" }
+                    a.button.main href={(super::APPLY_PAGE) "?template=" (encoded)} { "Apply to agents" }
                     a.button href={(ADD_PAGE) "?copy=" (encoded)} { "Copy" }
                 }
                 @if may_edit {

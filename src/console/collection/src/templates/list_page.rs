@@ -1,6 +1,6 @@
 //! The list of templates.
 
-use super::{ADD, ADD_PAGE, NAV_ENTRY, service};
+use super::{ADD, FROM_AGENT_PAGE, NAV_ENTRY, service};
 use crate::policies;
 use crate::policies::template_links::link;
 use axum::extract::State;
@@ -65,7 +65,7 @@ pub(super) async fn show(
             h1 { "Templates" }
             div.tools.end {
                 a.button href=(policies::PAGE) { "Policies" }
-                @if view.may(&ADD) { a.button href=(ADD_PAGE) { "Add a template" } }
+                @if view.may(&ADD) { a.button href=(FROM_AGENT_PAGE) { "Add a template" } }
             }
         }
         p.lead { "A template is a set of checks, thresholds and alert rules. A policy applies it to agents." }

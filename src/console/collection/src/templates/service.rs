@@ -1,12 +1,15 @@
 //! Logic for templates that the API, the pages and configuration files share.
 
+use super::from_agent::{self, Candidate};
 use crate::policies::{preview, revision};
+use elpis_api::common::Changes;
 use elpis_api::policies::ChangesWithPreview;
 use elpis_api::templates::{SaveTemplateRequest, TemplateDetail, TemplateSummary, TemplateVariable};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{command_changes, list_changes};
+use elpis_console_core::ui::form::FormState;
 use elpis_monitor::normalize_name;
 use elpis_store::policies::IfUnchanged;
 use elpis_store::templates::{SaveTemplate, TemplateRow};
@@ -99,4 +102,27 @@ pub(super) async fn save(
         ChangesWithPreview { changes: command_changes(&caller.execute(app, &save).await?), preview: None }
     };
     Ok((template.name, result))
+}
+
+/// Adds a template with these modules. `input` has its name, description and group.
+pub(super) async fn save_from_agent(
+    app: &App,
+    caller: &Caller,
+    input: &FormState,
+    selected: &[&Candidate],
+) -> Result<Changes, ApiError> {
+    let mut items = Vec::new();
+    for Candidate { name, item, .. } in selected {
+        items.push(item.as_ref().map_err(|why| {
+            ApiError::bad_request(format!(
+                "the check {name:?} cannot be part of a template, because {why}; select the other modules"
+            ))
+        })?);
+    }
+    let request = SaveTemplateRequest {
+        source: Some(from_agent::source(input.get("name"), input.get("description"), &items)?),
+        group: input.values().get("group").cloned(),
+        ..SaveTemplateRequest::default()
+    };
+    Ok(save(app, caller, None, request).await?.1.changes)
 }

@@ -75,7 +75,7 @@ pub(crate) async fn list(
             h1 { "Modules" }
             div.tools.end {
                 a.button href="/graphs" { "Saved graphs" }
-                @if view.may(&checks::ADD) { a.button href="/checks/add" { "Add a check" } }
+                @if view.may(&checks::ADD) { a.button href="/add" { "Add a check" } }
             }
         }
         section.panel { (list.render(&view, &query, &page)) }

@@ -119,9 +119,16 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
     ] {
         let page = web.get(path).await;
         assert_eq!(page.status, 200, "{path}");
-        for part in ["/checks/add", "type=\"checkbox\"", "1/settings\"", "method=\"post\" action=\"/settings"]
-        {
-            assert!(!page.text.contains(part), "{path} shows {part} to a viewer: {}", page.text);
+        // This checkbox only changes how the browser draws graphs.
+        let text = page.text.replace("id=\"line-patterns\" type=\"checkbox\"", "");
+        for part in [
+            "/checks/add",
+            "href=\"/add\"",
+            "type=\"checkbox\"",
+            "1/settings\"",
+            "method=\"post\" action=\"/settings",
+        ] {
+            assert!(!text.contains(part), "{path} shows {part} to a viewer: {text}");
         }
     }
     assert_eq!(web.get("/agents/10.0.0.1/settings").await.status, 403);
@@ -175,7 +182,8 @@ async fn changes_and_undoes_settings_via_pages() {
     let expected_fields = [
         "name=\"was.interval\" value=\"60\"",
         "name=\"interval\" value=\"30\"",
-        "name=\"critical\" value=\"90..\"",
+        "name=\"was.critical\" value=\"90..\"",
+        "name=\"critical\" value=\"90\"",
     ];
     assert!(expected_fields.iter().all(|part| conflict.text.contains(part)), "{}", conflict.text);
 

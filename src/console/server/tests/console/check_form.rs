@@ -113,14 +113,14 @@ async fn tests_and_adds_a_check_in_the_browser() {
     let world = World::start().await;
     let server = start_server("220 ready\n").await;
     let base = format!("https://{}", world.listen);
-    driver.goto(&format!("{base}/checks/add")).await;
+    driver.goto(&format!("{base}/add?type=text")).await;
     driver.sign_in(&world.password().await).await;
     driver.wait_text("Examples").await;
     driver.fill("#f-check", &format!("tcp {server} expect ^220")).await;
     driver.fill("#f-agent", "mail-1").await;
     driver.wait_text("\"mail-1\" does not exist").await;
     driver.fill("#f-name", "smtp").await;
-    driver.click("[data-test-check]").await;
+    driver.click("[value=test]").await;
     driver.wait_text("Nothing was saved").await;
     crate::graph_layers::take_screenshots(&driver, "tested").await;
     driver.click("form[data-live-preview] .main").await;
@@ -136,17 +136,18 @@ async fn a_ticked_metric_survives_another_test() {
     let (_, misspelled) = post(&world, "/api/v1/checks/test", json!({ "check": check("dept") })).await;
     assert_eq!(misspelled["status"], "warning");
 
-    driver.goto(&format!("https://{}/checks/add", world.listen)).await;
+    driver.goto(&format!("https://{}/add?type=metrics", world.listen)).await;
     driver.sign_in(&world.password().await).await;
     driver.wait_text("Test now").await;
-    driver.fill("#f-check", &check("depth critical 5..")).await;
-    driver.click("[data-test-check]").await;
+    driver.fill("#f-url", &format!("127.0.0.1:{}", exporter.port)).await;
+    driver.fill("#f-select", "depth critical 5..").await;
+    driver.click("[value=test]").await;
     driver.wait_in("#check-test", "7 (critical)").await;
     driver.click("#check-test summary").await;
     driver.click("#check-test [value=workers]").await;
     crate::graph_layers::take_screenshots(&driver, "picker").await;
     let axe = crate::accessibility::load_axe();
     assert_eq!(crate::accessibility::check_page(&driver, &axe, 1440, "picker").await, [""; 0]);
-    driver.click("[data-test-check]").await;
+    driver.click("[value=test]").await;
     driver.wait_in("[aria-label='Series to store']", "workers").await;
 }

@@ -463,8 +463,8 @@ async fn adds_a_check_and_changes_retention_via_pages() {
     let session: serde_json::Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     let csrf = session["csrf"].as_str().unwrap().to_owned();
     let form = |csrf: &str, check: &str| format!("csrf={csrf}&check={check}&agent=");
-    assert!(web.get("/agents").await.text.contains("href=\"/checks/add\""));
-    assert!(web.get("/checks/add").await.text.contains("snmp 10.0.0.1"));
+    assert!(web.get("/agents").await.text.contains("href=\"/add\""));
+    assert!(web.get("/checks/add?type=text").await.text.contains("snmp 10.0.0.1"));
     assert_eq!(web.post("/checks/add", &form("0", "ping+10.0.0.1")).await.status, 403);
     let invalid = web.post("/checks/add", &form(&csrf, "pong+%3Cb%3E")).await;
     assert!(

@@ -80,7 +80,7 @@ async fn the_page_adds_the_selected_checks_and_never_shows_a_password() {
         );
     }
     let page = web.post("/snmp/browse", &form("hush-auth")).await.text;
-    assert!(page.contains("lo status") && !page.contains("hush"), "{page}");
+    assert!(page.contains("Select lo") && !page.contains("hush"), "{page}");
     let key = input_value(&page, "device");
     for (fields, status) in [("device=other&c0=on".to_owned(), 409), (format!("device={key}"), 400)] {
         assert_eq!(
@@ -114,7 +114,7 @@ async fn checks_can_be_selected_on_a_phone() {
     driver.wait_text("SNMP version").await;
     driver.fill("input[name=target]", &format!("127.0.0.1:{}", agent.port)).await;
     driver.click("form[action='/snmp/browse'] button.main").await;
-    driver.wait_text("needs a second sample").await;
+    driver.wait_text("Add selected checks").await;
     driver.screenshot("offers").await;
     let faults = "document.querySelector('td.name').prepend('/mnt/volume'.repeat(10));
         return [
@@ -122,6 +122,7 @@ async fn checks_can_be_selected_on_a_phone() {
           [...document.querySelectorAll('.scroll')].filter((box) => box.scrollWidth > box.clientWidth).length,
         ]";
     assert_eq!(driver.run(faults).await, json!([0, 0]), "hidden checkboxes and clipped tables");
+    driver.run("document.querySelector('input[name=c0]').scrollIntoView({ block: 'center' })").await;
     driver.click("input[name=c0]").await;
     assert_eq!(driver.run("return document.querySelector('input[name=c0]').checked").await, false);
 }

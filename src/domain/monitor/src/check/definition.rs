@@ -1,7 +1,8 @@
 //! Parses a check definition, such as `tcp mail:25 expect ^220`, into a module.
 //!
 //! A definition is a keyword, a target, and arguments that the [check type](super::CheckType) interprets. A URL alone
-//! stands for `http URL`. Keywords are case-insensitive. Text with spaces must be quoted, and `\"` is a literal quote.
+//! stands for `http URL`, and `HOST:PORT` for `tcp HOST:PORT`. Keywords are case-insensitive.
+//! Text with spaces must be quoted, and `\"` is a literal quote.
 
 use super::{CHECK_TYPES, CheckType, http};
 use crate::setting::{apply_changes, module_settings};
@@ -111,6 +112,8 @@ pub fn parse(text: &str, name: Option<&str>, interval_s: u32) -> Result<Module, 
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     if is_url(text) {
         words.insert(0, "http");
+    } else if words.first().is_some_and(|word| matches!(parse_host_port(word), Ok((_, Some(_))))) {
+        words.insert(0, "tcp");
     }
     let keyword = words.first().map(|word| word.to_ascii_lowercase()).unwrap_or_default();
     let (check_type, module_type) = find_keyword(&keyword)?;

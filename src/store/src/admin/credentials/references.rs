@@ -102,6 +102,11 @@ impl CredentialSet {
         ))
     }
 
+    /// Returns a set with one credential that is not stored, so that it can be tried first.
+    pub fn unsaved(credential: Credential) -> CredentialSet {
+        CredentialSet::new(vec![credential])
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&Credential> {
         self.0.get(&name.to_ascii_lowercase())
     }

@@ -33,7 +33,11 @@ impl SnmpAccess {
         }
     }
 
-    fn parse(entry: &str) -> Result<SnmpAccess, String> {
+    /// Parses one entry.
+    ///
+    /// # Errors
+    /// If a name or a protocol is invalid.
+    pub fn parse(entry: &str) -> Result<SnmpAccess, String> {
         let parts: Vec<&str> = entry.split(':').collect();
         if parts.len() > 4 || parts.iter().any(|part| !crate::admin::credentials::is_valid_name(part)) {
             return Err(format!(

@@ -41,6 +41,8 @@ const VIRTUAL_MOUNTS: [&str; 7] =
 const TICKS_PER_DAY: f64 = 8_640_000.0;
 /// Maximum number of processors whose loads are recommended.
 const MAX_RECOMMENDED_PROCESSORS: usize = 4;
+/// Smaller file systems are mounted files or placeholders, whose use means nothing.
+const MIN_DISK_BYTES: f64 = 1024.0 * 1024.0;
 
 pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
     let scalar = |name: &str, oid: &'static str, index: &[u32], unit: &str, factor: f64| {
@@ -52,7 +54,8 @@ pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
     // On a server, `sysUpTime` is only the uptime of the SNMP agent.
     let uptime = scalar("Uptime", HOST_UPTIME, &[0], "days", 1.0 / TICKS_PER_DAY)
         .or_else(|| scalar("Uptime", SYSTEM, &[3, 0], "days", 1.0 / TICKS_PER_DAY));
-    let charge = scalar("Battery charge", BATTERY_CHARGE, &[0], "%", 1.0);
+    let charge = scalar("Battery charge", BATTERY_CHARGE, &[0], "%", 1.0)
+        .map(|offer| offer.with("warning", "..50").with("critical", "..25"));
     let runtime = scalar("Battery runtime", BATTERY_MINUTES, &[0], "min", 1.0);
     [uptime, charge, runtime].into_iter().flatten().chain(processors(walk)).chain(storage(walk)).collect()
 }
@@ -65,6 +68,8 @@ fn processors(walk: &SnmpWalk) -> Vec<Offer> {
     let offer = |(number, (index, load)): (u32, (&[u32], f64))| {
         let name = if count == 1 { "CPU load".to_owned() } else { format!("CPU {number} load") };
         let offer = Offer::new(Category::System, name, loads.at(index)).measuring("%", 1.0, load);
+        // A short peak is normal.
+        let offer = offer.with("warning", "85..").with("critical", "95..").with("values_in_a_row", 3);
         Offer { is_recommended: count <= MAX_RECOMMENDED_PROCESSORS, ..offer }
     };
     (1..).zip(loads.numbers()).map(offer).collect()
@@ -89,11 +94,14 @@ fn storage(walk: &SnmpWalk) -> Vec<Offer> {
         let mut offer = Offer::new(Category::Storage, format!("{label} used"), location)
             .with("percent_of", total)
             .measuring("%", 1.0, 100.0 * unsigned(used) / size);
-        if let Some(unit_bytes) = column(STORAGE_UNIT_BYTES).number(index).filter(|bytes| *bytes > 0.0) {
-            offer.description = format!("Size: {}", format_size(size * unit_bytes));
+        let bytes =
+            column(STORAGE_UNIT_BYTES).number(index).filter(|unit| *unit > 0.0).map(|unit| size * unit);
+        if let Some(bytes) = bytes {
+            offer.description = format!("Size: {}", format_size(bytes));
         }
-        let is_disk =
-            [TYPE_FIXED_DISK, TYPE_FLASH].contains(&kind) && !is_virtual(column(STORAGE_DESCR).text(index));
+        let is_disk = [TYPE_FIXED_DISK, TYPE_FLASH].contains(&kind)
+            && bytes.is_none_or(|bytes| bytes >= MIN_DISK_BYTES)
+            && !is_virtual(column(STORAGE_DESCR).text(index));
         offer.is_recommended = is_disk || kind == TYPE_RAM;
         // Used memory includes caches on many systems, so only disks have thresholds.
         offers.push(if is_disk { offer.with("warning", "85..").with("critical", "95..") } else { offer });

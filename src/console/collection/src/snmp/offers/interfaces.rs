@@ -1,7 +1,7 @@
 //! PURE: Offers the status, traffic and errors of network interfaces (`IF-MIB`).
 
 use super::table::{Column, RowNames};
-use super::{BOOLEAN, Category, Offer, RATE};
+use super::{BOOLEAN, Category, Interface, Offer, RATE};
 use elpis_monitor::check::snmp::{IF_DESCR, IF_NAME};
 use elpis_probe::SnmpWalk;
 
@@ -35,12 +35,17 @@ const SOFTWARE_LOOPBACK: &str = "24";
 pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
     let column = |oid: &'static str| Column::of(walk, oid);
     let (names, mut offers) = (RowNames::new(&[column(IF_NAME), column(IF_DESCR)]), Vec::new());
-    for (index, status) in column(OPER_STATUS).numbers() {
+    for (position, (index, status)) in column(OPER_STATUS).numbers().enumerate() {
         let (label, is_up) = (names.label(index, "Interface"), status == 1.0);
         let is_in_use = is_up && column(TYPE).text(index) != SOFTWARE_LOOPBACK;
-        let offer = |subject: &str, values: Column<'_>, module_type: &'static str| Offer {
+        let offer = |subject: &'static str, values: Column<'_>, module_type: &'static str| Offer {
             description: column(ALIAS).label(index),
             is_recommended: is_in_use,
+            interface: Some(Interface {
+                position,
+                label: label.clone(),
+                measure: subject.split(' ').next().unwrap_or(subject),
+            }),
             module_type,
             ..Offer::new(Category::Interface, format!("{label} {subject}"), names.locate(values, index))
         };
@@ -66,7 +71,10 @@ pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
         for (subject, errors) in [("errors in", column(IN_ERRORS)), ("errors out", column(OUT_ERRORS))] {
             if errors.number(index).is_some() {
                 offers.push(
-                    Offer { is_recommended: false, ..offer(subject, errors, RATE) }.with("unit", "errors/s"),
+                    Offer { is_recommended: false, ..offer(subject, errors, RATE) }
+                        .with("unit", "errors/s")
+                        .with("warning", "1..")
+                        .with("values_in_a_row", 2),
                 );
             }
         }

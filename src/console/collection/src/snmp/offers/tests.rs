@@ -63,17 +63,24 @@ fn recordings_offer_the_expected_valid_checks() {
 }
 
 #[test]
-fn images_are_not_recommended_and_an_overflowed_size_is_not_offered() {
+fn images_and_tiny_disks_are_not_recommended_and_an_overflowed_size_is_not_offered() {
     let mut walk = SnmpWalk::default();
-    for (index, name, size) in [(1, "/var", "9"), (2, "/dev/md0.uzip, mounted on: /", "9"), (3, "/ifs", "1")]
+    for (index, name, size) in
+        [(1, "/var", "9"), (2, "/dev/md0.uzip, mounted on: /", "9"), (3, "/ifs", "1"), (4, "/key", "9")]
     {
-        for (column, value) in [(2, "1.3.6.1.2.1.25.2.1.4"), (3, name), (5, size), (6, "9")] {
+        for (column, value) in [
+            (2, "1.3.6.1.2.1.25.2.1.4"),
+            (3, name),
+            (4, if index == 4 { "512" } else { "1048576" }),
+            (5, size),
+            (6, "9"),
+        ] {
             let column = walk.columns.entry(format!("1.3.6.1.2.1.25.2.3.1.{column}")).or_default();
             column.insert(vec![index], value.to_owned());
         }
     }
     let recommended: Vec<bool> = offer_checks(&walk).iter().map(|offer| offer.is_recommended).collect();
-    assert_eq!(recommended, [true, false]);
+    assert_eq!(recommended, [true, false, false]);
 }
 
 #[test]

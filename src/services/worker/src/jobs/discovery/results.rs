@@ -1,7 +1,7 @@
 //! Compares a scan's devices with the stored hosts, and proposes an agent for each. Performs no I/O.
 
 use elpis_discovery::{
-    Device, DeviceType, KnownAgent, ParentTarget, PreviousResult, ScanOptions, ScanResult, match_devices,
+    Device, KnownAgent, ParentTarget, PreviousResult, ScanOptions, ScanResult, match_devices,
 };
 use elpis_monitor::AgentId;
 use elpis_store::discovery::scans::{Completion, FoundHost};
@@ -141,20 +141,9 @@ fn describe_changes(before: &HostSummary, after: &HostSummary, was_gone: bool) -
     changes
 }
 
-/// Returns the ID in `tconfig_os` that fits a device type.
-fn operating_system(device_type: DeviceType) -> u16 {
-    match device_type {
-        DeviceType::Linux => 1,
-        DeviceType::Windows => 9,
-        DeviceType::Host => 10,
-        DeviceType::Router | DeviceType::Switch | DeviceType::Firewall | DeviceType::AccessPoint => 11,
-        DeviceType::Ups | DeviceType::Printer => 14,
-    }
-}
-
 fn propose(Context { task, options, group_templates }: &Context<'_>, device: &Device) -> AgentProposal {
     let mut proposal = AgentProposal {
-        os: operating_system(device.device_type),
+        os: device.device_type.operating_system(),
         description: format!(
             "{}, found by the discovery task {}",
             device.device_type.label(),

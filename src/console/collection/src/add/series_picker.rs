@@ -7,10 +7,13 @@ use maud::{Markup, html};
 /// The start of the checkboxes' names. Their values are rules.
 const CHECKBOX_PREFIX: &str = "metric.";
 /// The hidden field with the template that the test has applied, which a selection would otherwise replace.
-const TEMPLATE_FIELD: &str = "exporter";
+const TEMPLATE_FIELD: &str = "applied_exporter";
 
 /// Appends the ticked metrics to the check's definition, where they are validated and survive another submission.
 pub(super) fn add_to_definition(form: &mut FormState) {
+    if !form.get("was.type").is_empty() {
+        return add_to_fields(form);
+    }
     let mut check = form.get("check").trim().to_owned();
     let ticked = form.values().iter().filter(|(name, _)| name.starts_with(CHECKBOX_PREFIX));
     let arguments: Vec<String> =
@@ -18,11 +21,29 @@ pub(super) fn add_to_definition(form: &mut FormState) {
     if arguments.is_empty() {
         return;
     }
-    let template = form.get(TEMPLATE_FIELD);
+    // Earlier releases name the field like the setting.
+    let template =
+        form.get(if form.values().contains_key(TEMPLATE_FIELD) { TEMPLATE_FIELD } else { "exporter" });
     if !template.is_empty() && !check.to_lowercase().contains(" exporter ") {
         check = format!("{check} exporter {template}");
     }
     form.set("check", check + &arguments.concat());
+}
+
+fn add_to_fields(form: &mut FormState) {
+    let (selected, template) = (form.get("select"), form.get(TEMPLATE_FIELD).to_owned());
+    let ticked = form.values().iter().filter(|(name, _)| name.starts_with(CHECKBOX_PREFIX));
+    let new: Vec<&str> = ticked
+        .map(|(_, rule)| rule.as_str())
+        .filter(|rule| selected.lines().all(|line| line != *rule))
+        .collect();
+    if !new.is_empty() {
+        let rules = selected.lines().chain(new).collect::<Vec<_>>().join("\n");
+        form.set("select", rules);
+        if !template.is_empty() && form.get("exporter") == "auto" {
+            form.set("exporter", template);
+        }
+    }
 }
 
 /// Renders the series that the tested check would store, and the metrics that can be added.

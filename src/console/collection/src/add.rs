@@ -1,0 +1,60 @@
+//! The flow that adds a URL, a host, a network or a single check.
+
+mod api;
+mod check_fields;
+mod check_page;
+mod host;
+mod host_page;
+pub(crate) mod placement;
+mod probe;
+mod recipients;
+mod series_picker;
+mod start_page;
+mod target;
+
+use crate::checks;
+use axum::response::Response;
+use elpis_access::Permission::EditChecks;
+use elpis_api::common::Changes;
+use elpis_api::discovery::HostFinding;
+use elpis_console_core::feature::{Feature, page};
+use elpis_console_core::http::operation::{Cli, op, operations};
+use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use maud::{Markup, html};
+
+const PAGE: &str = "/add";
+
+pub(super) static FEATURE: Feature = Feature {
+    operations: OPERATIONS,
+    pages: &[
+        page!("/add", &checks::ADD, get(start_page::show)),
+        page!("/checks/add", &checks::ADD, get(start_page::show)),
+    ],
+    forms: &[
+        page!("/add", &PROBE, post(start_page::submit)),
+        page!("/add/host", &ADD_HOST, post(host_page::submit)),
+        page!("/checks/add", &checks::ADD, post(check_page::submit), actions: [("test", &checks::TEST)]),
+    ],
+    manual: "how-to/checks",
+    ..Feature::EMPTY
+};
+
+/// Renders a step of the flow.
+fn render(view: &View, title: &str, subtitle: &str, content: &Markup) -> Response {
+    let body = html! { div.add-flow { div.head { h1 { (title) } span.sub { (subtitle) } } (content) } };
+    // No auto-refresh: it would discard form input.
+    view.render(title, "Agents", &LiveUpdate::Refresh(0), &body)
+}
+
+operations! {
+    PROBE = op!("discovery probe", POST "/api/v1/discovery/probe", EditChecks, api::probe, api::probe_fields,
+        "Probe one host, and show the proposed name, group and templates with current values")
+        .response::<Vec<HostFinding>>()
+        .cli(Cli::table(&["agent", "group", "template", "check", "proposed", "result"], "nothing was found")
+            .arguments(&["target"]).example("10.0.0.2 --community-file community.txt"));
+    ADD_HOST = op!("discovery monitor", POST "/api/v1/discovery/hosts", EditChecks, api::add, api::add_fields,
+        "Probe one host, and monitor it with the proposed templates")
+        .response::<Changes>()
+        .cli(Cli::CHANGES.arguments(&["target"]).example("10.0.0.2 --community-file community.txt --group Network"));
+}

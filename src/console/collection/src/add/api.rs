@@ -1,0 +1,77 @@
+//! API handlers that probe and add a host.
+
+use super::{ADD_HOST, PROBE, host};
+use crate::fields::{parse_fields, required};
+use axum::extract::State;
+use bytes::Bytes;
+use elpis_api::discovery::HostFinding;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::json::{ApiResult, command_changes, json_response};
+use elpis_console_core::http::operation::{Field, body};
+use elpis_monitor::setting::FieldType::{Secret, Text};
+use std::sync::Arc;
+
+pub(super) fn probe_fields() -> Vec<Field> {
+    vec![
+        required(
+            "target",
+            "Host name or IP address. With :PORT, only that port is tried: by SNMP if there are credentials, otherwise by TCP",
+        ),
+        body("community", Secret, "SNMP community. Adding the host stores it as a credential"),
+        body(
+            "snmp_credential",
+            Text,
+            "Stored credential with the community, or NAME:sha256:aes128 for SNMPv3",
+        ),
+        body(
+            "ports",
+            Text,
+            "TCP ports to try, such as 22,8000-8010 or none; empty = those of common services",
+        ),
+    ]
+}
+
+pub(super) fn add_fields() -> Vec<Field> {
+    let own = vec![
+        body("agent", Text, "Name of the agent; empty = the proposed one"),
+        body("group", Text, "Group of the agent; empty = the proposed one"),
+    ];
+    [probe_fields(), own].concat()
+}
+
+pub(super) async fn probe(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let input = parse_fields(&PROBE, &body)?;
+    let host = Box::pin(super::probe::run(&caller, &app, &input)).await?;
+    let (choice, _) = host::propose(&caller, &app, &host).await?;
+    let finding = |template: &str, check: &str, proposed: bool, result: &str| HostFinding {
+        agent: choice.agent.clone(),
+        group: choice.group.clone(),
+        template: template.to_owned(),
+        check: check.to_owned(),
+        proposed,
+        result: result.to_owned(),
+    };
+    let mut findings = Vec::new();
+    for template in &host.templates {
+        findings
+            .extend(template.values.iter().map(|(check, value)| finding(&template.name, check, true, value)));
+        findings
+            .extend(template.excluded.iter().map(|(check, why)| finding(&template.name, check, false, why)));
+    }
+    findings.extend(choice.port_checks()?.iter().map(|module| finding("", &module.name, true, "open")));
+    findings.extend(host.warnings.iter().map(|warning| finding("", "", false, warning)));
+    Ok(json_response(&findings))
+}
+
+pub(super) async fn add(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
+    let input = parse_fields(&ADD_HOST, &body)?;
+    let host = Box::pin(super::probe::run(&caller, &app, &input)).await?;
+    let (mut choice, _) = host::propose(&caller, &app, &host).await?;
+    for (field, value) in [("agent", &mut choice.agent), ("group", &mut choice.group)] {
+        if !input.get(field).is_empty() {
+            input.get(field).clone_into(value);
+        }
+    }
+    Ok(json_response(&command_changes(&Box::pin(host::add(&caller, &app, &host, &choice)).await?)))
+}

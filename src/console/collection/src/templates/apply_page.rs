@@ -1,0 +1,214 @@
+//! The short form that applies a template to some agents, with a preview.
+
+use super::{APPLY_PAGE, NAV_ENTRY, apply};
+use crate::policies::form_page::{variable_field, variable_input};
+use crate::policies::membership::{Join, Policies};
+use crate::policies::{self, preview, template_links};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
+use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, advanced};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
+use elpis_monitor::setting::Invalid;
+use elpis_monitor::{Agent, SettingValues};
+use elpis_store::ScopedStore;
+use elpis_store::templates::TemplateRow;
+use elpis_templates::{Template, Variable};
+use maud::{Markup, html};
+use serde::Deserialize;
+use std::sync::Arc;
+
+const TITLE: &str = "Apply a template";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ApplyQuery {
+    /// Comma-separated IDs.
+    agents: String,
+    template: String,
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(query): Query<ApplyQuery>,
+) -> Result<Response, ErrorPage> {
+    let mut form = FormState::default();
+    form.set("ids", query.agents);
+    form.set("template", query.template);
+    Ok(Box::pin(render(&view, &app, &form)).await?)
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let form = FormState::new(input);
+    if form.get(ACTION_FIELD) == "reload" {
+        return Ok(Box::pin(render(&view, &app, &form)).await?);
+    }
+    Ok(match Box::pin(save(&view, &app, &form)).await {
+        Ok(response) => response,
+        Err(error) => {
+            (error.status, Box::pin(render(&view, &app, &form.with_errors(&error))).await?).into_response()
+        }
+    })
+}
+
+async fn save(view: &View, app: &App, form: &FormState) -> Result<Response, ApiError> {
+    if form.get("template").is_empty() {
+        return Err(Invalid::field("template", "choose a template").into());
+    }
+    let store = view.caller.store(app)?;
+    let (row, policies) =
+        (store.template(form.get("template")).await?, Policies::load(&view.caller, &store).await?);
+    let (agents, join) = read_command(&store, &policies, &row, form).await?;
+    let (result, policy) = (view.caller.execute(app, &join).await?, &join.command.spec.name);
+    let url = match &agents[..] {
+        [agent] => format!("/agents/id:{}", agent.id),
+        _ => policies::page_url(policy),
+    };
+    let text = match result.affected.is_empty() {
+        true => format!("Nothing changed: the policy {policy} already applies."),
+        false => format!(
+            "Added {} to the policy {policy}. The checks appear within a minute.",
+            count_of(agents.len(), "agent")
+        ),
+    };
+    Ok(flash::redirect_with_text(view, &url, &text))
+}
+
+/// Returns the name of the field for the policy, whose choices depend on the template.
+fn policy_field(row: &TemplateRow) -> String {
+    variable_field(&row.name, "-policy")
+}
+
+async fn read_command<'a>(
+    store: &ScopedStore,
+    policies: &'a Policies,
+    row: &TemplateRow,
+    form: &FormState,
+) -> Result<(Vec<Agent>, Join<'a>), ApiError> {
+    let agents = match form.get("ids") {
+        "" => apply::find_agents(store, form.get("agents"), "").await?,
+        ids => apply::find_agents(store, ids, "id:").await?,
+    };
+    let entered = |variable: Variable| {
+        let value = form.get(&variable_field(&row.name, &variable.name));
+        (!value.is_empty()).then(|| (variable.name, value.to_owned()))
+    };
+    let variables = row.template.iter().flat_map(Template::all_variables).filter_map(entered).collect();
+    let join = apply::command(policies, (row, form.get(&policy_field(row))), &agents, &variables)?;
+    Ok((agents, join))
+}
+
+async fn effect(
+    store: &ScopedStore,
+    policies: &Policies,
+    row: &TemplateRow,
+    form: &FormState,
+) -> Result<Markup, ApiError> {
+    let (_, join) = read_command(store, policies, row, form).await?;
+    let spec = &join.command.spec;
+    let changes = preview::describe(store.preview_policy(spec, None).await?);
+    let inherited: Vec<String> = spec
+        .templates
+        .iter()
+        .flat_map(|one| &one.variables)
+        .map(|(name, value)| format!("{name} = {value}"))
+        .collect();
+    Ok(html! { div #config-preview {
+        p {
+            @if join.base.is_some() { "This adds to the existing policy " (policies::link(&spec.name)) "." }
+            @else { "This creates the policy " strong { (spec.name) } "." }
+            @if !inherited.is_empty() { " Unless you enter other values, it sets " (inherited.join(", ")) "." }
+        }
+        (preview::changes(&changes))
+    } })
+}
+
+/// Renders the fields and the preview for the selected template.
+async fn details(
+    view: &View,
+    store: &ScopedStore,
+    row: &TemplateRow,
+    form: &FormState,
+) -> Result<Markup, ApiError> {
+    let policies = Policies::load(&view.caller, store).await?;
+    let credentials: Vec<String> =
+        store.credentials().await?.into_iter().map(|row| row.credential.name).collect();
+    let has_agents = !(form.get("ids").is_empty() && form.get("agents").is_empty());
+    let effect = match has_agents && form.is_valid() {
+        true => effect(store, &policies, row, form)
+            .await
+            .unwrap_or_else(|error| html! { p.note { "No preview: " (error.message) } }),
+        false => html! {},
+    };
+    let (main, optional): (Vec<_>, Vec<_>) = row
+        .template
+        .iter()
+        .flat_map(Template::all_variables)
+        .partition(|one| one.default.is_none() || one.name == "snmp_community");
+    let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, &row.name, variable, &credentials)) } };
+    let others: Vec<&str> = policies.using(&row.name).into_iter().map(|spec| spec.name.as_str()).collect();
+    let choices =
+        [("", "The template's own policy")].into_iter().chain(others.iter().map(|name| (*name, *name)));
+    Ok(html! {
+        @if others.iter().any(|name| *name != row.name) { div data-reload { (form.field(&policy_field(row), "Policy").select(choices)) } }
+        (inputs(&main))
+        @if !optional.is_empty() { (advanced("Variables", &inputs(&optional))) }
+        (effect)
+    })
+}
+
+async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ApiError> {
+    let store = view.caller.store(app)?;
+    let (templates, given) =
+        (store.templates().await?, apply::find_agents(&store, form.get("ids"), "id:").await?);
+    let selected = templates.iter().find(|row| row.name == form.get("template"));
+    let details = match selected {
+        Some(row) => details(view, &store, row, form).await?,
+        None => html! {},
+    };
+    let description = selected
+        .and_then(|row| row.template.as_ref().ok())
+        .map_or("", |template| template.description.as_str());
+    let names =
+        templates.iter().filter(|row| row.template.is_ok()).map(|row| (row.name.as_str(), row.name.as_str()));
+    let aliases: Vec<&str> = given.iter().map(|agent| agent.alias.as_str()).collect();
+    let fields = html! {
+        @if given.is_empty() { (form.field("agents", "Agents").required().hint("Separate names with commas.").list_picker(Picker::Agent)) } @else {
+            p { "To " (count_of(given.len(), "agent")) ": " strong { (ellipsize(&aliases.join(", "), 300)) } }
+            input type="hidden" name="ids" value=(form.get("ids"));
+        }
+        div data-reload { (form.field("template", "Template").required().hint(description).select([("", "Choose…")].into_iter().chain(names))) }
+        (details)
+    };
+    let back = match &given[..] {
+        [] => template_links::PAGE.to_owned(),
+        [agent] => format!("/agents/id:{}", agent.id),
+        _ => "/agents".to_owned(),
+    };
+    let body = html! { div.add-flow {
+        div.head { h1 { (TITLE) } }
+        form.panel.pad method="post" action=(APPLY_PAGE) {
+            (form.with_summary(&fields))
+            (view.csrf())
+            div.tools {
+                button.button.main disabled[!view.writable] { "Apply" }
+                button.button name=(ACTION_FIELD) value="reload" formnovalidate { "Preview" }
+                a.button.quiet href=(back) { "Cancel" }
+            }
+            p.muted.small {
+                "For a whole group, including agents that are added later, "
+                a href={(policies::ADD_PAGE) "?template=" (url_encode(form.get("template")))} { "add a policy" } "."
+            }
+        }
+    } };
+    Ok(view.render(TITLE, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+}

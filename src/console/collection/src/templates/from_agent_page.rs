@@ -1,0 +1,121 @@
+//! The form that makes a template from an agent's checks and thresholds.
+
+use super::from_agent::{self, Candidate};
+use super::{ADD, ADD_PAGE, FROM_AGENT_PAGE, NAV_ENTRY, service};
+use crate::policies::owner;
+use crate::policies::template_links::{PAGE, page_url};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::lookup::find_agent;
+use elpis_console_core::ui::form::{FormState, Picker};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::ListQuery;
+use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_monitor::SettingValues;
+use maud::{Markup, html};
+use std::sync::Arc;
+
+const TITLE: &str = "Add a template";
+
+fn checkbox_name(candidate: &Candidate) -> String {
+    format!("m{}", candidate.id)
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let (store, mut form) = (view.caller.store(&app)?, FormState::default());
+    form.set("agent", query.get("agent"));
+    if !form.get("agent").is_empty() {
+        if let Some(row) = store.resolve_agent(form.get("agent"), view.now).await? {
+            let candidates = from_agent::candidates(&store, &row.agent).await?;
+            candidates.iter().for_each(|one| form.set(&checkbox_name(one), "on"));
+            form.set("agent", row.agent.name);
+            return Ok(render_selection(&view, &app, &form, &candidates).await?);
+        }
+        form.add_error("agent", "no agent has this name; choose one of the suggestions");
+    }
+    let content = html! { form.panel.pad method="get" action=(FROM_AGENT_PAGE) data-submit-on-pick {
+        (form.field("agent", "Agent").required().hint("Set up one agent as you want it. Its checks and thresholds become the template.").picker(Picker::Agent))
+        div.tools { button.button.main { "Continue" } a.button.quiet href=(ADD_PAGE) { "Write YAML instead" } }
+    } };
+    Ok(render(&view, &content))
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (store, form) = (view.caller.store(&app)?, FormState::new(input));
+    let agent = find_agent(&store, form.get("agent"), view.now).await?.agent;
+    let candidates = from_agent::candidates(&store, &agent).await?;
+    let selected: Vec<_> = candidates.iter().filter(|one| form.is_checked(&checkbox_name(one))).collect();
+    Ok(match Box::pin(service::save_from_agent(&app, &view.caller, &form, &selected)).await {
+        Ok(_) => flash::redirect_with(&page_url(form.get("name")), "saved"),
+        Err(error) => {
+            (error.status, render_selection(&view, &app, &form.with_errors(&error), &candidates).await?)
+                .into_response()
+        }
+    })
+}
+
+fn row(form: &FormState, candidate: &Candidate) -> Markup {
+    let name = checkbox_name(candidate);
+    let details = match &candidate.item {
+        Ok(item) => item
+            .entries
+            .iter()
+            .skip(1)
+            .map(|(key, value)| format!("{key}: {value}"))
+            .collect::<Vec<_>>()
+            .join("; "),
+        Err(why) => format!("Cannot be included: {why}."),
+    };
+    html! { tr {
+        td.mark { @if candidate.item.is_ok() { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (candidate.name)}; } }
+        td.text { (candidate.name) span.under-line { (ellipsize(&details, 200)) } }
+    } }
+}
+
+async fn render_selection(
+    view: &View,
+    app: &App,
+    form: &FormState,
+    candidates: &[Candidate],
+) -> Result<Response, ApiError> {
+    let groups = owner::options(view, &view.caller.store(app)?, &ADD).await?;
+    let fields = html! {
+        div.cols.even {
+            (form.field("name", "Name").required().text())
+            (form.field("group", "Group").hint("Policies of this group and its subgroups can use the template.").select(groups))
+        }
+        (form.field("description", "Description").text())
+    };
+    let content = html! { form.panel method="post" action=(FROM_AGENT_PAGE) {
+        div.pad { (form.with_summary(&fields)) (view.csrf()) input type="hidden" name="agent" value=(form.get("agent")); }
+        @if candidates.is_empty() { p.pad.muted { (form.get("agent")) " has no checks, and no modules with thresholds." } } @else { table {
+            thead { tr {
+                th.mark { input.needs-script type="checkbox" data-select-page checked aria-label="Select all"; span.vh { "Select" } }
+                th { "Checks and thresholds of " (form.get("agent")) }
+            } }
+            tbody { @for candidate in candidates { (row(form, candidate)) } }
+        } }
+        div.pad.tools { button.button.main disabled[!view.writable] { "Save template" } a.button.quiet href=(PAGE) { "Cancel" } }
+    } };
+    Ok(render(view, &content))
+}
+
+fn render(view: &View, content: &Markup) -> Response {
+    view.render(
+        TITLE,
+        NAV_ENTRY,
+        &LiveUpdate::Refresh(0),
+        &html! { div.add-flow { div.head { h1 { (TITLE) } } (content) } },
+    )
+}

@@ -1,0 +1,116 @@
+//! The command that starts to monitor one host, and the read that says who would be notified about it.
+
+use crate::admin::credentials::SaveCredential;
+use crate::collection::checks::{AddChecks, NewCheck};
+use crate::collection::policies::{IfUnchanged, PolicySpec, SavePolicy};
+use crate::db::command::{CommandScope, agent_scope, denied, lookup};
+use crate::db::transaction::TxAbort;
+use crate::monitoring::agents::commands::{AddAgent, default_agent};
+use crate::monitoring::agents::create::insert_agents;
+use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, StoreError, boxed};
+use async_trait::async_trait;
+use elpis_monitor::alert::{Condition, Rule, RuleChannel, name_list};
+use elpis_monitor::{Agent, AgentId, Module, SettingValues};
+use sqlx::mysql::MySqlConnection;
+
+/// Creates an agent unless it exists, with its credential, checks and policy memberships: all of them or none.
+#[derive(Debug, Default)]
+pub struct AddHost<'a> {
+    /// The agent's name.
+    pub name: String,
+    /// The address of a new agent.
+    pub address: String,
+    /// The name of the agent's group.
+    pub group: String,
+    /// The operating system of a new agent (`tconfig_os.id_os`) and its own description, if they are known.
+    pub system: Option<(u16, String)>,
+    /// A new credential, which the checks and policies may name. The group owns it.
+    pub credential: Option<SaveCredential>,
+    /// The checks outside any template.
+    pub checks: &'a [NewCheck],
+    /// The policies, with the agent among their members.
+    pub policies: Vec<IfUnchanged<'a, SavePolicy, PolicySpec>>,
+}
+
+#[async_trait]
+impl Command for AddHost<'_> {
+    /// The result of [`AddChecks`].
+    type Output = Vec<(Module, bool)>;
+    const DESCRIPTION: &'static str = "adding a host";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        if name_list::has_tags(&self.name) {
+            return Err(StoreError::invalid(
+                "agent: enter the name of one agent; only a policy can select by tags",
+            ));
+        }
+        AddAgent { name: self.name.clone(), values: SettingValues::new() }.check()?;
+        self.policies.iter().try_for_each(|policy| policy.check())?;
+        AddChecks(self.checks).check()
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        let group = lookup::writable_group(c, &self.group).await?;
+        agent_scope::claim_names(c, &[self.name.as_str()], &self.group).await?;
+        let (mut output, mut affected) = (Vec::new(), Vec::new());
+        if lookup::exact_agent(c, &self.name).await?.is_none() {
+            let mut agent = Agent { address: self.address.clone(), group, ..default_agent(&self.name, now) };
+            if let Some(system) = self.system.clone() {
+                (agent.os, agent.os_version) = system;
+            }
+            let ids = insert_agents(c, &[agent], "the console", now).await?;
+            // Another writer may have created the agent in the meantime.
+            agent_scope::require_ids(c, &ids).await?;
+            let added = |id: AgentId| AuditChange::new(AuditAction::Added, "agent", id.0, &self.name);
+            affected.extend(ids.into_iter().map(added));
+        }
+        if let Some(mut credential) = self.credential.clone() {
+            if !CommandScope::current().managed_credentials.contains(group.0) {
+                return Err(denied(
+                    "storing a community needs the permission manage-credentials in the group",
+                )
+                .into());
+            }
+            credential.values.insert("group".to_owned(), self.group.clone());
+            affected.extend(credential.apply(c, now).await?.affected);
+        }
+        for policy in &self.policies {
+            affected.extend(policy.apply(c, now).await?.affected);
+        }
+        if !self.checks.is_empty() {
+            let added = AddChecks(self.checks).apply(c, now).await?;
+            output = added.output;
+            affected.extend(added.affected);
+        }
+        Ok(Applied { output, affected })
+    }
+}
+
+impl ScopedStore {
+    /// Returns the condition and channels of each rule that would cover one of these modules. Neither they nor their
+    /// agent have to exist.
+    #[boxed]
+    pub async fn prospective_alerts(
+        &self,
+        agent: &Agent,
+        modules: &[Module],
+    ) -> Result<Vec<(Condition, Vec<RuleChannel>)>, StoreError> {
+        let mut rules = self.store.alerting(None).await?.unwrap_or_default().rules;
+        let is_visible = self.scope.contains(agent.group.0);
+        rules.retain(|rule| {
+            is_visible
+                && !rule.disabled
+                && modules.iter().any(|module| rule.scope.covers(agent, module.to_ref()))
+        });
+        let describe = |mut rule: Rule| {
+            let default = rule.template.default_action.filter(|_| rule.channels.is_empty());
+            rule.channels.extend(default.map(|channel| RuleChannel { channel, ..RuleChannel::default() }));
+            (rule.template.condition, rule.channels)
+        };
+        Ok(rules.into_iter().map(describe).collect())
+    }
+}
