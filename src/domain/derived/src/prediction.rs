@@ -5,7 +5,7 @@ use crate::definition::parse_number;
 use crate::evaluation::Evaluation;
 use crate::snapshot::ModuleInfo;
 use elpis_monitor::UNCHANGED_STORE_INTERVAL_S;
-use elpis_monitor::format::{count_of, format_number};
+use elpis_monitor::format::{count_of, plain_number};
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
@@ -135,7 +135,7 @@ fn approximate(seconds: f64) -> String {
 }
 
 fn with_unit(value: f64, unit: &str) -> String {
-    format!("{} {unit}", format_number(value)).trim_end().to_owned()
+    format!("{} {unit}", plain_number(value)).trim_end().to_owned()
 }
 
 impl Prediction {
@@ -309,6 +309,6 @@ fn weekly_deviation(source: &ModuleInfo, current: f64, windows: &[Window]) -> Re
         runs.iter().map(|(seconds, value)| seconds * (value - mean).powi(2)).sum::<f64>() / total_s;
     let deviation = variance.sqrt().max(mean.abs() * MIN_RELATIVE_DEVIATION).max(f64::MIN_POSITIVE);
     let [now, usual] = [current, mean].map(|value| with_unit(value, &source.unit));
-    let note = format!("Now {now}; usually {usual} ± {} at this time of the week", format_number(deviation));
+    let note = format!("Now {now}; usually {usual} ± {} at this time of the week", plain_number(deviation));
     Ok((((current - mean) / deviation).clamp(-MAX_DEVIATIONS, MAX_DEVIATIONS), note))
 }

@@ -1,39 +1,20 @@
 //! Formats values, thresholds and sizes for display.
 
-use crate::{Module, Status, ValueKind};
+mod quantity;
+mod sample;
+
+use crate::{Module, Status};
+pub use quantity::{format_number, format_quantity, format_seconds, format_size, format_span, scale_unit};
+pub use sample::{display_sample, plain_number, reformat_value};
 use std::cmp::Ordering;
 
-/// Maximum characters of a text value, and of a threshold description.
-const MAX_VALUE_CHARS: usize = 120;
+/// Maximum characters of a threshold description.
 const MAX_THRESHOLD_CHARS: usize = 80;
 
 /// Formats a rate as a whole number, or below 10 with two significant digits.
 pub fn format_rate(rate: f64) -> String {
     let scale = 10_f64.powf((1.0 - rate.log10().floor()).clamp(0.0, 6.0));
     ((rate * scale).round() / scale).to_string()
-}
-
-/// Formats a number with few digits, using an SI prefix for large values.
-pub fn format_number(value: f64) -> String {
-    let magnitude = value.abs();
-    let (scaled, prefix) = match magnitude {
-        s if s >= 1e15 => return format!("{value:.2e}"),
-        s if s >= 1e12 => (value / 1e12, "T"),
-        s if s >= 1e9 => (value / 1e9, "G"),
-        s if s >= 1e6 => (value / 1e6, "M"),
-        s if s >= 1e4 => (value / 1e3, "k"),
-        _ => (value, ""),
-    };
-    let decimals = match scaled.abs() {
-        s if s >= 100.0 => 1,
-        s if s >= 1.0 || s == 0.0 => 2,
-        s if s >= 0.001 => 4,
-        _ => 6,
-    };
-    let text = format!("{scaled:.decimals$}");
-    let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
-    let text = if text == "-0" { "0" } else { text };
-    format!("{text}{prefix}")
 }
 
 /// Removes the trailing zeros from a number that is stored with five decimals. Any other text is returned unchanged.
@@ -85,23 +66,6 @@ fn take_number<'a>(text: &mut &'a str) -> (usize, &'a str) {
 }
 
 impl Module {
-    /// Formats a value of this module with its unit. `data` is the value as stored in the module's state.
-    pub fn format_value(&self, data: &str) -> String {
-        if data.is_empty() {
-            return "–".to_owned();
-        }
-        let text = match data.parse::<f64>() {
-            Ok(number) if self.module_type.kind() == ValueKind::Boolean && self.unit.is_empty() => {
-                return if number == 0.0 { "down" } else { "up" }.to_owned();
-            }
-            Ok(value) if !self.is_text() => {
-                crate::normalize::format_tiny(value).unwrap_or_else(|| format_number(value))
-            }
-            _ => ellipsize(data.lines().next().unwrap_or(""), MAX_VALUE_CHARS),
-        };
-        if self.unit.is_empty() { text } else { format!("{text}\u{a0}{}", ellipsize(&self.unit, 20)) }
-    }
-
     /// Describes the threshold for this status, such as `critical at ≥ 90 %`; empty = none.
     pub fn describe_threshold(&self, status: Status) -> String {
         let (threshold, status_name) = match status {
@@ -118,18 +82,10 @@ impl Module {
     }
 }
 
-/// Formats a size in bytes, such as `512 B` or `3.1 MiB`.
-pub fn format_size(bytes: f64) -> String {
-    if bytes.abs() < 1024.0 {
-        return format!("{bytes:.0} B");
-    }
-    let (mut amount, mut unit) = (bytes / 1024.0, "KiB");
-    for larger in ["MiB", "GiB", "TiB"] {
-        if amount >= 1024.0 {
-            (amount, unit) = (amount / 1024.0, larger);
-        }
-    }
-    if amount < 10.0 { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") }
+/// Returns the label of an agent group. The default group is named "Unknown", as in Pandora FMS, which would
+/// read like the status.
+pub fn group_label(name: &str) -> &str {
+    if name == "Unknown" { "Ungrouped" } else { name }
 }
 
 /// Formats a count with a noun whose plural ends in "s", such as `1 day` or `2 days`.
@@ -174,38 +130,6 @@ mod tests {
     fn trims_only_stored_numbers() {
         let trimmed = ["94.30000", "100.00000", "0.00000", "100", "v1.20000"].map(trim_stored_number);
         assert_eq!(trimmed, ["94.3", "100", "0", "100", "v1.20000"]);
-    }
-
-    #[test]
-    fn formats_sizes() {
-        for (bytes, text) in [
-            (0.0, "0 B"),
-            (1023.0, "1023 B"),
-            (1024.0, "1.0 KiB"),
-            (5e4, "49 KiB"),
-            (3.2e6, "3.1 MiB"),
-            (5e12, "4.5 TiB"),
-            (5e15, "4547 TiB"),
-        ] {
-            assert_eq!(format_size(bytes), text);
-        }
-    }
-
-    #[test]
-    fn formats_numbers_compactly() {
-        for (value, text) in [
-            (0.0, "0"),
-            (-0.0, "0"),
-            (12.5, "12.5"),
-            (100.0, "100"),
-            (9999.0, "9999"),
-            (12_345.0, "12.35k"),
-            (3.2e9, "3.2G"),
-            (0.012, "0.012"),
-            (f64::MAX, "1.80e308"),
-        ] {
-            assert_eq!(format_number(value), text);
-        }
     }
 
     #[test]

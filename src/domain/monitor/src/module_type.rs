@@ -95,6 +95,11 @@ impl ModuleType {
         TYPES.iter().find(|t| t.0 == self.0).map_or("generic_data", |t| t.1)
     }
 
+    /// Returns the name that users see, such as `Generic numeric`.
+    pub fn label(self) -> &'static str {
+        TYPES.iter().find(|t| t.0 == self.0).map_or_else(|| self.name(), |t| t.2)
+    }
+
     /// Returns the kind of values, which is derived from the type's name.
     pub fn kind(self) -> ValueKind {
         let name = self.name();

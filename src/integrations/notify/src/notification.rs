@@ -3,7 +3,7 @@
 use crate::Sparkline;
 use elpis_monitor::Status;
 use elpis_monitor::alert::AlertPayload;
-use elpis_monitor::format::ellipsize;
+use elpis_monitor::format::{ellipsize, reformat_value};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{HashMap, HashSet};
@@ -107,7 +107,7 @@ pub(crate) struct Entry {
     pub(crate) detail: String,
     /// Further lines: the start time, the rule, earlier states.
     pub(crate) notes: Vec<String>,
-    /// The module's page in the console; empty if unknown.
+    /// The problem's page in the console; empty if unknown.
     pub(crate) link: String,
     /// The module's ID, or 0 if the entry is about several modules or none.
     pub(crate) module: u32,
@@ -168,6 +168,7 @@ impl Item {
 
     fn detail(&self) -> String {
         let AlertPayload { value, threshold: limit, condition, reason, resolution, forced, .. } = &self.alert;
+        let value = &reformat_value(&self.alert.data, value);
         let state = self.state();
         let parts = match state {
             State::Test => return "This channel is working.".to_owned(),
@@ -295,7 +296,7 @@ impl Notification {
             subject: item.subject(),
             detail: item.detail(),
             notes: notes.into_iter().flatten().collect(),
-            link: self.link(item.module),
+            link: self.problem_link(item),
             module: item.module,
             began,
         }
@@ -305,6 +306,14 @@ impl Notification {
     pub(crate) fn format_time(&self, seconds: i64, format: &str) -> Option<String> {
         let time = Timestamp::from_second(seconds).ok().filter(|_| seconds > 0)?;
         Some(time.to_zoned(self.time_zone.clone().unwrap_or(TimeZone::UTC)).strftime(format).to_string())
+    }
+
+    /// Returns the URL of the problem's record, which the console finds by the module and a time within the problem.
+    pub(crate) fn problem_link(&self, item: &Item) -> String {
+        match (self.console.as_str(), item.module, item.began()) {
+            ("", ..) | (_, 0, _) | (.., 0) => self.link(item.module),
+            (console, module, began) => format!("{console}/problems/{module}-{began}"),
+        }
     }
 
     pub(crate) fn link(&self, module: u32) -> String {

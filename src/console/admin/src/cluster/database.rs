@@ -3,6 +3,7 @@
 use elpis_console_core::node_status::{Database, Disk, Node, PrimaryWait, ReplicaStatus};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{View, labelled_badge};
+use elpis_monitor::format::format_size;
 use maud::{Markup, html};
 
 /// Renders the status of a database that a master has confirmed, as one short statement that an on-call operator
@@ -86,10 +87,7 @@ pub(super) fn disk_space(node: &Node) -> Markup {
     let Some(Disk { room, free_bytes, reserve_bytes, reserve_wanted_bytes, .. }) = &node.disk else {
         return html! { span.muted { "unknown" } };
     };
-    let free = match free_bytes {
-        0..0x4000_0000 => format!("{} MiB free", free_bytes >> 20),
-        _ => format!("{} GiB free", free_bytes >> 30),
-    };
+    let free = format!("{} free", format_size(*free_bytes as f64));
     let reserve_note = if reserve_bytes < reserve_wanted_bytes { ", reserve in use" } else { "" };
     match room.as_str() {
         "enough" => html! { (free) },

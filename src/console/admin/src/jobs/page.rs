@@ -9,6 +9,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge, url_encode};
+use elpis_monitor::format::format_quantity;
 use elpis_monitor::time::format_time;
 use elpis_store::{JobRow, JobState, RunJob};
 use jiff::tz::TimeZone;
@@ -39,7 +40,7 @@ pub(crate) async fn show(
 fn job_list(view: &View) -> List<'_, JobRow> {
     let time = |at| if at > 0 { view.format_time(at, "%Y-%m-%d %H:%M:%S") } else { String::new() };
     let duration = |job: &JobRow| match job.state {
-        JobState::Done | JobState::Failed => format_duration(job.duration_ms),
+        JobState::Done | JobState::Failed => format_quantity(job.duration_ms as f64, "ms"),
         JobState::New | JobState::Running => String::new(),
     };
     let mut columns = vec![
@@ -87,13 +88,6 @@ fn next_run_label(job: &JobRow, now: i64, zone: &TimeZone) -> Markup {
         _ if now - due > OVERDUE_AFTER_S => labelled_badge("warning", "overdue: is a worker running?"),
         _ if job.requested_at > 0 => html! { "in a few seconds" },
         _ => html! { (format_time(due, now, zone)) },
-    }
-}
-
-fn format_duration(ms: u64) -> String {
-    match ms {
-        0..10_000 => format!("{ms} ms"),
-        _ => format!("{} s", ms / 1000),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Formatting helpers shared by all pages: status badges, times and values.
 
+use elpis_monitor::format::format_span;
 pub use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::{Module, ModuleState, Status};
-use elpis_reports::labels::format_span;
-use elpis_reports::value::{first_counter_sample, format_value};
+use elpis_reports::value::first_counter_sample;
 use maud::{Markup, html};
 
 /// Renders a status badge, which shows a state as shape, label and colour.
@@ -72,7 +72,7 @@ pub fn format_utc(at: i64, format: &str) -> String {
 
 /// Describes a module's current value in one sentence.
 pub fn describe_value(module: &Module, state: &ModuleState) -> String {
-    let (value, threshold) = (format_value(module, &state.data), module.describe_threshold(state.status));
+    let (value, threshold) = (module.display_value(&state.data), module.describe_threshold(state.status));
     match state.status {
         Status::NotInit if first_counter_sample(module, state).is_some() => {
             "The first sample of this counter has arrived. Its value needs a second sample.".to_owned()
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn formats_elapsed_times_and_shortens_and_encodes_text() {
         for (seconds, text) in
-            [(0, "0 s"), (59, "59 s"), (61, "1 min"), (3660, "1 h 01 min"), (90_000, "1 d 1 h")]
+            [(0, "0 s"), (59, "59 s"), (61, "1 min"), (3660, "1 h 1 min"), (90_000, "1 d 1 h")]
         {
             assert_eq!(format_elapsed(1_000_000, 1_000_000 - seconds), text);
         }

@@ -64,8 +64,7 @@ impl Sparklines {
             return html! {};
         }
         let (low, high) = extremes(&buckets);
-        let [low, high] =
-            [low, high].map(|value| elpis_reports::value::format_value(&row.module, &value.to_string()));
+        let [low, high] = [low, high].map(|value| row.module.display_value(&value.to_string()));
         let label = format!("min {low}, max {high}");
         html! {
             svg class={"spark " (row.state.status.as_str())} viewBox={"0 0 " (WIDTH) " " (HEIGHT)} role="img" aria-label=(label) {

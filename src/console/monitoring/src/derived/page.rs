@@ -15,7 +15,6 @@ use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash};
 use elpis_derived::{Kind, NEVER_DAYS};
 use elpis_monitor::ModuleId;
 use elpis_reports::labels::group_label;
-use elpis_reports::value::format_value;
 use elpis_store::derived::{DeleteDerived, DerivedModule};
 use elpis_store::{ModuleRow, ScopedStore};
 use maud::{Markup, html};
@@ -50,7 +49,7 @@ fn result(Entry { derived, row }: &Entry) -> String {
     match derived.kind {
         _ if !row.state.last_error.is_empty() => row.state.last_error.clone(),
         Kind::Service => String::new(),
-        _ => format_value(&row.module, &row.state.data),
+        _ => row.module.display_value(&row.state.data),
     }
 }
 

@@ -7,7 +7,7 @@ use elpis_console_core::ui::list::{BulkAction, Column, List, ListQuery};
 use elpis_console_core::ui::{badge, ellipsize};
 use elpis_monitor::Status;
 use elpis_monitor::format::trim_stored_number;
-use elpis_reports::value::{first_counter_sample, format_value};
+use elpis_reports::value::first_counter_sample;
 use elpis_store::{ModuleRow, severity_rank};
 use maud::{Markup, html};
 
@@ -55,7 +55,7 @@ pub(crate) fn value<'a>() -> Column<'a, ModuleRow> {
     }
     Column::new("", "Value", exact).numeric().class("value").markup(|row| {
         html! {
-            span title=(ellipsize(&exact(row), 300)) { (format_value(&row.module, &row.state.data)) }
+            span title=(ellipsize(&exact(row), 300)) { (row.module.display_value(&row.state.data)) }
             @if first_counter_sample(&row.module, &row.state).is_some() { small { "needs a second sample" } }
             small { (row.module.describe_threshold(row.state.status)) }
         }

@@ -292,7 +292,7 @@ async fn the_install_page_shows_the_command_and_waits_for_data() {
     world.db.execute("UPDATE tagent_identity SET enrolled_at=enrolled_at-86400").await.unwrap();
     world.db.execute("UPDATE tagent_contact SET utimestamp=utimestamp-7230").await.unwrap();
     let page = web.get("/agents/identities").await.text;
-    assert!(page.contains(">not reporting<") && page.contains(">2 h 00 min<"), "{page}");
+    assert!(page.contains(">not reporting<") && page.contains(">2 h<"), "{page}");
     assert_eq!(ok(&world, "GET", "enrollment/identities", Value::Null).await[0]["reporting"], false);
     world.db.execute("UPDATE tagent SET `interval`=7200").await.unwrap();
     assert_eq!(ok(&world, "GET", "enrollment/identities", Value::Null).await[0]["reporting"], true);
