@@ -19,6 +19,7 @@ mod history;
 mod identity_providers;
 mod jobs;
 mod join;
+mod lookup;
 mod machine;
 mod menu_links;
 pub mod news;
@@ -60,6 +61,7 @@ pub static FEATURES: &[&Feature] = &[
     &identity_providers::FEATURE,
     &jobs::FEATURE,
     &join::FEATURE,
+    &lookup::FEATURE,
     &machine::FEATURE,
     &menu_links::FEATURE,
     &news::FEATURE,

@@ -1,4 +1,10 @@
-//! Finds the agent or module that a request names.
+//! Finds the object that a request names.
+
+mod names;
+mod paths;
+
+pub use names::{resolve, resolve_module};
+pub(crate) use paths::accept_names;
 
 use crate::http::error::ApiError;
 use crate::ui::ErrorPage;
@@ -47,7 +53,9 @@ pub async fn find_agent_for_change(
 
 pub fn parse_module_id(text: &str) -> Result<ModuleId, ApiError> {
     text.parse().map(ModuleId).map_err(|_| {
-        ApiError::bad_request(format!("{text:?} is not a valid module ID; `elpis module list` shows the IDs"))
+        ApiError::bad_request(format!(
+            "{text:?} is not a valid module ID or AGENT/MODULE; `elpis module list` shows all modules"
+        ))
     })
 }
 

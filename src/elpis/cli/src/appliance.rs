@@ -168,7 +168,7 @@ pub(crate) fn main(command: &Appliance) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("elpis: {error:#}");
+            crate::output::print_error(&format!("elpis: {error:#}"));
             ExitCode::FAILURE
         }
     }

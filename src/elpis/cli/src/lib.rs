@@ -15,6 +15,7 @@ mod handover;
 mod interfaces;
 mod locate;
 mod log;
+mod lookup;
 mod output;
 mod remote;
 mod run;
@@ -51,5 +52,12 @@ pub fn main() -> ExitCode {
         output::print_error(&format!("elpis: {}", remote::LOCAL_ONLY));
         return ExitCode::FAILURE;
     }
-    commands::main(&cli.globals, cli.command)
+    output::set_wide(cli.globals.wide);
+    match lookup::replace_names(cli) {
+        Ok(cli) => commands::main(&cli.globals, cli.command),
+        Err(error) => {
+            output::print_error(&format!("elpis: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
 }

@@ -1,13 +1,19 @@
 //! Terminal output: text, tables and JSON.
 
+mod table;
+
 use crate::escape;
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Clears the screen.
 pub(crate) const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 /// Clears the line that the cursor is on.
 pub(crate) const CLEAR_LINE: &str = "\r\u{1b}[K";
+
+/// Whether `--wide` was given.
+static WIDE: AtomicBool = AtomicBool::new(false);
 
 /// Prints to standard output, with control and bidirectional characters escaped.
 pub(crate) fn print(text: &str) {
@@ -26,8 +32,13 @@ pub(crate) fn print_control(sequence: &'static str) {
 
 /// Prints a line to standard error, escaped like [`print()`].
 pub(crate) fn print_error(text: &str) {
-    // `eprintln!` would panic if the reader has closed the pipe, and there is nowhere else to report that.
-    let _ = writeln!(std::io::stderr(), "{}", escape::multi_line(text));
+    prompt(&format!("{text}\n"));
+}
+
+/// Like [`print_error`], but does not end the line.
+pub(crate) fn prompt(text: &str) {
+    // `eprint!` would panic if the reader has closed the pipe, and there is nowhere else to report that.
+    let _ = std::io::stderr().write_all(escape::multi_line(text).as_bytes());
 }
 
 /// Writes to standard output, and exits if that fails: successfully if the reader has closed the pipe
@@ -59,34 +70,24 @@ pub(crate) fn print_json(value: &Value) {
     print_line(&format!("{value:#}"));
 }
 
-/// Formats a table with aligned columns, or returns `if_empty` if there are no rows. The last column is not
-/// padded.
+/// Sets whether tables are complete even if the terminal is too narrow for them.
+pub(crate) fn set_wide(is_wide: bool) {
+    WIDE.store(is_wide, Ordering::Relaxed);
+}
+
+/// Returns whether tables are complete, as they are with `--wide` and in a pipe or file.
+pub(crate) fn is_wide() -> bool {
+    WIDE.load(Ordering::Relaxed) || !is_terminal()
+}
+
+/// Formats a table that fits the terminal, or returns `if_empty` if there are no rows.
 pub(crate) fn table(header: &[&str], rows: &[Vec<String>], if_empty: &str) -> String {
     if rows.is_empty() {
         return format!("{if_empty}\n");
     }
-    let rows: Vec<Vec<String>> =
-        rows.iter().map(|row| row.iter().map(|cell| sanitize(cell)).collect()).collect();
-    let rows = &rows;
-    let mut widths: Vec<usize> = header.iter().map(|h| h.chars().count()).collect();
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
-    }
-    let mut text = String::new();
-    let header: Vec<String> = header.iter().map(|h| h.to_uppercase()).collect();
-    for row in std::iter::once(&header).chain(rows) {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width)).collect();
-        text.push_str(cells.join("  ").trim_end());
-        text.push('\n');
-    }
-    text
-}
-
-/// Pads text with spaces. A format width would not work, because it is limited to 65,535.
-fn pad(text: &str, width: usize) -> String {
-    format!("{text}{}", " ".repeat(width.saturating_sub(text.chars().count())))
+    let size = if is_wide() { None } else { ratatui::crossterm::terminal::window_size().ok() };
+    // A serial line reports no width.
+    table::format(header, rows, size.map(|size| usize::from(size.columns)).filter(|width| *width > 0))
 }
 
 /// Formats a field of a JSON object as a table cell, with "-" for a missing or null value. Control characters

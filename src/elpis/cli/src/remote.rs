@@ -205,6 +205,11 @@ fn parse_origin(text: &str) -> Result<String> {
 }
 
 fn read_authorization(file: Option<&Path>) -> Result<HeaderValue> {
+    // A command can connect more than once, but a pipe can be read only once.
+    static HEADER: std::sync::OnceLock<HeaderValue> = std::sync::OnceLock::new();
+    if let Some(header) = HEADER.get() {
+        return Ok(header.clone());
+    }
     let token = match file {
         Some(file) => crate::commands::secret_input::read(Some(file)).context("cannot read the API token")?,
         None => std::env::var(TOKEN_VARIABLE).unwrap_or_default(),
@@ -217,7 +222,7 @@ fn read_authorization(file: Option<&Path>) -> Result<HeaderValue> {
     let mut header = HeaderValue::from_str(&format!("Bearer {}", token.trim()))
         .context("the API token must be a single line")?;
     header.set_sensitive(true);
-    Ok(header)
+    Ok(HEADER.get_or_init(|| header).clone())
 }
 
 fn tls_config(options: &RemoteOptions) -> Result<Arc<ClientConfig>> {

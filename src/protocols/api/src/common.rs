@@ -100,3 +100,50 @@ pub struct OpenApiDocument {
     #[serde(flatten)]
     pub sections: Map<String, Value>,
 }
+
+/// A type of object that has both an ID and a name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+#[allow(missing_docs)] // descriptions would turn the schema's list of names into a list of schemas
+pub enum ObjectType {
+    #[default]
+    Module,
+    Dashboard,
+    Downtime,
+    EnrollmentToken,
+    Graph,
+    Group,
+    Incident,
+    Map,
+    News,
+    Prediction,
+    ReportSchedule,
+    Service,
+    ShareLink,
+    SyntheticModule,
+}
+
+/// The object whose ID is wanted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct LookupQuery {
+    /// Type of the object; by default module.
+    #[serde(default, rename = "type")]
+    pub object_type: ObjectType,
+    /// Its name, title or label; AGENT/MODULE for a module.
+    pub name: String,
+}
+
+/// An object that was found by its name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct FoundObject {
+    /// The object's ID.
+    pub id: u32,
+}
+
+/// Returns the digits of an ID that is written as `12` or `id:12`; `None` = the text is a name.
+pub fn id_digits(text: &str) -> Option<&str> {
+    let number = text.strip_prefix("id:").unwrap_or(text);
+    let digits = number.strip_prefix('+').unwrap_or(number);
+    (!digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(digits)
+}

@@ -36,6 +36,8 @@ pub struct Module {
     pub status: String,
     /// Last value.
     pub value: String,
+    /// Unit of the value; may be empty.
+    pub unit: String,
     /// Time of the last sample, in Unix seconds.
     pub timestamp: i64,
     /// The node that last ran the module; empty = none yet.

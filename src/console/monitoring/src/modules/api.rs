@@ -86,6 +86,7 @@ fn to_module(row: &ModuleRow, cluster: Option<&Status>, now: i64) -> Module {
         status: row.state.status.as_str().to_owned(),
         value: row.state.data.clone(),
         timestamp: row.state.timestamp,
+        unit: row.module.unit.clone(),
         running_by: row.running_by.clone(),
         remark: row.state.last_error.clone(),
         alert_fired: row.fired,
@@ -204,7 +205,7 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         [] => {
             let kind = request.checks.then_some(ServerKind::Network);
             let pattern = ModulePattern { name: request.name.clone(), agent: request.agent.clone(), kind };
-            select(&caller.store(&app)?.limited_to_write_scope(), &pattern).await?
+            select_to_change(&caller.store(&app)?.limited_to_write_scope(), &pattern).await?
         }
         ids => ids.iter().map(|id| ModuleId(*id)).collect(),
     };
@@ -222,6 +223,18 @@ pub(crate) async fn set_many(caller: Caller, State(app): State<Arc<App>>, body: 
         false => command_changes(&caller.execute(&app, &command).await?),
     };
     Ok(json_response(&BulkChanges { changes, matched: ids.len() }))
+}
+
+/// Reads the pattern as `AGENT/MODULE` only if it is the name of no module, since those may contain a slash.
+async fn select_to_change(store: &ScopedStore, pattern: &ModulePattern) -> Result<Vec<ModuleId>, ApiError> {
+    let ids = select(store, pattern).await?;
+    let may_be_path = pattern.agent.is_empty() && pattern.name.contains('/') && !pattern.name.contains('*');
+    if !ids.is_empty() || !may_be_path {
+        return Ok(ids);
+    }
+    let module = find_module(store, lookup::resolve_module(store, &pattern.name).await?).await?.module;
+    let is_of_kind = pattern.kind.is_none_or(|kind| kind == ServerKind::of(&module));
+    Ok(if is_of_kind { vec![module.id] } else { Vec::new() })
 }
 
 pub(crate) async fn run(caller: Caller, State(app): State<Arc<App>>, Path(id): Path<String>) -> ApiResult {

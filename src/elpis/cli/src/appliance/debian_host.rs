@@ -35,7 +35,7 @@ pub(super) async fn setup(file: &Path) -> Result<()> {
     let previous = stored.as_ref().and_then(|stored| stored.network.static_address());
     let (mut config, errors) = parse_config(&name, &bytes, stored.as_ref());
     for text in &errors {
-        eprintln!("elpis: {text}");
+        crate::output::print_error(&format!("elpis: {text}"));
     }
     ensure!(
         existing.is_some() || errors.is_empty(),
@@ -51,7 +51,10 @@ pub(super) async fn setup(file: &Path) -> Result<()> {
         }
     };
     if config.name.is_some_and(|name| name != identity.name) {
-        eprintln!("elpis: {name}: this node is named {} and cannot be renamed", identity.name);
+        crate::output::print_error(&format!(
+            "elpis: {name}: this node is named {} and cannot be renamed",
+            identity.name
+        ));
     }
     config.name = Some(identity.name.clone());
     let configured = config.network.static_address();

@@ -153,7 +153,7 @@ pub(super) async fn install_unattended(choice: &InstallTarget) -> Result<()> {
             if progress().is_none_or(|progress| progress.is_running()) {
                 let failed =
                     tracked_operation(Progress::new(DiskOperation::Install, &choice.disk), |_| Err(error));
-                failed.unwrap_or_else(|error| eprintln!("elpis: {error:#}"));
+                failed.unwrap_or_else(|error| crate::output::print_error(&format!("elpis: {error:#}")));
             }
         }
     }

@@ -167,9 +167,9 @@ pub(super) fn record_join_error(join: &JoinTarget, error: &anyhow::Error) {
 }
 
 fn record_error(text: &str) {
-    eprintln!("elpis: {text}");
+    crate::output::print_error(&format!("elpis: {text}"));
     if let Err(error) = write_shared(&state_path(JOIN_ERROR_FILE), text.as_bytes()) {
-        eprintln!("elpis: cannot save the error: {error:#}");
+        crate::output::print_error(&format!("elpis: cannot save the error: {error:#}"));
     }
 }
 
@@ -351,7 +351,7 @@ fn clear_journal() {
         Ok(result) => String::from_utf8_lossy(&result.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    eprintln!("elpis: cannot clear the old journal: {why}");
+    crate::output::print_error(&format!("elpis: cannot clear the old journal: {why}"));
 }
 
 fn remove_recursively(path: &Path, is_dir: bool) -> std::io::Result<()> {

@@ -19,8 +19,8 @@ pub(super) fn open(code: &str) -> Result<()> {
     let redeemed = elpis_console::emergency::redeem(&Path::new(STATE_DIR).join("console"), code);
     // The `<4>` prefix makes the journal record the line as a warning.
     match &redeemed {
-        Ok(()) => eprintln!("<4>emergency login on {terminal}: opening a shell"),
-        Err(why) => eprintln!("<4>emergency login on {terminal} refused: {why}"),
+        Ok(()) => crate::output::print_error(&format!("<4>emergency login on {terminal}: opening a shell")),
+        Err(why) => crate::output::print_error(&format!("<4>emergency login on {terminal} refused: {why}")),
     }
     if let Err(why) = redeemed {
         bail!(why);

@@ -139,10 +139,10 @@ fn apply_recursively(folder: &OwnedFd, owner: Owner, mode: u32, file_mode: u32, 
                 if file_type(&opened) == SFlag::S_IFREG && opened.st_nlink == 1 {
                     set_owner_and_mode(&file, &opened, owner, file_mode)?;
                 } else {
-                    eprintln!(
+                    crate::output::print_error(&format!(
                         "elpis: skipping {}: it is hard-linked or not a regular file",
                         name.to_string_lossy()
-                    );
+                    ));
                 }
             }
             _ => {}

@@ -46,7 +46,9 @@ async fn check_other_version(force: bool) -> Result<()> {
             credentials::check(&version, force).await
         }
         Err(error) => {
-            eprintln!("warning: cannot check whether the other version can use the stored data: {error:#}");
+            crate::output::print_error(&format!(
+                "warning: cannot check whether the other version can use the stored data: {error:#}"
+            ));
             Ok(())
         }
     }

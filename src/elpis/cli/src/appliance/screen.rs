@@ -121,10 +121,10 @@ async fn execute(node: &ClusterClient, session: &mut Session, request: Request) 
         Request::CheckPassword { password, hash } => {
             // The prefixes are the journal's priorities: warning and notice.
             if !screen_lock::verify(&password, &hash)? {
-                eprintln!("<4>a wrong screen password was entered");
+                crate::output::print_error("<4>a wrong screen password was entered");
                 bail!("wrong password");
             }
-            eprintln!("<5>the screen was unlocked");
+            crate::output::print_error("<5>the screen was unlocked");
             session.unlock(StoredPassword::Hash(hash));
             session.show(Vec::new());
         }
@@ -140,6 +140,6 @@ fn set_password(session: &mut Session, password: Option<&str>) -> Result<&'stati
         Some(_) => "the screen password is set; the screen locks when it is idle",
         None => "the screen password is removed",
     };
-    eprintln!("<5>{message}");
+    crate::output::print_error(&format!("<5>{message}"));
     Ok(message)
 }

@@ -29,7 +29,7 @@ pub(super) async fn run() -> Result<()> {
     usb_config::apply();
     let (initial, errors) = load_boot_config()?;
     for text in errors {
-        eprintln!("elpis: boot configuration: {text}");
+        crate::output::print_error(&format!("elpis: boot configuration: {text}"));
     }
     let previous_address = startup_address();
     // Remove the files of an earlier run, so that the screen shows that there is no IP address yet.
@@ -44,7 +44,7 @@ pub(super) async fn run() -> Result<()> {
         return install::install_unattended(&target).await;
     }
     if let Err(error) = commands::create_dir() {
-        eprintln!("elpis: alert commands are unavailable: {error:#}");
+        crate::output::print_error(&format!("elpis: alert commands are unavailable: {error:#}"));
     }
     let (network, address) = network::connect(previous_address).await?;
     write_environment(&identity.name, address, network.static_address().is_none(), &load_boot_config()?.0)?;
@@ -54,7 +54,7 @@ pub(super) async fn run() -> Result<()> {
         remember_selection(&network);
     }
     if let Err(error) = update_servers() {
-        eprintln!("elpis: cannot configure the time and log servers: {error:#}");
+        crate::output::print_error(&format!("elpis: cannot configure the time and log servers: {error:#}"));
     }
     println!("{} at {address}", identity.name);
     Ok(())

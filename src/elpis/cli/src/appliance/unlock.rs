@@ -79,7 +79,7 @@ impl Drop for UnlockedPartitions {
     fn drop(&mut self) {
         for name in &self.0 {
             if let Err(error) = run("cryptsetup", &["close", name]) {
-                eprintln!("elpis: {error:#}");
+                crate::output::print_error(&format!("elpis: {error:#}"));
             }
         }
     }
@@ -278,10 +278,10 @@ fn reset_tpm_lockout() -> Result<()> {
 fn unlock_with_tpm(disk: &str) -> Result<()> {
     require_tpm()?;
     if let Err(error) = reset_tpm_lockout() {
-        eprintln!(
+        crate::output::print_error(&format!(
             "elpis: cannot reset the TPM lockout counter, so many power losses may lock the TPM \
              temporarily: {error:#}"
-        );
+        ));
     }
     for part in locked_partitions() {
         let device = partition_device(disk, part);
@@ -314,7 +314,9 @@ fn unlock_with_key(disk: &str, entered: &str, method: UnlockMethod) -> Result<()
     if method == UnlockMethod::Tpm
         && let Err(error) = with_timeout(TPM_TIMEOUT, "the TPM is not responding", reenroll)
     {
-        eprintln!("elpis: the next boot will require the recovery key again: {error:#}");
+        crate::output::print_error(&format!(
+            "elpis: the next boot will require the recovery key again: {error:#}"
+        ));
     }
     Ok(())
 }

@@ -149,7 +149,9 @@ pub(super) async fn boot_check() -> Result<()> {
             started = Instant::now();
         }
         if trial && started.elapsed() > TRIAL_TIMEOUT {
-            eprintln!("elpis: version {version} is unhealthy: {error:#}; rebooting");
+            crate::output::print_error(&format!(
+                "elpis: version {version} is unhealthy: {error:#}; rebooting"
+            ));
             return join::systemctl(&["reboot"]);
         }
         sleep(POLL_INTERVAL * 4).await;
@@ -165,7 +167,9 @@ pub(super) async fn boot_check() -> Result<()> {
         println!("version {version} is healthy and was marked as good");
     }
     if let Some(failed) = boot_check.failed_version {
-        eprintln!("elpis: version {failed} failed to start; rolled back to {version}");
+        crate::output::print_error(&format!(
+            "elpis: version {failed} failed to start; rolled back to {version}"
+        ));
         fs::write(FAILED_VERSION_FILE, failed)
             .with_context(|| format!("cannot write {FAILED_VERSION_FILE}"))?;
     }

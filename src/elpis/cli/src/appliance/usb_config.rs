@@ -34,7 +34,7 @@ pub(super) fn read() -> Result<()> {
     // Even if udev times out, continue with the devices that are present.
     let settle = || {
         if let Err(error) = run("udevadm", &["settle", "--timeout=10"]) {
-            eprintln!("elpis: {error:#}");
+            crate::output::print_error(&format!("elpis: {error:#}"));
         }
     };
     settle();
@@ -63,7 +63,7 @@ pub(super) fn read() -> Result<()> {
             }
             Ok(None) => println!("{device} has no {FILE_NAME}"),
             Err(error) => {
-                eprintln!("elpis: {device}: {error:#}");
+                crate::output::print_error(&format!("elpis: {device}: {error:#}"));
                 record_error(&format!("{error:#}"))?;
             }
         }
@@ -131,10 +131,10 @@ pub(super) fn apply() {
     });
     errors.extend(apply_ssh_keys().unwrap_or_else(|error| Some(format!("cannot enable SSH: {error:#}"))));
     for text in &errors {
-        eprintln!("elpis: {text}");
+        crate::output::print_error(&format!("elpis: {text}"));
     }
     if let Err(error) = fs::write(APPLIED_FILE, errors.join("\n")) {
-        eprintln!("elpis: cannot write {APPLIED_FILE}: {error}");
+        crate::output::print_error(&format!("elpis: cannot write {APPLIED_FILE}: {error}"));
     }
 }
 

@@ -9,21 +9,24 @@ pub(crate) enum DashboardCommand {
     List(PageOptions),
     /// Show a dashboard with the settings of its widgets
     Show {
-        /// ID of the dashboard
+        /// The dashboard's name or ID
         id: u32,
     },
-    /// Add an empty dashboard
+    /// Add a dashboard, or duplicate one
     ///
     /// Example: `elpis dashboard add Shop --group Web --range 6h`
     Add {
         /// Name of the dashboard
         name: String,
+        /// The name or ID of a dashboard to duplicate
+        #[arg(long, value_name = "DASHBOARD")]
+        copy_of: Option<String>,
         #[command(flatten)]
         options: DashboardOptions,
     },
     /// Change the name, group or time range of a dashboard
     Set {
-        /// ID of the dashboard
+        /// The dashboard's name or ID
         id: u32,
         /// The new name
         #[arg(long, value_name = "TEXT")]
@@ -52,9 +55,9 @@ pub(crate) enum WidgetCommand {
     ///
     /// Example: `elpis dashboard widget add 1 top --module "CPU*" --limit 5`
     Add {
-        /// ID of the dashboard
+        /// The dashboard's name or ID
         dashboard: u32,
-        /// graph, value, gauge, status_grid, status_summary, problems, top, sla or text
+        /// graph, value, gauge, status_grid, status_summary, problems, top, uptime, sla, services, map or text
         #[arg(value_name = "TYPE")]
         kind: String,
         #[command(flatten)]
@@ -62,7 +65,7 @@ pub(crate) enum WidgetCommand {
     },
     /// Change, move or resize a widget. An empty text clears a setting
     Set {
-        /// ID of the dashboard
+        /// The dashboard's name or ID
         dashboard: u32,
         /// ID of the widget; `elpis dashboard show` lists them
         widget: u32,
@@ -71,7 +74,7 @@ pub(crate) enum WidgetCommand {
     },
     /// Delete a widget
     Delete {
-        /// ID of the dashboard
+        /// The dashboard's name or ID
         dashboard: u32,
         /// ID of the widget
         widget: u32,
@@ -89,12 +92,18 @@ pub(crate) struct WidgetOptions {
     /// Names of modules, separated by commas; * matches any text, and tag:env:prod selects by tag
     #[arg(long, value_name = "NAMES")]
     pub(crate) module: Option<String>,
-    /// Only agents in this group and its subgroups
+    /// Only agents in this group and its subgroups. Without it, the widget shows all groups of its viewer
     #[arg(long, value_name = "NAME")]
     pub(crate) group: Option<String>,
     /// For graph: a saved graph's name or id:ID, instead of --agent, --module and --group
     #[arg(long, value_name = "NAME")]
     pub(crate) graph: Option<String>,
+    /// For map: a custom map's name or id:ID
+    #[arg(long, value_name = "NAME")]
+    pub(crate) map: Option<String>,
+    /// agent or group: show only the one that the viewer chooses above the dashboard
+    #[arg(long, value_name = "OBJECT")]
+    pub(crate) variable: Option<String>,
     /// For gauge: the start of the scale; the default is 0
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub(crate) min: Option<f64>,
@@ -110,7 +119,7 @@ pub(crate) struct WidgetOptions {
     /// For top: highest (the default) or lowest
     #[arg(long, value_name = "ORDER")]
     pub(crate) rank: Option<String>,
-    /// For sla: the availability target
+    /// For uptime and sla: the availability target
     #[arg(long, value_name = "PERCENT")]
     pub(crate) target: Option<f64>,
     /// For text: the text to show

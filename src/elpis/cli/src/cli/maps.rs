@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub(crate) enum MapCommand {
     /// Show the items of a map with their statuses
     Show {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
     },
     /// Add a map
@@ -19,7 +19,7 @@ pub(crate) enum MapCommand {
     },
     /// Change the name, group or size of a map
     Set {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
         /// The new name
         #[arg(long, value_name = "TEXT")]
@@ -31,14 +31,8 @@ pub(crate) enum MapCommand {
     ///
     /// Example: `elpis map add-item 1 --agent web-1 --x 200 --y 120`
     AddItem {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
-        /// The agent to show, or the module's agent
-        #[arg(long, value_name = "NAME")]
-        agent: Option<String>,
-        /// The module to show; without --agent, its ID
-        #[arg(long, value_name = "NAME")]
-        module: Option<String>,
         /// The group to show, or the nested map's group
         #[arg(long, value_name = "NAME")]
         group: Option<String>,
@@ -48,9 +42,9 @@ pub(crate) enum MapCommand {
         #[command(flatten)]
         options: MapItemOptions,
     },
-    /// Move an item, or change its label or icon
+    /// Move an item, change its label or icon, or change what a line shows
     SetItem {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
         /// ID of the item; `elpis map show` lists them
         item: u32,
@@ -59,21 +53,21 @@ pub(crate) enum MapCommand {
     },
     /// Remove an item from a map
     RemoveItem {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
         /// ID of the item
         item: u32,
     },
     /// Upload the background image of a map
     SetBackground {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
         /// A PNG or JPEG file of up to 2 MiB
         file: PathBuf,
     },
     /// Remove the background image of a map
     RemoveBackground {
-        /// ID of the map
+        /// The map's name or ID
         id: u32,
     },
 }
@@ -93,6 +87,21 @@ pub(crate) struct MapOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct MapItemOptions {
+    /// The agent to show, or that of the module or interface
+    #[arg(long, value_name = "NAME")]
+    pub(crate) agent: Option<String>,
+    /// The module to show; without --agent, AGENT/MODULE or its ID. An empty text removes a line's module
+    #[arg(long, value_name = "NAME")]
+    pub(crate) module: Option<String>,
+    /// For a line: the interface whose status and traffic it shows, such as Gi0/1
+    #[arg(long, value_name = "NAME")]
+    pub(crate) interface: Option<String>,
+    /// For a line: the icon at its start, by item ID, label, agent or group
+    #[arg(long, value_name = "ICON")]
+    pub(crate) from: Option<String>,
+    /// For a line: the icon at its end
+    #[arg(long, value_name = "ICON")]
+    pub(crate) to: Option<String>,
     /// The text. Defaults to the object's name
     #[arg(long, value_name = "TEXT")]
     pub(crate) label: Option<String>,

@@ -83,12 +83,14 @@ pub(crate) enum Module {
     },
     /// Show a module with its settings, named as in `elpis module set`
     Show {
-        #[arg(value_parser = id)]
+        /// AGENT/MODULE, or the module's ID
+        #[arg(value_name = "MODULE")]
         id: u64,
     },
     /// List a module's stored samples, newest first
     History {
-        #[arg(value_parser = id)]
+        /// AGENT/MODULE, or the module's ID
+        #[arg(value_name = "MODULE")]
         id: u64,
         /// Start time: an age such as 10m, "yesterday 22:00", "2026-11-25 10:00" (in the cluster's time zone) or Unix seconds
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
@@ -101,7 +103,8 @@ pub(crate) enum Module {
     },
     /// Show a module's time series as in its graph: min, average and max per interval
     Data {
-        #[arg(value_parser = id)]
+        /// AGENT/MODULE, or the module's ID
+        #[arg(value_name = "MODULE")]
         id: u64,
         /// Start time: an age such as 10m, "yesterday 22:00", "2026-11-25 10:00" (in the cluster's time zone)
         /// or Unix seconds; by default one day before the end
@@ -116,7 +119,7 @@ pub(crate) enum Module {
     },
     /// Change thresholds and other settings of modules. New thresholds also apply to the latest value
     Set {
-        /// Module name, a pattern such as "disk*", or id:12
+        /// Module name, AGENT/MODULE, a pattern such as "disk*", or id:12
         module: String,
         /// Only modules of this agent; * is a wildcard
         #[arg(long)]
@@ -132,12 +135,14 @@ pub(crate) enum Module {
     },
     /// Run a network check now
     Run {
-        #[arg(value_parser = id)]
+        /// AGENT/MODULE, or the module's ID
+        #[arg(value_name = "MODULE")]
         id: u64,
     },
     /// Delete a module
     Delete {
-        #[arg(value_parser = id)]
+        /// AGENT/MODULE, or the module's ID
+        #[arg(value_name = "MODULE")]
         id: u64,
         /// Do not ask for confirmation
         #[arg(long)]
@@ -163,17 +168,17 @@ pub(crate) enum Check {
     },
     /// Print the secret URL of a push check, and create it if the check has none
     Url {
-        /// The check's ID, from `elpis check list`
+        /// AGENT/MODULE, or the check's ID from `elpis check list`
         id: u32,
     },
     /// Replace the URL of a push check, and print the new one; the old one stops working
     RotateUrl {
-        /// The check's ID, from `elpis check list`
+        /// AGENT/MODULE, or the check's ID from `elpis check list`
         id: u32,
     },
     /// Change settings of network checks, for example `elpis check set "ping *" --interval 60`
     Set {
-        /// Check name; * is a wildcard
+        /// Check name, in which * is a wildcard, or AGENT/MODULE
         pattern: String,
         /// Only checks of this agent; * is a wildcard
         #[arg(long)]
@@ -322,7 +327,7 @@ pub(crate) enum Event {
         #[arg(long)]
         agent: Option<String>,
         /// Only events of this severity
-        #[arg(long, value_parser = ["critical", "warning", "minor", "normal", "notice"])]
+        #[arg(long, value_parser = ["critical", "warning", "unknown", "minor", "normal", "notice"])]
         severity: Option<String>,
         /// Start time: "2h ago", "yesterday 22:00", "2026-12-26 22:00" (in the cluster's time zone) or Unix seconds
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
@@ -368,12 +373,6 @@ pub(crate) enum RunHistory {
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         to: Option<String>,
     },
-}
-
-/// Parses an ID, written as `12` or `id:12`.
-pub(super) fn id(input: &str) -> Result<u64, String> {
-    let number = input.strip_prefix("id:").unwrap_or(input);
-    number.parse().map_err(|_| "an ID is a number; see `elpis module list`".to_owned())
 }
 
 fn event_id(input: &str) -> Result<u64, String> {

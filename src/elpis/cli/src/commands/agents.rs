@@ -12,7 +12,7 @@ use elpis_api::agents::{self, AddAgentRequest, AddedAgent, AgentDetail, CopiedCh
 use elpis_api::common::Deleted;
 use elpis_api::modules::AgentQuery;
 use elpis_api::url_encode;
-use elpis_monitor::format::count_of;
+use elpis_monitor::format::{count_of, group_label};
 use elpis_monitor::setting::compat::current_name;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
@@ -119,7 +119,7 @@ fn show_agent(scope: &GlobalOptions, response: &Value, modules: &Value) -> Resul
     print_line(&format!("{} ({})", agent.name, agent.alias));
     print_line(&format!(
         "group {}, status {}, last contact {contact}",
-        agent.group,
+        group_label(&agent.group),
         display_status(&agent.status, &agent.severity)
     ));
     print_line("");

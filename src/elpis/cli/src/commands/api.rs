@@ -14,7 +14,7 @@ pub(crate) fn parse<T: DeserializeOwned>(response: &Value) -> Result<T> {
 }
 
 /// Appends the parameters of `query` that are set to a path.
-pub(super) fn with_query(path: &str, query: &impl Serialize) -> String {
+pub(crate) fn with_query(path: &str, query: &impl Serialize) -> String {
     let parameter = |(name, value): (&String, &Value)| match value {
         Value::Null => None,
         Value::String(text) => Some(format!("{name}={}", url_encode(text))),

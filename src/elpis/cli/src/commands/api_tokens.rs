@@ -1,7 +1,7 @@
 //! `elpis token …`: creates, lists and revokes API tokens.
 
 use super::api::{parse, with_query};
-use super::table::{print_outcome, print_table, truncate_cell};
+use super::table::{print_outcome, print_table};
 use super::time::format_utc;
 use crate::cli::{GlobalOptions, TokenCommand};
 use crate::locate::ClusterClient;
@@ -62,6 +62,6 @@ fn table_row(token: ApiToken) -> Vec<String> {
     let limits = token.describe_limits();
     let (expires, last_used) = (format_time(token.expires_at), format_time(token.last_used_at));
     [token.name, token.user, limits, token.state, expires, last_used, token.last_address]
-        .map(|text| truncate_cell(output::sanitize(&text)))
+        .map(|text| output::sanitize(&text))
         .into()
 }

@@ -298,7 +298,7 @@ async fn backup_now(
         "backup {} of {}, {}, {verification}{}",
         entry.id,
         entry.manifest.node,
-        format_mib(entry.bytes),
+        format_size(entry.bytes as f64),
         upload.map_or_else(|| history_remark(entry.history).to_owned(), |upload| format!("; {upload}"))
     );
     print_entry(scope, &entry, &output::sanitize(&text));
@@ -322,10 +322,6 @@ async fn back_up(data_dir: &Path, to: &Destination, verify: bool) -> Result<Back
         }
     }
     Ok(entry)
-}
-
-fn format_mib(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }
 
 /// Returns the end of a sentence about a backup, which states whether it includes archived data.
@@ -383,7 +379,7 @@ async fn list(scope: &GlobalOptions, from: &Destination, page: cli::PageOptions)
             entry.id.clone(),
             time::format_utc(entry.manifest.at),
             until,
-            format_mib(entry.bytes),
+            format_size(entry.bytes as f64),
             history,
             cluster,
             node,

@@ -7,6 +7,7 @@ use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
 use elpis_api::checks::{CheckTest, TestCheckRequest};
+use elpis_monitor::format::reformat_value;
 use elpis_node_api::Method;
 use serde_json::json;
 
@@ -17,8 +18,10 @@ pub(super) async fn run(
 ) -> Result<()> {
     let body = json!(request);
     let response = cluster.call_api(Method::POST, "/api/v1/checks/test", Some(&body)).await?;
-    let CheckTest { status, summary, duration_ms, node, notice, pin_warning, series, metrics, .. } =
+    let CheckTest { status, value, summary, duration_ms, node, notice, pin_warning, series, metrics, .. } =
         parse(&response)?;
+    let (plain, note) = summary.split_at(summary.find(": ").unwrap_or(summary.len()));
+    let summary = reformat_value(&value.unwrap_or_default(), plain) + note;
     let place = if node.is_empty() { node } else { format!(" on node {node}") };
     print_outcome(
         scope,

@@ -65,9 +65,10 @@ pub(super) async fn run(
             let if_empty = format!("no widgets; `elpis dashboard widget add {id} TYPE` adds one");
             print_list(scope, &rows(&dashboard["widgets"], widget_row), &WIDGET_COLUMNS, &if_empty);
         }
-        DashboardCommand::Add { name, options } => {
+        DashboardCommand::Add { name, copy_of, options } => {
             let (group, range) = (options.group, options.range.map(TimeInput));
-            let request = SaveDashboardRequest { name: Some(name), group, range, widgets: None };
+            let request =
+                SaveDashboardRequest { name: Some(name), group, range, copy_of, ..Default::default() };
             let added = cluster.call_api(Method::POST, PATH, Some(&json!(request))).await?;
             let id = &added["objects"][0]["id"];
             print_outcome(
@@ -78,7 +79,7 @@ pub(super) async fn run(
         }
         DashboardCommand::Set { id, name, options } => {
             let (group, range) = (options.group, options.range.map(TimeInput));
-            let request = SaveDashboardRequest { name, group, range, widgets: None };
+            let request = SaveDashboardRequest { name, group, range, ..Default::default() };
             ensure!(
                 request != SaveDashboardRequest::default(),
                 "nothing to change: specify --name, --group or --range"
@@ -101,6 +102,8 @@ fn widget_request(kind: Option<String>, options: WidgetOptions) -> Result<Value>
         module,
         group,
         graph,
+        map,
+        variable,
         min,
         max,
         tiles,
@@ -127,6 +130,8 @@ fn widget_request(kind: Option<String>, options: WidgetOptions) -> Result<Value>
         module,
         group,
         graph,
+        map,
+        variable,
         min,
         max,
         tiles,
@@ -134,7 +139,7 @@ fn widget_request(kind: Option<String>, options: WidgetOptions) -> Result<Value>
         rank,
         target,
         text,
-        restricted: None,
+        ..Widget::default()
     };
     ensure!(widget != Widget::default(), "nothing to change: specify a setting, such as --title or --width");
     Ok(json!(widget))

@@ -177,7 +177,7 @@ mod tests {
         let without_history = format_diagnostics(&parse(&diagnostics).unwrap());
         assert!(
             without_history.starts_with(
-                "3.0 MiB in 11.8\nthe growth of numeric data will be known after one day\nn1: 5.0 GiB \
+                "3 MiB in 11.8\nthe growth of numeric data will be known after one day\nn1: 5 GiB \
                  free\n"
             ),
             "{without_history}"
@@ -190,7 +190,7 @@ mod tests {
         for part in [
             "numeric data grows by 1000 samples per day, 50 KiB; 72 % of the samples",
             "the oldest month will be deleted at 1970-01-02",
-            "n1: 5.0 GiB free, 12 days until full",
+            "n1: 5 GiB free, 12 days until full",
         ] {
             assert!(text.contains(part), "{text}");
         }

@@ -5,12 +5,11 @@ use super::table::{print_list, print_outcome};
 use crate::cli::{DerivedCommand, GlobalOptions, PredictionOptions, ServiceOptions, SyntheticOptions};
 use crate::locate::ClusterClient;
 use crate::output;
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use elpis_api::derived::{DerivedModule, SavePredictionRequest, SaveServiceRequest, SaveSyntheticRequest};
 use elpis_api::time::TimeInput;
-use elpis_monitor::format::format_number;
-use elpis_monitor::normalize_name;
+use elpis_monitor::format::format_quantity;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 
@@ -90,26 +89,15 @@ impl DefinitionOptions for PredictionOptions {
 }
 
 /// Returns the path of the module with this ID or name.
-async fn locate<O: DefinitionOptions>(cluster: &ClusterClient, key: &str) -> Result<String> {
-    if key.parse::<u32>().is_ok() {
-        return Ok(format!("{}/{key}", O::PATH));
-    }
-    let list = cluster.call_api(Method::GET, O::PATH, None).await?;
-    let mut found: Vec<DerivedModule> = serde_json::from_value(list)?;
-    found.retain(|module| normalize_name(&module.name) == normalize_name(key));
-    match &found[..] {
-        [module] => Ok(format!("{}/{}", O::PATH, module.id)),
-        [] => bail!("there is no {} {key:?}; `list` shows all", O::NOUN),
-        _ => bail!("several {}s are named {key:?}; use the ID that `list` shows", O::NOUN),
-    }
+fn path_of<O: DefinitionOptions>(key: &str) -> String {
+    format!("{}/{}", O::PATH, elpis_api::url_encode(key))
 }
 
 fn table_row(module: &DerivedModule) -> Value {
     let mut row = json!(module);
     let value = module.value.filter(|_| module.status != "unknown");
     row["value"] = value
-        .map_or(String::new(), |value| format!("{} {}", format_number(value), module.unit))
-        .trim()
+        .map_or(String::new(), |value| format_quantity(value, &module.unit).replace('\u{a0}', " "))
         .into();
     row
 }
@@ -153,7 +141,7 @@ pub(super) async fn run<O: DefinitionOptions>(
             print_list(scope, &list, &COLUMNS, page.empty_message(&if_empty));
         }
         DerivedCommand::Show { name } => {
-            let response = cluster.call_api(Method::GET, &locate::<O>(cluster, &name).await?, None).await?;
+            let response = cluster.call_api(Method::GET, &path_of::<O>(&name), None).await?;
             match scope.json {
                 true => output::print_json(&response),
                 false => print_module(scope, &serde_json::from_value(response)?),
@@ -169,11 +157,11 @@ pub(super) async fn run<O: DefinitionOptions>(
         DerivedCommand::Set { name, new_name, options } => {
             let body = request(options, [("name", new_name)]);
             ensure!(body != json!({}), "nothing to change: specify at least one option; --help lists them");
-            let path = locate::<O>(cluster, &name).await?;
+            let path = path_of::<O>(&name);
             print_changes(scope, &cluster.call_api(Method::PATCH, &path, Some(&body)).await?, false)?;
         }
         DerivedCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &locate::<O>(cluster, &name).await?, None).await?;
+            let deleted = cluster.call_api(Method::DELETE, &path_of::<O>(&name), None).await?;
             print_outcome(scope, &deleted, &format!("{} {name} deleted", O::NOUN));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::api::{parse, with_query};
 use super::edit::{print_changes, required_setting_values, setting_values};
-use super::table::{print_outcome, print_table, truncate_cell};
+use super::table::{print_outcome, print_table};
 use super::time::format_utc;
 use crate::cli::{DiscoveryCommand, GlobalOptions, HostOptions};
 use crate::locate::ClusterClient;
@@ -69,7 +69,7 @@ fn print_hosts(hosts: Vec<DiscoveredHost>, if_empty: &str) {
             parent,
             host.changes.join(", "),
         ];
-        cells.iter().map(|cell| truncate_cell(output::sanitize(cell))).collect()
+        cells.iter().map(|cell| output::sanitize(cell)).collect()
     };
     let rows: Vec<Vec<String>> = hosts.into_iter().map(row).collect();
     print_table(

@@ -2,7 +2,6 @@
 
 use super::api::parse;
 use super::secret_input;
-use super::table::truncate_cell;
 use crate::cli::{GlobalOptions, Settings};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -169,10 +168,7 @@ pub(super) fn print_settings(scope: &GlobalOptions, settings: &Value) {
         return;
     }
     let row = |(name, value): (&String, &Value)| {
-        vec![
-            current_name(name).replace('_', "-"),
-            truncate_cell(value.as_str().unwrap_or_default().to_owned()),
-        ]
+        vec![current_name(name).replace('_', "-"), value.as_str().unwrap_or_default().to_owned()]
     };
     let rows: Vec<Vec<String>> = settings.as_object().into_iter().flatten().map(row).collect();
     output::print(&output::table(&["setting", "value"], &rows, "no settings"));
@@ -185,7 +181,7 @@ pub(super) fn confirm_deletion(description: &str, yes: bool) -> Result<()> {
         output::print_error(&format!("deleting {description}"));
         return Ok(());
     }
-    eprint!("Delete {description}? [y/N] ");
+    output::prompt(&format!("Delete {description}? [y/N] "));
     let mut input = String::new();
     std::io::stdin().read_line(&mut input)?;
     ensure!(matches!(input.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was deleted");

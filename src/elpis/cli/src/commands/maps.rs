@@ -7,6 +7,7 @@ use crate::cli::{GlobalOptions, MapCommand, MapItemOptions, MapOptions};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
+use elpis_api::common::{LookupQuery, ObjectType};
 use elpis_api::maps::{MapBackground, MapItemRequest, SaveMapRequest};
 use elpis_node_api::Method;
 use elpis_store::maps::MAX_IMAGE_BYTES;
@@ -20,9 +21,29 @@ fn map_request(name: Option<String>, options: MapOptions) -> SaveMapRequest {
     SaveMapRequest { name, group, width, height, items: None }
 }
 
-fn item_request(options: MapItemOptions) -> MapItemRequest {
-    let MapItemOptions { label, icon, x, y, x2, y2 } = options;
-    MapItemRequest { label, icon, x, y, x2, y2, ..MapItemRequest::default() }
+async fn item_request(cluster: &ClusterClient, options: MapItemOptions) -> Result<MapItemRequest> {
+    let MapItemOptions { agent, module, interface, from, to, label, icon, x, y, x2, y2 } = options;
+    let module = match module {
+        Some(name) if agent.is_none() && name.contains('/') => {
+            let name = LookupQuery { object_type: ObjectType::Module, name };
+            Some(crate::lookup::find_id(cluster, &name).await?.to_string())
+        }
+        other => other,
+    };
+    Ok(MapItemRequest {
+        agent,
+        module,
+        interface,
+        from,
+        to,
+        label,
+        icon,
+        x,
+        y,
+        x2,
+        y2,
+        ..MapItemRequest::default()
+    })
 }
 
 async fn show(cluster: &ClusterClient, scope: &GlobalOptions, id: u32) -> Result<()> {
@@ -51,12 +72,12 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
         MapCommand::Set { id, name, options } => {
             (Method::PATCH, id.to_string(), Some(json!(map_request(name, options))))
         }
-        MapCommand::AddItem { id, agent, module, group, map, options } => {
-            let request = MapItemRequest { agent, module, group, map, ..item_request(options) };
+        MapCommand::AddItem { id, group, map, options } => {
+            let request = MapItemRequest { group, map, ..item_request(cluster, options).await? };
             (Method::POST, format!("{id}/items"), Some(json!(request)))
         }
         MapCommand::SetItem { id, item, options } => {
-            (Method::PATCH, format!("{id}/items/{item}"), Some(json!(item_request(options))))
+            (Method::PATCH, format!("{id}/items/{item}"), Some(json!(item_request(cluster, options).await?)))
         }
         MapCommand::RemoveItem { id, item } => (Method::DELETE, format!("{id}/items/{item}"), None),
         MapCommand::SetBackground { id, file } => {

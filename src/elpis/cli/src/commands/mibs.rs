@@ -1,7 +1,7 @@
 //! `elpis mib …`: manages the MIB files that give names to OIDs.
 
 use super::api::parse;
-use super::table::{print_outcome, print_table, truncate_cell};
+use super::table::{print_outcome, print_table};
 use crate::cli::{GlobalOptions, MibCommand};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -46,7 +46,7 @@ fn print_files(scope: &GlobalOptions, response: &Value, if_empty: &str) -> Resul
         let (objects, notifications) = (file.objects.to_string(), file.notifications.to_string());
         let cells = [
             file.name.clone(),
-            truncate_cell(file.modules.join(", ")),
+            file.modules.join(", "),
             objects,
             notifications,
             file.missing_imports.join(", "),

@@ -1,15 +1,17 @@
 //! `elpis module …`.
 
+mod series;
+
 use super::agents::agent_filter;
 use super::api::{parse, with_query};
 use super::edit::{self, confirm_deletion};
-use super::table::{display_value, print_list, print_outcome, truncate_cell};
+use super::table::{display_value, print_list, print_outcome, type_label};
 use super::{history, policies, table, time};
 use crate::cli::{GlobalOptions, Module};
 use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::Result;
-use elpis_api::modules::{AgentQuery, HistoryQuery, ModuleDetail, Series, SeriesQuery};
+use elpis_api::modules::{AgentQuery, HistoryQuery, ModuleDetail, SeriesQuery};
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 
@@ -41,21 +43,13 @@ pub(super) async fn module(cluster: &ClusterClient, scope: &GlobalOptions, comma
         }
         Module::Data { id, from, to, points } => {
             let (from, to) = time::resolve_range(cluster, scope, from, to).await?;
-            let query = SeriesQuery { from: from.into(), to: to.into(), points: Some(points), format: None };
-            let path = with_query(&format!("/api/v1/modules/{id}/data"), &query);
-            let series = cluster.call_api(Method::GET, &path, None).await?;
-            match scope.json {
-                true => output::print_json(&series),
-                false => print_list(
-                    scope,
-                    &series["points"],
-                    &["from", "to", "min", "mean", "max"],
-                    "no samples in this time range",
-                ),
-            }
-            if parse::<Series>(&series)?.history_unreachable {
-                history::warn_unreachable("values");
-            }
+            let query = SeriesQuery {
+                from: from.into(),
+                to: to.into(),
+                points: Some(points),
+                ..SeriesQuery::default()
+            };
+            series::show(cluster, scope, id, &query).await?;
         }
         Module::Set { module, agent, all, settings, dry_run } => {
             let settings = edit::setting_values(&settings)?;
@@ -89,11 +83,13 @@ fn show_module(scope: &GlobalOptions, response: &Value) -> Result<()> {
         module.name.as_str(),
         &module.agent,
         &module.status,
-        display_value(&module.module_type, &module.value),
+        &display_value(&module.module_type, &module.unit, &module.value),
     ]
     .map(output::sanitize);
     let status = if module.delayed { table::delayed_status(&status) } else { status };
-    output::print_line(&format!("{name} of {agent}: {status} {}\n", truncate_cell(value)));
+    output::print_line(&format!("{name} of {agent}: {status} {value}"));
+    let (type_label, time) = (type_label(&module.module_type), time::format_utc(module.timestamp));
+    output::print_line(&format!("module {}: {type_label}; last sample {time}\n", module.id));
     if !module.remark.is_empty() {
         output::print_line(&format!("{}\n", output::sanitize(&module.remark)));
     }

@@ -21,7 +21,7 @@ pub(crate) fn read_new(file: &Path) -> Result<String> {
 }
 
 fn prompt(label: &str) -> Result<String> {
-    eprint!("{label}");
+    crate::output::prompt(label);
     read_line_without_echo(&File::from(std::io::stdin().as_fd().try_clone_to_owned()?))
 }
 

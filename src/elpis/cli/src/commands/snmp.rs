@@ -3,7 +3,7 @@
 use super::api::parse;
 use super::check_test::print_notice;
 use super::secret_input;
-use super::table::{print_outcome, print_table, truncate_cell};
+use super::table::{print_outcome, print_table};
 use crate::cli::{GlobalOptions, SnmpBrowse, SnmpCommand};
 use crate::locate::ClusterClient;
 use crate::output;
@@ -46,7 +46,7 @@ async fn list(cluster: &ClusterClient, scope: &GlobalOptions, device: &SnmpDevic
     let BrowsedDevice { checks, warnings, .. } = parse(&response)?;
     let row = |check: OfferedCheck| {
         let recommended = if check.recommended { "yes" } else { "" }.to_owned();
-        vec![check.category, check.name, check.value, recommended, truncate_cell(check.description)]
+        vec![check.category, check.name, check.value, recommended, check.description]
     };
     let rows: Vec<Vec<String>> = checks.into_iter().map(row).collect();
     let if_empty = "the device offers no standard values; check which OIDs these credentials may read";

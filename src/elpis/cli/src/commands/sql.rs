@@ -66,7 +66,7 @@ pub(super) async fn session(
 
 /// Reads a line from standard input, or returns `None` at its end.
 fn read_line(prompt: Option<&str>) -> Result<Option<String>> {
-    eprint!("{}", prompt.unwrap_or_default());
+    output::prompt(prompt.unwrap_or_default());
     let mut line = String::new();
     let mut input = std::io::stdin().lock().take(MAX_STATEMENT_BYTES as u64 + 1);
     let len = input.read_line(&mut line).context("cannot read the statement")?;

@@ -4,7 +4,7 @@ use super::time;
 use crate::locate::ClusterClient;
 use crate::output::{self, cell, sanitize};
 use anyhow::Result;
-use elpis_monitor::format::format_rate;
+use elpis_monitor::format::{format_rate, format_size};
 use elpis_node_api::{Method, UnreachableTargets};
 use serde_json::Value;
 use std::time::Duration;
@@ -436,10 +436,7 @@ fn node_row(status: &Value, node: &Value) -> Vec<String> {
 /// Formats the free space on a node's database disk, with an upper-case warning if it is low.
 fn format_disk(disk: &Value) -> String {
     let Some(free) = disk["free_bytes"].as_u64() else { return "-".to_owned() };
-    let free = match free {
-        0..0x4000_0000 => format!("{} MiB free", free >> 20),
-        _ => format!("{} GiB free", free >> 30),
-    };
+    let free = format!("{} free", format_size(free as f64));
     match disk["room"].as_str() {
         Some("enough") | None => free,
         Some(level) => format!("{}, {free}", sanitize(level).to_uppercase()),

@@ -3,7 +3,8 @@
 use super::time;
 use crate::cli::GlobalOptions;
 use crate::output::{self, cell};
-use elpis_monitor::format::{ellipsize, trim_stored_number};
+use elpis_monitor::ModuleType;
+use elpis_monitor::format::{display_sample, format_quantity, format_size, group_label};
 use elpis_monitor::setting::compat::current_name;
 use serde_json::Value;
 
@@ -16,11 +17,7 @@ pub(super) fn print_list(scope: &GlobalOptions, response: &Value, fields: &[&str
         .as_array()
         .into_iter()
         .flatten()
-        .map(|row| match fields {
-            // There is no other column to make room for.
-            [field] if row[field].is_string() => vec![cell(row, field)],
-            _ => fields.iter().map(|field| format_field(row, field)).collect(),
-        })
+        .map(|row| fields.iter().map(|field| format_field(row, field)).collect())
         .collect();
     print_table(fields, &rows, if_empty);
 }
@@ -46,21 +43,11 @@ fn column_heading(field: &str) -> String {
         "shown" => "value",
         "template_names" => "templates",
         "told" => "notified",
-        "took_ms" => "duration_ms",
+        "took_ms" => "duration",
         "way" => "channel",
         other => current_name(other),
     };
     name.replace('_', " ")
-}
-
-/// Maximum number of characters in a table cell. `--json` prints the full value.
-const MAX_CELL_CHARS: usize = 80;
-
-pub(super) fn truncate_cell(text: String) -> String {
-    match text.char_indices().nth(MAX_CELL_CHARS) {
-        Some((at, _)) => format!("{}…", &text[..at]),
-        None => text,
-    }
 }
 
 /// Describes a module whose last known `status` may be out of date.
@@ -77,17 +64,22 @@ fn format_field(row: &Value, field: &str) -> String {
             | "uploaded_at",
         ) => time::format_utc(n.as_i64().unwrap_or(0)),
         (Value::String(value), "value") if row["type"].is_string() => {
-            truncate_cell(output::sanitize(display_value(&cell(row, "type"), value)))
+            display_value(&cell(row, "type"), row["unit"].as_str().unwrap_or_default(), value)
         }
+        (Value::Number(n), "took_ms") => {
+            format_quantity(n.as_f64().unwrap_or_default(), "ms").replace('\u{a0}', " ")
+        }
+        (Value::Number(n), "size") => format_size(n.as_f64().unwrap_or_default()),
+        (Value::String(name), "type") => type_label(name).to_owned(),
+        (Value::String(name), "group") => group_label(name).to_owned(),
         (Value::String(status), "status") if status == "alert_fired" => {
             display_status(status, row["severity"].as_str().unwrap_or_default())
         }
         (Value::String(_), "status") if row["delayed"] == true => delayed_status(&cell(row, field)),
-        (Value::Array(names), "policies" | "tags" | "template_names") => truncate_cell(output::sanitize(
-            &names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", "),
-        )),
-        (Value::String(_), "remark") => ellipsize(&cell(row, field), 2 * MAX_CELL_CHARS),
-        _ => truncate_cell(cell(row, field)),
+        (Value::Array(names), "policies" | "tags" | "template_names") => {
+            names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
+        }
+        _ => cell(row, field),
     }
 }
 
@@ -99,9 +91,17 @@ pub(super) fn print_outcome(scope: &GlobalOptions, response: &Value, text: &str)
     }
 }
 
-/// Formats a module's last value without the trailing zeros with which numbers are stored.
-pub(super) fn display_value<'a>(module_type: &str, value: &'a str) -> &'a str {
-    if module_type.ends_with("string") { value } else { trim_stored_number(value) }
+/// Formats a module's value with ordinary spaces, which `grep` finds. A text stays complete.
+pub(super) fn display_value(module_type: &str, unit: &str, value: &str) -> String {
+    match ModuleType::from_name(module_type).filter(|_| value.parse::<f64>().is_ok()) {
+        Some(module_type) => display_sample(module_type, unit, value).replace('\u{a0}', " "),
+        None => value.to_owned(),
+    }
+}
+
+/// Returns the label of a module type. Any other name is returned unchanged.
+pub(super) fn type_label(name: &str) -> &str {
+    ModuleType::from_name(name).map_or(name, |module_type| module_type.label())
 }
 
 /// Formats an agent's status so that a fired alert does not hide its severity, which earlier releases do not send.

@@ -3,7 +3,7 @@
 use super::agents::agent_filter;
 use super::api::{parse, with_query};
 use super::edit::{print_changes, print_settings, required_setting_values, setting_values};
-use super::table::{print_list, print_outcome, print_table, truncate_cell};
+use super::table::{print_list, print_outcome, print_table};
 use super::{alerts, time};
 use crate::cli::{
     GlobalOptions, PageOptions, SaveOptions, TrapAlertCommand, TrapCommand, TrapFilterCommand, TrapIds,
@@ -93,15 +93,15 @@ async fn list(cluster: &ClusterClient, scope: &GlobalOptions, options: TrapListO
             trap.id.to_string(),
             time::format_utc(trap.timestamp),
             trap.source.clone(),
-            truncate_cell(trap.agent.clone()),
-            truncate_cell(trap.short_name().to_owned()),
+            trap.agent.clone(),
+            trap.short_name().to_owned(),
             if trap.severity.is_empty() && !trap.cleared_rule.is_empty() {
                 "cleared".to_owned()
             } else {
                 trap.severity.clone()
             },
             trap.acknowledged_by.clone(),
-            truncate_cell(trap.format_variables()),
+            trap.format_variables(),
         ]
     };
     let rows: Vec<_> = parse::<Vec<Trap>>(&response)?.iter().map(row).collect();

@@ -17,7 +17,7 @@ pub(super) async fn check(version: &str, force: bool) -> Result<()> {
     }
     let response = ClusterClient::for_system_node().call_api(Method::GET, "/api/v1/secrets", None).await;
     for warning in evaluate(version, response.and_then(|response| parse(&response)), force)? {
-        eprintln!("warning: {warning}");
+        crate::output::print_error(&format!("warning: {warning}"));
     }
     Ok(())
 }

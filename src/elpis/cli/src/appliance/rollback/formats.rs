@@ -22,7 +22,10 @@ pub(super) async fn check(version: &str) -> Result<()> {
         let response = ClusterClient::for_system_node()
             .call_api(Method::GET, "/api/v1/update/rollback-window", None)
             .await;
-        eprintln!("warning: {}", evaluate(version, response.and_then(|response| parse(&response)))?);
+        crate::output::print_error(&format!(
+            "warning: {}",
+            evaluate(version, response.and_then(|response| parse(&response)))?
+        ));
     }
     Ok(())
 }

@@ -15,7 +15,9 @@ pub(super) async fn check(version: &str) -> Result<()> {
     }
     let status = fetch_status(&ClusterClient::for_system_node()).await;
     let Some(status) = status.filter(|status| status.master.is_some()) else {
-        eprintln!("warning: version {version} works only if all nodes and virtual IPs have IPv4 addresses");
+        crate::output::print_error(&format!(
+            "warning: version {version} works only if all nodes and virtual IPs have IPv4 addresses"
+        ));
         return Ok(());
     };
     if let Some(node) = status.nodes.iter().find(|node| node.address.starts_with('[')) {

@@ -20,10 +20,10 @@ pub(super) async fn check(version: &str) -> Result<()> {
              version, restore an earlier backup on a new cluster"
         ),
         // A rollback may be the only way to repair the node daemon.
-        Err(error) => eprintln!(
+        Err(error) => crate::output::print_error(&format!(
             "warning: version {version} cannot start if this cluster has used the timing profile fast, which is unknown \
              ({error:#})"
-        ),
+        )),
     }
     Ok(())
 }

@@ -15,9 +15,9 @@ pub(super) async fn check(version: &str) -> Result<()> {
     let Some(status) =
         fetch_status(&ClusterClient::for_system_node()).await.filter(|status| status.master.is_some())
     else {
-        eprintln!(
+        crate::output::print_error(&format!(
             "warning: version {version} may give work and data to a witness; if the cluster has one, remove it as soon as possible"
-        );
+        ));
         return Ok(());
     };
     match status.nodes.iter().find(|node| node.witness) {

@@ -169,7 +169,7 @@ pub(super) async fn run() -> Result<()> {
                 record.reverted = Some(reason);
                 record.write()?;
                 // The prefix makes it a warning in the journal.
-                eprintln!("<4>{}", record.state());
+                crate::output::print_error(&format!("<4>{}", record.state()));
             }
         }
     }

@@ -103,7 +103,7 @@ pub(in crate::appliance) fn remember_selection(network: &Network) {
     let selection = Selection { port: port.map(|port| port.name), first_port, automatic_address };
     let bytes = serde_json::to_vec(&selection).map_err(anyhow::Error::from);
     if let Err(error) = bytes.and_then(|bytes| write_shared(Path::new(SELECTION_FILE), &bytes)) {
-        eprintln!("elpis: {error:#}");
+        crate::output::print_error(&format!("elpis: {error:#}"));
     }
 }
 
@@ -119,7 +119,7 @@ fn report(text: &str) -> Result<()> {
         return Ok(());
     }
     if !text.is_empty() {
-        eprintln!("elpis: {text}");
+        crate::output::print_error(&format!("elpis: {text}"));
     }
     write_shared(Path::new(PROBLEM_FILE), text.as_bytes())
 }

@@ -1,0 +1,154 @@
+//! Finds the ID of an object by its name. Only objects that the caller may list are considered, so a hidden one is
+//! neither found nor makes a name ambiguous.
+
+use crate::app::App;
+use crate::auth::Caller;
+use crate::http::error::ApiError;
+use elpis_api::common::{ObjectType, id_digits};
+use elpis_monitor::format::{ellipsize, group_label};
+use elpis_monitor::{ModuleId, normalize_name};
+use elpis_store::ScopedStore;
+use elpis_store::derived::Kind;
+use elpis_store::incidents::IncidentFilter;
+use elpis_store::news::NewsItem;
+
+/// How many candidates the error for an ambiguous name lists.
+const MAX_LISTED: usize = 10;
+/// How many incidents that contain a title are compared with it.
+const MAX_INCIDENTS: u32 = 1000;
+const MAX_QUOTED_CHARS: usize = 200;
+
+/// An object's ID, its name, and what tells it from others of that name.
+type Candidate = (u32, String, String);
+
+/// Returns the ID of the object that `text` names. An ID is returned without checking that its object exists.
+pub async fn resolve(
+    caller: &Caller,
+    app: &App,
+    object_type: ObjectType,
+    text: &str,
+) -> Result<u32, ApiError> {
+    if let Some(digits) = id_digits(text) {
+        return digits.parse().map_err(|_| not_found(object_type, text));
+    }
+    let store = caller.store(app)?;
+    let in_group = |id: u32, name: String, group: &str| (id, name, format!("group {}", group_label(group)));
+    let mut candidates: Vec<Candidate> = match object_type {
+        ObjectType::Module => return Ok(resolve_module(&store, text).await?.0),
+        ObjectType::Service => derived(&store, Kind::Service, text).await?,
+        ObjectType::SyntheticModule => derived(&store, Kind::Synthetic, text).await?,
+        ObjectType::Prediction => derived(&store, Kind::Prediction, text).await?,
+        ObjectType::Incident => incidents(&store, text).await?,
+        ObjectType::Dashboard => each(store.dashboard_summaries().await?.unwrap_or_default(), |one| {
+            in_group(one.id, one.name, &one.group)
+        }),
+        ObjectType::Map => each(store.map_headers().await?, |one| in_group(one.id, one.name, &one.group)),
+        ObjectType::Graph => each(store.saved_graphs().await?, |one| in_group(one.id, one.name, &one.group)),
+        ObjectType::Group => each(store.groups().await?, |one| (one.id.0, one.name.clone(), one.name)),
+        ObjectType::Downtime => each(store.alerting(None).await?.unwrap_or_default().downtimes, |one| {
+            (one.id, one.name, dated("from", one.from))
+        }),
+        ObjectType::EnrollmentToken => each(store.enrollment_tokens().await?, |one| {
+            (one.id, one.description, dated("created", one.created_at))
+        }),
+        ObjectType::News => each(store.records::<NewsItem>().await?, |one| {
+            (one.id, one.title, dated("posted", one.posted_at))
+        }),
+        ObjectType::ShareLink => each(store.share_links(app.now()).await?, |one| {
+            (one.id, one.label, dated("created", one.created))
+        }),
+        ObjectType::ReportSchedule => {
+            each(store.report_schedules(&caller.schedule_requester()).await?, |one| {
+                (one.schedule.id, one.schedule.name, format!("owner {}", one.schedule.owner))
+            })
+        }
+    };
+    let wanted = normalize_name(text);
+    candidates.retain(|(_, name, _)| !wanted.is_empty() && normalize_name(name) == wanted);
+    select(object_type, text, candidates)
+}
+
+/// Like [`resolve`], for a module that is written as `AGENT/MODULE`.
+pub async fn resolve_module(store: &ScopedStore, text: &str) -> Result<ModuleId, ApiError> {
+    if !text.contains('/') {
+        return super::parse_module_id(id_digits(text).unwrap_or(text));
+    }
+    let candidates = each(store.modules_by_path(text).await?, |(id, path)| (id.0, path.clone(), path));
+    select(ObjectType::Module, text, candidates).map(ModuleId)
+}
+
+fn each<T>(objects: Vec<T>, candidate: impl Fn(T) -> Candidate) -> Vec<Candidate> {
+    objects.into_iter().map(candidate).collect()
+}
+
+fn dated(label: &str, at: i64) -> String {
+    format!("{label} {}", crate::ui::format_utc(at, "%Y-%m-%d %H:%M UTC"))
+}
+
+/// A derived module is named with or without its agent.
+async fn derived(store: &ScopedStore, kind: Kind, text: &str) -> Result<Vec<Candidate>, ApiError> {
+    Ok(each(store.derived_modules(kind).await?, |one| {
+        let path = one.module.path();
+        let name = if normalize_name(&path) == normalize_name(text) { path.clone() } else { one.module.name };
+        (one.id.0, name, path)
+    }))
+}
+
+async fn incidents(store: &ScopedStore, title: &str) -> Result<Vec<Candidate>, ApiError> {
+    let filter =
+        IncidentFilter { search: title.trim().to_owned(), limit: MAX_INCIDENTS, ..IncidentFilter::default() };
+    let (rows, total) = store.incidents(&filter).await?;
+    if total > u64::from(MAX_INCIDENTS) {
+        return Err(ApiError::bad_request(format!(
+            "{total} incidents match this title; use an ID from `elpis incident list`"
+        )));
+    }
+    Ok(each(rows, |one| (one.id, one.title, dated("opened", one.opened_at))))
+}
+
+/// Selects among the objects that match `text`. Those with exactly that spelling take precedence.
+fn select(object_type: ObjectType, text: &str, mut matches: Vec<Candidate>) -> Result<u32, ApiError> {
+    if matches.iter().any(|(_, name, _)| name == text) {
+        matches.retain(|(_, name, _)| name == text);
+    }
+    matches.sort();
+    match matches.as_slice() {
+        [] => Err(not_found(object_type, text)),
+        [(id, ..)] => Ok(*id),
+        several => {
+            let listed: Vec<String> =
+                several.iter().take(MAX_LISTED).map(|(id, _, detail)| format!("{id} ({detail})")).collect();
+            Err(ApiError::bad_request(format!(
+                "{} {}s are named {text:?}; use one of their IDs: {}{}",
+                several.len(),
+                noun_and_command(object_type).0,
+                listed.join(", "),
+                if several.len() > MAX_LISTED { ", …" } else { "" }
+            )))
+        }
+    }
+}
+
+fn not_found(object_type: ObjectType, text: &str) -> ApiError {
+    let ((noun, command), text) = (noun_and_command(object_type), ellipsize(text, MAX_QUOTED_CHARS));
+    ApiError::not_found(format!("{noun} {text:?} not found; `elpis {command} list` shows all {noun}s"))
+}
+
+fn noun_and_command(object_type: ObjectType) -> (&'static str, &'static str) {
+    match object_type {
+        ObjectType::Module => ("module", "module"),
+        ObjectType::Dashboard => ("dashboard", "dashboard"),
+        ObjectType::Downtime => ("downtime", "downtime"),
+        ObjectType::EnrollmentToken => ("enrollment token", "agent token"),
+        ObjectType::Graph => ("saved graph", "graph"),
+        ObjectType::Group => ("group", "group"),
+        ObjectType::Incident => ("incident", "incident"),
+        ObjectType::Map => ("map", "map"),
+        ObjectType::News => ("news item", "news"),
+        ObjectType::Prediction => ("prediction", "prediction"),
+        ObjectType::ReportSchedule => ("report schedule", "report schedule"),
+        ObjectType::Service => ("service", "service"),
+        ObjectType::ShareLink => ("share link", "share"),
+        ObjectType::SyntheticModule => ("synthetic module", "synthetic"),
+    }
+}
