@@ -11,7 +11,7 @@ fn demo_has_history_live_values_problems_and_notifications() {
     let dev = DevCluster::up(&["--demo", "--nodes", "1"]);
     let agents = dev.json(&["agent", "list"]);
     let in_demo = |agent: &&Value| agent["group"].as_str().is_some_and(|group| group.starts_with("Demo "));
-    assert_eq!(agents.as_array().unwrap().iter().filter(in_demo).count(), 25, "{agents}");
+    assert_eq!(agents.as_array().unwrap().iter().filter(in_demo).count(), 28, "{agents}");
 
     let list = ["module", "list", "--agent", "db-2"];
     let find = |modules: &Value, name: &str| {
@@ -46,6 +46,32 @@ fn demo_has_history_live_values_problems_and_notifications() {
         service["status"] == "warning"
             && service["status_text"].as_str().unwrap().contains("db-2 is critical")
     });
+
+    for (agent, module, status) in [
+        ("access-1", "Gi0/24 traffic in", "normal"),
+        ("access-1", "Gi0/7 errors in", "warning"),
+        ("proxy-1", "nginx: Requests", "normal"),
+        ("shop", "Home page", "normal"),
+        ("backup-1", "Log shipping", "normal"),
+    ] {
+        dev.wait_for_json(
+            &format!("{module} is {status}"),
+            TIMEOUT,
+            &["module", "list", "--agent", agent],
+            |modules| {
+                modules.as_array().unwrap().iter().any(|one| one["name"] == module && one["status"] == status)
+            },
+        );
+    }
+    assert_eq!(dev.json(&["status-page", "list"])[0]["name"], "demo");
+    let resolved = dev.json(&["problem", "list", "--resolved"]);
+    let outage = resolved.as_array().unwrap().iter().find(|one| one["module"] == "Checkout").unwrap();
+    assert!(outage["agent"] == "web-3" && outage["value"] == "HTTP 503 Service Unavailable", "{outage}");
+    let changes = dev.json(&["problem", "show", outage["record"].as_str().unwrap()])["changes"].to_string();
+    assert!(
+        ["Disk latency", "I/O wait", "backup-job"].iter().all(|cause| changes.contains(cause)),
+        "{changes}"
+    );
 
     // A second start adds nothing.
     dev.run(&["dev", "up", "--detach", "--demo"]);

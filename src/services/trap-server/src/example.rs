@@ -1,4 +1,6 @@
-//! Encodes standard SNMPv2c traps, for the demo and the benchmark.
+//! Encodes standard SNMPv2c traps and responses, for the demo and the benchmark.
+
+pub mod device;
 
 use async_snmp::message::CommunityMessage;
 use async_snmp::{NotificationPdu, Value, VarBind, Version, oid};

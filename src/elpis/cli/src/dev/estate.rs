@@ -2,9 +2,14 @@
 //! rule. The agents' reports go through the Tentacle port, and everything else through the API.
 
 mod agents;
+mod curves;
 mod derived;
+mod job;
 mod map;
+mod outage;
 mod report;
+mod shop;
+mod switch;
 mod traps;
 
 use super::feed;
@@ -49,6 +54,8 @@ pub(super) async fn create(layout: &Layout, progress: &Progress, timeout: Durati
     add_checks(&cluster, &agents, port).await?;
     add_web_checks(&cluster, layout).await?;
     add_plugin_check(&cluster, layout).await?;
+    add_devices(&cluster, layout.ports()?.demo).await.context("cannot add the demo switch and shop")?;
+    job::add(&cluster, layout).await.context("cannot add the demo push check")?;
     set_up_alerts(&cluster, port).await?;
     add_dashboard(&cluster).await?;
     add_custom_report(&cluster).await?;
@@ -57,8 +64,15 @@ pub(super) async fn create(layout: &Layout, progress: &Progress, timeout: Durati
     map::add(&cluster).await.context("cannot add the demo map")?;
     traps::send(layout, &agents).await.context("cannot send the demo traps")?;
     std::fs::write(layout.demo_ready_marker(), "").context("cannot record that the demo is complete")?;
-    progress.report("added checks, a downtime and an alert rule");
+    progress.report("added checks, a downtime, alert rules and the status page /status/demo");
     Ok(())
+}
+
+async fn add_devices(cluster: &ClusterClient, port: u16) -> Result<()> {
+    let [site, exporter] = shop::agents(port);
+    let agents = [switch::agent(port), site, exporter];
+    let config = json!({ "version": 1, "agents": agents, "status_pages": [shop::status_page()] });
+    cluster.call_api(Method::POST, "/api/v1/config", Some(&config)).await.map(drop)
 }
 
 async fn add_dashboard(cluster: &ClusterClient) -> Result<()> {
@@ -72,6 +86,8 @@ async fn add_dashboard(cluster: &ClusterClient) -> Result<()> {
         { "type": "top", "module": "CPU usage", "limit": 6, "width": 3 },
         { "type": "problems", "group": ROOT_GROUP, "width": 4, "height": 5 },
         { "type": "status_grid", "group": ROOT_GROUP, "width": 8, "height": 5 },
+        { "type": "uptime", "group": "Demo storage", "target": 99.9, "width": 6 },
+        { "type": "services", "width": 6 },
     ]);
     let dashboard = json!({ "name": "Demo operations", "group": ROOT_GROUP, "widgets": widgets });
     let config = json!({ "version": 1, "dashboards": [dashboard] });
@@ -183,7 +199,9 @@ async fn add_web_checks(cluster: &ClusterClient, layout: &Layout) -> Result<()> 
 /// Checks the first node's console with a Nagios plugin, if the Monitoring Plugins are installed.
 async fn add_plugin_check(cluster: &ClusterClient, layout: &Layout) -> Result<()> {
     if !std::path::Path::new(elpis_monitor::plugin::BUILTIN_DIRECTORY).join("check_tcp").exists() {
-        eprintln!("elpis: the demo has no plugin check, because monitoring-plugins-basic is not installed");
+        crate::output::print_error(
+            "elpis: the demo has no plugin check, because monitoring-plugins-basic is not installed",
+        );
         return Ok(());
     }
     let port = layout.ports()?.nodes.first().context("the cluster has no nodes")?.console;
@@ -221,19 +239,26 @@ async fn set_up_alerts(cluster: &ClusterClient, port: u16) -> Result<()> {
             .call_api(Method::PUT, &format!("/api/v1/alerts/rules/{}", url_encode(name)), Some(&rule))
             .await?;
     }
-    // No agent of this group has a problem, so the demo sends its notifications at any time of the week.
+    // No agent of this group is critical, so the demo sends its notifications at any time of the week.
     let downtime = json!({ "group": "Demo network", "every": "sun 02:00", "for": "2 h", "reason": "Weekly maintenance" });
     cluster.call_api(Method::POST, "/api/v1/downtimes", Some(&downtime)).await.map(drop)
 }
 
-/// Sends the agents' current values, and writes the notifications that arrive to a file. Runs until it is dropped.
+/// Simulates the agents and devices, and writes the notifications that arrive to a file. Runs until it is dropped.
 pub(super) async fn run(layout: Layout) {
-    let receive = async {
-        if let Err(error) = record_notifications(&layout).await {
-            tracing::warn!(error = format!("{error:#}"), "the demo's notifications are not being recorded");
-        }
-    };
-    tokio::join!(send_values(&layout), receive);
+    tokio::join!(
+        send_values(&layout),
+        report_failure("notification log", Box::pin(record_notifications(&layout))),
+        report_failure("switch", async { switch::serve(layout.ports()?.demo).await }),
+        report_failure("shop", async { shop::serve(layout.ports()?.demo).await }),
+        report_failure("job", Box::pin(job::run(&layout))),
+    );
+}
+
+async fn report_failure(part: &str, task: impl Future<Output = Result<()>>) {
+    if let Err(error) = task.await {
+        tracing::warn!(part, error = format!("{error:#}"), "a part of the demo has stopped");
+    }
 }
 
 async fn send_values(layout: &Layout) {

@@ -44,7 +44,7 @@ pub(super) async fn run(layout: &Layout, options: &Feed) -> Result<()> {
                 output::print_line(&format!("sent {} metrics of {name} to {node}", metrics.len()));
             }
             (Err(e), true) => return Err(e),
-            (Err(e), false) => eprintln!("elpis: {e:#}"),
+            (Err(e), false) => output::print_error(&format!("elpis: {e:#}")),
         }
         if options.once {
             return Ok(());

@@ -27,6 +27,9 @@ pub(crate) struct Ports {
     pub(crate) version: u32,
     /// Port of a listener that accepts and closes connections, as a target for checks.
     pub(crate) sink: u16,
+    /// Port of the demo's web site (TCP) and switch (UDP).
+    #[serde(default)]
+    pub(crate) demo: u16,
     pub(crate) nodes: Vec<NodePorts>,
     /// Whether the nodes run the database themselves, instead of sharing one external MariaDB.
     #[serde(default)]
@@ -69,6 +72,9 @@ pub(crate) struct NodePorts {
     /// The console's port for SQL clients, or 0 in a directory created by an older version.
     #[serde(default)]
     pub(crate) sql: u16,
+    /// The console's port for status pages, or 0 in a directory created by an older version.
+    #[serde(default)]
+    pub(crate) status: u16,
 }
 
 /// Returns the address `127.0.0.1:port`.
@@ -261,8 +267,11 @@ impl Layout {
         for node in ports.nodes.iter_mut().filter(|node| node.sql == 0) {
             node.sql = allocator.allocate()?;
         }
-        if ports.sink == 0 {
-            ports.sink = allocator.allocate()?;
+        for node in ports.nodes.iter_mut().filter(|node| node.status == 0) {
+            node.status = allocator.allocate()?;
+        }
+        for port in [&mut ports.sink, &mut ports.demo].into_iter().filter(|port| **port == 0) {
+            *port = allocator.allocate()?;
         }
         for number in ports.nodes.len() + 1..=count {
             ports.nodes.push(NodePorts {
@@ -274,6 +283,7 @@ impl Layout {
                 gate: allocator.allocate()?,
                 trap: allocator.allocate()?,
                 sql: allocator.allocate()?,
+                status: allocator.allocate()?,
             });
         }
         for node in &ports.nodes {
@@ -332,8 +342,8 @@ impl PortAllocator {
         let taken = ports
             .nodes
             .iter()
-            .flat_map(|n| [n.cluster, n.spool, n.tentacle, n.console, n.gate, n.trap, n.sql])
-            .chain([ports.sink])
+            .flat_map(|n| [n.cluster, n.spool, n.tentacle, n.console, n.gate, n.trap, n.sql, n.status])
+            .chain([ports.sink, ports.demo])
             .collect();
         // Start at a different port in each process, so that two clusters created at the same time do not
         // collide.

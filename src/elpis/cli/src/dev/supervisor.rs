@@ -303,6 +303,7 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Result<Vec<String
             ("--socket", socket),
             ("--data", data),
             ("--listen", text(node.console)),
+            ("--status-listen", text(node.status)),
             ("--sql-port", node.sql.to_string()),
             ("--admin-password", layout.path("admin.password").display().to_string()),
             ("--commands", layout.path("commands").display().to_string()),

@@ -1,11 +1,11 @@
-//! The simulated agents. Each value is a function of the time, so the live values continue the history.
+//! The simulated agents.
 
-use std::f64::consts::TAU;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use super::curves::{jitter, noise, weekly_load};
+use super::outage;
 
 pub(super) const ROOT_GROUP: &str = "Demo";
 pub(super) const GROUPS: [&str; 5] = [WEB, APPLICATIONS, DATABASES, NETWORK, STORAGE];
-const WEB: &str = "Demo web";
+pub(super) const WEB: &str = "Demo web";
 const APPLICATIONS: &str = "Demo applications";
 const DATABASES: &str = "Demo databases";
 pub(super) const NETWORK: &str = "Demo network";
@@ -40,6 +40,8 @@ pub(super) struct SimulatedModule {
     daily_swing: f64,
     /// The value that it has risen to when the demo starts, and how many seconds the rise took.
     incident: Option<(f64, f64)>,
+    /// Its value during yesterday's outage, if that affected it.
+    in_outage: Option<f64>,
 }
 
 const fn module(
@@ -49,12 +51,23 @@ const fn module(
     base: f64,
     daily_swing: f64,
 ) -> SimulatedModule {
-    SimulatedModule { name, module_group, unit, thresholds: None, base, daily_swing, incident: None }
+    SimulatedModule {
+        name,
+        module_group,
+        unit,
+        thresholds: None,
+        base,
+        daily_swing,
+        incident: None,
+        in_outage: None,
+    }
 }
 
 const CPU: SimulatedModule = module("CPU usage", "System", "%", 30.0, 0.5).with_thresholds(75.0, 90.0);
 const MEMORY: SimulatedModule = module("Memory used", "System", "%", 55.0, 0.08).with_thresholds(85.0, 95.0);
 const DISK: SimulatedModule = module("Disk used /", "System", "%", 52.0, 0.01).with_thresholds(80.0, 90.0);
+const IO_WAIT: SimulatedModule = module("I/O wait", "System", "%", 1.4, 0.6);
+const DISK_LATENCY: SimulatedModule = module("Disk latency sda", "System", "ms", 2.6, 0.5);
 const TRAFFIC_IN: SimulatedModule = module("Traffic in", "Network", "Mbit/s", 120.0, 0.6);
 const TRAFFIC_OUT: SimulatedModule = module("Traffic out", "Network", "Mbit/s", 310.0, 0.6);
 const REQUESTS: SimulatedModule = module("Requests", "Application", "/s", 420.0, 0.6);
@@ -73,6 +86,9 @@ const INCIDENTS: [(&str, &str, f64, f64); 4] = [
     ("web-3", CPU.name, 82.0, HOUR_S),
     ("web-3", RESPONSE_TIME.name, 760.0, HOUR_S),
 ];
+/// The values during yesterday's outage. None crosses a threshold, so only a comparison with the past reveals them.
+const OUTAGE: [(&str, f64); 4] =
+    [(IO_WAIT.name, 46.0), (DISK_LATENCY.name, 210.0), (RESPONSE_TIME.name, 380.0), (REQUESTS.name, 45.0)];
 const STOPPED_AGENT: &str = "backup-2";
 
 /// Returns all agents, each after its parent.
@@ -81,7 +97,14 @@ pub(super) fn all() -> Vec<SimulatedAgent> {
     let kinds = [
         ("core", 1, NETWORK, "", None, vec![CPU, TEMPERATURE, TRAFFIC_IN, TRAFFIC_OUT]),
         ("switch", 2, NETWORK, "core-1", None, vec![CPU, TEMPERATURE, TRAFFIC_IN, TRAFFIC_OUT]),
-        ("web", 10, WEB, "switch-1", Some("HTTPS port"), server(&[REQUESTS, RESPONSE_TIME, TRAFFIC_OUT])),
+        (
+            "web",
+            10,
+            WEB,
+            "switch-1",
+            Some("HTTPS port"),
+            server(&[REQUESTS, RESPONSE_TIME, TRAFFIC_OUT, IO_WAIT, DISK_LATENCY]),
+        ),
         ("app", 6, APPLICATIONS, "switch-1", Some("API port"), server(&[QUEUE, RESPONSE_TIME])),
         ("db", 4, DATABASES, "switch-2", Some("SQL port"), server(&[QUERIES])),
         ("backup", 2, STORAGE, "switch-2", None, server(&[TRAFFIC_IN])),
@@ -112,28 +135,30 @@ impl SimulatedModule {
     fn for_agent(self, agent: &str) -> SimulatedModule {
         let incident = INCIDENTS.iter().find(|(name, module, ..)| (*name, *module) == (agent, self.name));
         let base = self.base * (1.0 + 0.25 * noise((agent, self.name)));
-        SimulatedModule { base, incident: incident.map(|(_, _, peak, rise_s)| (*peak, *rise_s)), ..self }
+        let in_outage = OUTAGE
+            .iter()
+            .find(|(name, _)| (outage::AGENT, *name) == (agent, self.name))
+            .map(|(_, value)| *value);
+        SimulatedModule {
+            base,
+            in_outage,
+            incident: incident.map(|(_, _, peak, rise_s)| (*peak, *rise_s)),
+            ..self
+        }
     }
 
     /// Returns the value at a Unix time, in a demo that started at `started`.
     #[allow(clippy::cast_precision_loss)] // Unix times are exact as f64
     pub(super) fn value(&self, started: i64, at: i64) -> f64 {
-        let (time, phase) = (at as f64, self.base * 100.0);
-        // Lowest at 02:00 UTC and highest at 14:00.
-        let daily = -((time - 2.0 * HOUR_S) / DAY_S * TAU).cos();
-        let ripple = 0.15 * (time / 1900.0 + phase).sin() + 0.08 * noise((self.base.to_bits(), at));
-        let normal = self.base * (1.0 + self.daily_swing * (daily + ripple));
+        let ripple = jitter(self.base.to_bits(), at);
+        if let Some(value) = self.in_outage.filter(|_| outage::BACKUP.contains(&(at - started))) {
+            return value * (1.0 + 0.25 * noise((self.name, at)));
+        }
+        let normal = self.base * (1.0 + self.daily_swing * (weekly_load(at) + ripple));
         let Some((peak, rise_s)) = self.incident else { return normal };
         let progress = (1.0 + (at - started) as f64 / rise_s).clamp(0.0, 1.0);
-        normal + progress * (peak * (1.0 + 0.3 * self.daily_swing * ripple) - normal)
+        normal + progress * (peak * (1.0 + 0.25 * self.daily_swing * ripple) - normal)
     }
-}
-
-/// Returns a repeatable number from -1 to 1.
-fn noise(seed: impl Hash) -> f64 {
-    let mut hasher = DefaultHasher::new();
-    seed.hash(&mut hasher);
-    f64::from(u16::try_from(hasher.finish() % 2001).unwrap_or(0)) / 1000.0 - 1.0
 }
 
 #[cfg(test)]

@@ -23,7 +23,10 @@ pub(super) async fn add(cluster: &ClusterClient) -> Result<()> {
         json!({ "agent": "app-4", "module": "Queued jobs", "x": 510, "y": 490 }),
         json!({ "agent": "db-2", "module": "Disk used /", "x": 690, "y": 490 }),
     ];
-    for (from, to) in [(1, 2), (1, 3), (2, 4), (2, 5), (3, 6), (3, 7)] {
+    for switch in ["switch-1", "switch-2"] {
+        items.push(json!({ "from": "core-1", "to": switch, "agent": switch, "module": "Traffic in" }));
+    }
+    for (from, to) in [(2, 4), (2, 5), (3, 6), (3, 7)] {
         let (from, to) = (&items[from], &items[to]);
         let line = json!({ "x": from["x"], "y": from["y"], "x2": to["x"], "y2": to["y"] });
         items.push(line);
