@@ -2,12 +2,18 @@
 
 pub(crate) mod api;
 pub(crate) mod config;
+mod details;
 pub(crate) mod edit_page;
 mod family;
 pub(crate) mod list_page;
+mod modules_page;
 pub(crate) mod page;
+mod ports;
+mod resources;
+mod selection;
 pub(crate) mod service;
 pub(crate) mod state;
+mod top_processes;
 
 use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{EditChecks, View};
@@ -31,7 +37,11 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[
         page!("/agents", &LIST, get(list_page::list)),
         page!("/agents/change", &SET_MANY, get(edit_page::show_bulk)),
+        page!("/agents/change/downtime", &crate::downtimes::ADD, get(selection::downtime)),
+        page!("/agents/change/template", &SET_MANY, get(selection::template)),
         page!("/agents/{key}", &SHOW, get(page::show)),
+        page!("/agents/{key}/modules", &SHOW, get(modules_page::show)),
+        page!("/agents/{key}/ports", &SHOW, get(ports::show)),
         page!("/agents/{key}/settings", &SET, get(edit_page::show)),
     ],
     forms: &[
@@ -49,7 +59,8 @@ pub(super) static FEATURE: Feature = Feature {
     ],
     menu: &[
         MenuEntry::new(Menu::Agent, 90, "/agents/{key}/settings", "Settings"),
-        MenuEntry::new(Menu::Agent, 10, "/agents/{key}", "Modules"),
+        MenuEntry::new(Menu::Agent, 10, "/agents/{key}", "Overview"),
+        MenuEntry::new(Menu::Agent, 15, "/agents/{key}/modules", "Modules"),
         MenuEntry::new(Menu::Main, 20, "/agents", "Agents"),
     ],
     manual: "how-to/agents#find-agents-and-modules",

@@ -22,6 +22,7 @@ mod saved_graphs;
 mod search;
 mod suggestions;
 mod traps;
+mod web_checks;
 
 use elpis_console_core::feature::Feature;
 
@@ -46,4 +47,5 @@ pub static FEATURES: &[&Feature] = &[
     &search::FEATURE,
     &suggestions::FEATURE,
     &traps::FEATURE,
+    &web_checks::FEATURE,
 ];

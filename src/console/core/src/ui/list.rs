@@ -180,19 +180,33 @@ impl<'a, T> List<'a, T> {
             @if page.rows.is_empty() {
                 div.empty { strong { "No matching " (plural(self.noun)) } a href=(query.path()) { "Show all" } }
             } @else {
-                div.scroll tabindex="0" role="region" aria-label={"List of " (plural(self.noun))} { table {
-                    thead { tr {
-                        @if row_id.is_some() { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
-                        @for column in &self.columns { (column.header(query)) }
-                    } }
-                    tbody { @for row in &page.rows { tr class=[self.row_class.as_ref().map(|class| class(row))] {
-                        @if let Some(id) = row_id { (self.checkbox(row, &id(row))) }
-                        @for column in &self.columns { (column.cell(row)) }
-                    } } }
-                } }
+                (self.table(query, &page.rows, row_id))
                 @if row_id.is_some() { (self.bulk_form(view, query, page)) }
             }
             (labelled_pager(query, page.rows.len(), page.total, &self.format_total(page.total)))
+        }
+    }
+
+    /// Renders some rows on another page. The column headings lead to the whole list, which `query` describes.
+    pub fn excerpt(&self, query: &ListQuery, rows: &[T]) -> Markup {
+        match &self.empty {
+            Some(empty) if rows.is_empty() => html! { div.empty { (empty) } },
+            _ => self.table(query, rows, None),
+        }
+    }
+
+    fn table(&self, query: &ListQuery, rows: &[T], row_id: Option<&RowFn<'a, T, String>>) -> Markup {
+        html! {
+            div.scroll tabindex="0" role="region" aria-label={"List of " (plural(self.noun))} { table {
+                thead { tr {
+                    @if row_id.is_some() { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
+                    @for column in &self.columns { (column.header(query)) }
+                } }
+                tbody { @for row in rows { tr class=[self.row_class.as_ref().map(|class| class(row))] {
+                    @if let Some(id) = row_id { (self.checkbox(row, &id(row))) }
+                    @for column in &self.columns { (column.cell(row)) }
+                } } }
+            } }
         }
     }
 

@@ -92,7 +92,11 @@ pub(crate) async fn delete(
 }
 
 /// Returns the IDs of the agents that a request selects. Filters and patterns match only those that may be changed.
-async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Result<Vec<u32>, ApiError> {
+pub(super) async fn selected_ids(
+    store: &ScopedStore,
+    pairs: &FormPairs,
+    now: i64,
+) -> Result<Vec<u32>, ApiError> {
     let store = &store.limited_to_write_scope();
     Ok(match (Selector::parse(pairs, "/agents")?, value(pairs, "name")) {
         (Selector::Ids(ids), _) => ids,

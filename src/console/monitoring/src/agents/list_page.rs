@@ -1,13 +1,12 @@
 //! The agent list, sorted by severity by default, with the groups beside it.
 
-use super::SET_MANY;
 use super::state::{self, AgentState};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_access::Permission;
 use elpis_console_admin::groups;
 use elpis_console_admin::groups::tree::GroupTree;
-use elpis_console_collection::{admission, checks, enrollment};
+use elpis_console_collection::{admission, enrollment};
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::format::state_label;
@@ -25,6 +24,12 @@ use std::sync::Arc;
 
 /// Maximum number of rejected agents to list.
 const MAX_REJECTED_AGENTS: usize = 10;
+/// The label and route of each bulk action, and the route of the form that it opens.
+const BULK_ACTIONS: [(&str, &str, &str); 3] = [
+    ("Edit settings…", "/agents/change", "/agents/change"),
+    ("Schedule downtime…", "/agents/change/downtime", "/downtimes/new"),
+    ("Apply template…", "/agents/change/template", "/templates/apply"),
+];
 /// The values of the `state` filter.
 const STATES: [&str; 8] =
     ["critical", "warning", "unknown", "alert_fired", "downtime", "normal", "not_init", "disabled"];
@@ -208,11 +213,16 @@ pub(crate) async fn list(
         STATES.map(|state| (state, if state == "downtime" { "in downtime" } else { state_label(state) }));
     let groups =
         all.groups.rows().iter().map(|(group, _)| (group.id.to_string(), all.groups.label(group.id)));
-    let (may_install, may_add_check) = (view.may(&enrollment::CREATE_TOKEN), view.may(&checks::ADD));
-    let selectable_id = |row: &AgentSummary| match view.may_in(&SET_MANY, row.agent.group) {
+    let (may_install, may_add) = (view.may(&enrollment::CREATE_TOKEN), view.may_open("/add"));
+    let selectable_id = |row: &AgentSummary| match BULK_ACTIONS
+        .iter()
+        .any(|(.., form)| view.may_open_in(form, row.agent.group))
+    {
         true => row.agent.id.to_string(),
         false => String::new(),
     };
+    let actions =
+        BULK_ACTIONS.into_iter().filter(|(_, route, form)| view.may_open(route) && view.may_open(form));
     let list = List::new("agent", columns(&view, &all))
         .filters(html! {
             (tags::filter_input(&query))
@@ -220,13 +230,13 @@ pub(crate) async fn list(
         })
         .empty(html! {
             strong { "No agents yet" } "An agent appears when it sends its first report or gets its first check"
-            @if may_install || may_add_check { ": " }
+            @if may_install || may_add { ": " }
             @if may_install { a href="/agents/install" { "install an agent" } }
-            @if may_install && may_add_check { " or " }
-            @if may_add_check { a href="/checks/add" { "add a check" } } "."
+            @if may_install && may_add { " or " }
+            @if may_add { a href="/add" { "add a host or URL" } } "."
         })
         .row_class(|row| AgentState::of(row).class())
-        .bulk_actions(selectable_id, vec![BulkAction::get("Edit settings…", "/agents/change")]);
+        .bulk_actions(selectable_id, actions.map(|(label, route, _)| BulkAction::get(label, route)).collect());
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
@@ -234,13 +244,7 @@ pub(crate) async fn list(
         div.head {
             h1 { "Agents" @if let Some(group) = group.filter(|id| all.groups.get(*id).is_some()) { " in " (all.groups.label(group)) } }
             @if let Some(parent) = parent { span.sub { "whose parent is " (parent.agent.alias) } }
-            div.tools.end {
-                @if view.caller.access().has_everywhere(admission::LIST.permission) { a.button href=(admission::PATH) { "Pending" } }
-                @if view.may(&enrollment::LIST_IDENTITIES) { a.button href="/agents/identities" { "Identities" } }
-                (elpis_console_collection::discovery::scan_button(&view))
-                @if may_install { a.button href="/agents/install" { "Install agent" } }
-                @if may_add_check { a.button href="/checks/add" { "Add a check" } }
-            }
+            @if may_add { div.tools.end { a.button href="/add" { "Add a host" } } }
         }
         (admission::pending_notice(pending))
         @if !rejected.is_empty() {

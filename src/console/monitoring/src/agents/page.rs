@@ -1,167 +1,191 @@
-//! The page of a single agent.
+//! An agent's overview. Its modules decide what it shows: the resources of a server, the ports of a switch, or URLs.
 
-use super::family::Family;
+use super::details::Details;
+use super::resources::{self, Resource};
+use super::{modules_page, ports, top_processes};
+use crate::availability::uptime::{self, Subject};
+use crate::graphs::batch::Graphs;
+use crate::graphs::picker;
+use crate::graphs::range::{MAX_GRID_RANGE_S, RangeQuery, TimeRange};
 use crate::modules::agent_list;
-use crate::{agent_contacts, availability, custom_fields, events};
+use crate::web_checks::period::{elapsed, fitted_length_s};
+use crate::web_checks::site::Site;
+use crate::{agent_contacts, availability, downtimes, events, problems, web_checks};
 use axum::extract::{Path, State};
 use axum::response::Response;
-use elpis_console_admin::pinning;
-use elpis_console_collection::enrollment;
 use elpis_console_core::app::App;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
 use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
-use elpis_console_core::ui::sparkline::Sparklines;
-use elpis_console_core::ui::tags;
-use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize, format};
-use elpis_monitor::custom_field::{DisplayedField, display_all};
-use elpis_monitor::time::format_duration;
-use elpis_monitor::{AgentInfo, AgentOverrides, CLOCK_SKEW_WARNING_S, Remark, safe_mode};
-use elpis_reports::labels::group_label;
-use elpis_store::agent_review::AddressChangeRow;
-use elpis_store::{AgentRow, EventFilter};
+use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use elpis_monitor::{AgentId, ModuleId};
+use elpis_store::{AgentRow, EventFilter, ModuleRow, ScopedStore};
 use maud::{Markup, html};
+use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Maximum number of address changes to list.
-const MAX_ADDRESS_CHANGES: usize = 5;
+const DEFAULT_RANGE_S: i64 = 6 * 3600;
+const MAX_EVENTS: u32 = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Server,
+    Switch,
+    Web,
+}
+
+/// An agent's modules, by the part of the overview that shows them.
+struct Parts<'a> {
+    sites: Vec<Site<'a>>,
+    ports: Vec<ports::Port<'a>>,
+    cards: Vec<resources::Card<'a>>,
+    /// The modules that belong to no URL and no port.
+    others: Vec<ModuleRow>,
+}
+
+impl<'a> Parts<'a> {
+    fn of(modules: &'a [ModuleRow]) -> Parts<'a> {
+        let (sites, ports) = (Site::find_all(modules, modules), ports::find_all(modules));
+        let shown = sites.iter().flat_map(Site::modules).chain(ports.iter().flat_map(ports::Port::modules));
+        let shown: HashSet<ModuleId> = shown.map(|row| row.module.id).collect();
+        let others = modules.iter().filter(|row| !shown.contains(&row.module.id)).cloned().collect();
+        Parts { sites, ports, cards: resources::cards(modules), others }
+    }
+
+    fn kind(&self) -> Kind {
+        if !self.ports.is_empty() && self.cards.iter().all(|card| card.resource != Resource::DiskSpace) {
+            Kind::Switch
+        } else if !self.sites.is_empty() && self.cards.is_empty() {
+            Kind::Web
+        } else {
+            Kind::Server
+        }
+    }
+}
 
 pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
+    Query(range): Query<RangeQuery>,
     query: ListQuery,
     view: View,
 ) -> Result<Response, ErrorPage> {
+    // Bookmarks and exports of the module list have this path.
+    if modules_page::is_requested(&query) {
+        return Box::pin(modules_page::show(State(app), Path(key), query, view)).await;
+    }
     let store = view.caller.store(&app)?;
     let row = lookup::find_agent(&store, &key, view.now).await?;
     let modules = agent_list::load(&store, row.agent.id).await?;
-    let is_in_safe_mode =
-        modules.iter().any(|one| safe_mode::is_paused(one.state.status, &one.state.last_error));
-    let has_groups = modules.iter().any(|one| !one.module.group_name().is_empty());
-    let (span, filters) = (agent_list::span(&row.agent, &modules), agent_list::filters(&query, &modules));
-    let availability =
-        Box::pin(availability::panel::for_agent(&app, &store, &row.agent, &modules, view.now)).await;
-    let contacts = Box::pin(agent_contacts::page::panel(&view, &store, &row.agent, &modules)).await;
-    let page = agent_list::list(&view, None, true).paginate(&query, agent_list::matching(&query, modules));
-    if query.wants_csv() {
-        return Ok(agent_list::list(&view, None, true).csv(&page)?);
-    }
-    let event_filter = EventFilter { agent: Some(row.agent.id), limit: 10, ..EventFilter::default() };
-    let (events, systems, info, overrides, addresses) = tokio::try_join!(
-        store.events(&event_filter),
-        store.operating_systems(),
-        store.agent_info(row.agent.id),
-        store.agent_overrides(row.agent.id),
-        store.address_history(row.agent.id),
-    )?;
-    let (sparklines, family) = tokio::try_join!(
-        Sparklines::load(&store, &page.rows, span, view.now),
-        Family::load(&store, row.agent.id, view.now)
-    )?;
-    let list = agent_list::list(&view, Some((span, &sparklines)), has_groups)
-        .filters(filters)
-        .bulk_fields(html! { input type="hidden" name="agent_id" value=(row.agent.id); });
-    let system =
-        systems.into_iter().find(|(id, _)| *id == row.agent.os).map_or_else(String::new, |(_, name)| name);
-    let downtime = Box::pin(crate::downtimes::notice::render(&view, &app, &row.agent, None)).await?;
-    let identity = Box::pin(enrollment::identity_line(&view, &app, &row.agent.name)).await?;
-    let pin = pinning::summary::fact(&view, store.effective_pin(row.agent.id).await?.as_ref());
-    let policies =
-        Box::pin(elpis_console_collection::policies::origin::agent_fact(&store, row.agent.id)).await?;
-    let fields = display_all(&store.custom_field_definitions().await?, &overrides.fields, &info.fields);
-    let body = html! {
-        (agent_tabs::header(&view, &row, ""))
-        (downtime)
-        @if is_in_safe_mode {
-            p.note { strong { "Safe mode. " } "While " (overrides.safe_mode) " is critical, the other modules are paused: their checks do not run, their samples are ignored, and they raise no alerts." }
-        }
-        @if info.clock_behind_s.abs() > CLOCK_SKEW_WARNING_S {
-            p.note {
-                strong { "The agent's clock is " (format_clock_skew(info.clock_behind_s)) ". " }
-                @if info.clock_behind_s.abs() < i64::from(row.agent.interval_s) { "Its samples are stored with the wrong time. " }
-                @else { "Elpis corrects the times of its samples. " }
-                "Check the time synchronization and the time zone on its host."
-            }
-        }
-        div.cols {
-            section.panel.module-list { (list.render(&view, &query, &page)) }
-            div.stack {
-                @if !info.remarks.is_empty() { section.panel { header { h2 { "Report errors" } span.muted { "data that could not be processed" } } (report_errors(&info.remarks)) } }
-                section.panel { header { h2 { "Details" } (custom_fields::agent_page::edit_link(&view, &row)) } div.pad { (details(&view, &row, &system, (&info, &overrides, &fields), (&identity, &pin, &policies))) } }
-                (availability)
-                (contacts)
-                (family.panel())
-                @if !addresses.is_empty() { (address_history(&view, &addresses)) }
-                section.panel {
-                    header { h2 { "Recent events" } a.end href={"/events?agent=id:" (row.agent.id)} { "View all" } }
-                    (events::page::compact_list(&view, &events))
-                }
-            }
-        }
-    };
-    Ok(view.render(&row.agent.alias, "Agents", &LiveUpdate::Refresh(5), &body))
+    let length_s =
+        fitted_length_s(&store, &[Subject::Host(row.agent.id)], &modules, DEFAULT_RANGE_S, view.now).await;
+    let range = range.resolve(&view, length_s, MAX_GRID_RANGE_S)?;
+    let body = Box::pin(overview(&view, &app, &row, &modules, &range)).await?;
+    // A long range costs more to read, and hardly changes.
+    let refresh_s = if range.length.is_some_and(|length_s| length_s <= DEFAULT_RANGE_S) { 5 } else { 60 };
+    Ok(view.render(&row.agent.alias, "Agents", &LiveUpdate::Refresh(refresh_s), &body))
 }
 
-/// Renders the parts of an agent's reports that could not be processed.
-fn report_errors(list: &[Remark]) -> Markup {
-    html! {
-        table { tbody { @for remark in list.iter().take(20) { tr {
-            td.text { @if !remark.module.is_empty() { strong { (ellipsize(&remark.module, 60)) } ": " } (ellipsize(&remark.text, 300)) }
-        } } } }
-        @if list.len() > 20 { div.empty { (list.len() - 20) " more" } }
-    }
-}
-
-fn address_history(view: &View, changes: &[AddressChangeRow]) -> Markup {
-    html! {
-        section.panel {
-            header { h2 { "Address changes" } }
-            table { tbody { @for change in changes.iter().take(MAX_ADDRESS_CHANGES) { tr {
-                td.text { span.mono { (change.new) } @if !change.old.is_empty() { span.under-line { "was " (change.old) } }
-                    span.under-line { (view.timestamp(change.timestamp)) }
-                }
-            } } } }
-            @if changes.len() > MAX_ADDRESS_CHANGES {
-                div.empty { (changes.len() - MAX_ADDRESS_CHANGES) " more; " code { "elpis agent addresses" } " lists all." }
-            }
-        }
-    }
-}
-
-/// Formats an agent's clock skew, such as `5 min behind`.
-fn format_clock_skew(behind_s: i64) -> String {
-    let skew = format::format_elapsed(behind_s.abs() + 1, 1);
-    format!("{skew} {}", if behind_s > 0 { "behind" } else { "ahead" })
-}
-
-fn details(
+async fn overview(
     view: &View,
+    app: &App,
     row: &AgentRow,
-    system: &str,
-    (info, overrides, fields): (&AgentInfo, &AgentOverrides, &[DisplayedField]),
-    (identity, pin, policies): (&Markup, &Markup, &Markup),
-) -> Markup {
-    let agent = &row.agent;
-    let other_addresses: Vec<&str> =
-        info.addresses.iter().chain(&overrides.addresses).map(String::as_str).collect();
+    modules: &[ModuleRow],
+    range: &TimeRange,
+) -> Result<Markup, ErrorPage> {
+    let (store, agent) = (&view.caller.store(app)?, &row.agent);
+    let parts = Parts::of(modules);
+    let kind = parts.kind();
+    let (open, graphs, events) = tokio::try_join!(
+        Box::pin(problems::panels::open(view, store, agent.id)),
+        Box::pin(graphs(view, store, &parts.cards, range)),
+        Box::pin(recent_events(view, store, agent.id)),
+    )?;
+    let timeline = match kind == Kind::Web || modules.is_empty() {
+        true => html! {},
+        false => Box::pin(timeline(store, agent.id, range)).await,
+    };
+    let sites = match (kind, &parts.sites[..]) {
+        (Kind::Web, [site]) => Box::pin(web_checks::page::panels(view, store, site, range)).await?,
+        (_, sites) => Box::pin(web_checks::list_page::panel(store, sites, range)).await?,
+    };
+    let resolved = match (kind, parts.sites.len()) {
+        (Kind::Web, 1) => html! {},
+        _ => Box::pin(problems::panels::resolved(view, store, agent.id, None, "Resolved problems")).await?,
+    };
+    let ports = Box::pin(ports::preview(view, store, agent.id, parts.ports)).await?;
+    let others = Box::pin(modules_page::preview(view, store, row, parts.others, modules.len())).await?;
+    let details = Box::pin(Details::load(view, app, row, modules)).await?;
+    let downtime = Box::pin(downtimes::notice::render(view, app, agent, None)).await?;
+    let availability = Box::pin(availability::panel::for_agent(app, store, agent, modules, view.now)).await;
+    let contacts = match kind {
+        Kind::Web => html! {},
+        _ => Box::pin(agent_contacts::page::panel(view, store, agent, modules)).await,
+    };
+    Ok(html! {
+        (agent_tabs::header(view, row, ""))
+        (downtime)
+        (details.notices)
+        div.cols.agent-overview {
+            div.stack {
+                (open)
+                @if kind == Kind::Web { (picker::render(range, &[])) }
+                (timeline)
+                @if kind != Kind::Switch { (graphs) }
+                (ports) (sites) (resolved) (others)
+            }
+            div.stack {
+                (details.report_errors)
+                (top_processes::panel(view, modules))
+                @if kind == Kind::Switch { (graphs) }
+                (events) (availability) (details.panels) (contacts)
+            }
+        }
+    })
+}
+
+/// Shows an error within the panel, because the rest of the page is still useful.
+async fn timeline(store: &ScopedStore, agent: AgentId, range: &TimeRange) -> Markup {
+    let period = elapsed(range);
+    let timelines = uptime::timelines(store, &[Subject::Host(agent)], period.clone(), range.now).await;
     html! {
-        dl.facts {
-            dt { "Name" } dd.mono { (agent.name) }
-            dt { "Identity" } dd { (identity) }
-            dt { "Address" } dd.mono { @if agent.address.is_empty() { "–" } @else { (agent.address) } }
-            @if !other_addresses.is_empty() { dt { "Other addresses" } dd.mono { (ellipsize(&other_addresses.join(", "), 500)) } }
-            dt { "Group" } dd { (group_label(&row.group)) }
-            @if !agent.tags.is_empty() { dt { "Tags" } dd { (tags::links(&agent.tags, "/agents")) } }
-            (pin)
-            (policies)
-            dt { "Operating system" } dd { (system) " " (agent.os_version) }
-            dt { "Interval" } dd { (format_duration(agent.interval_s)) }
-            dt { "Last contact" } dd { (view.relative_time(agent.last_contact)) @if agent.last_contact > 0 { " ago" } }
-            @if info.clock_behind_s != 0 { dt { "Clock skew" } dd { (format_clock_skew(info.clock_behind_s)) } }
-            @for field in fields { dt { (ellipsize(&field.name, 60)) } dd { (custom_fields::agent_page::value(field)) } }
-            @if !agent.custom_id.is_empty() { dt { "Custom ID" } dd.mono { (agent.custom_id) } }
-            @if !agent.agent_version.is_empty() { dt { "Agent version" } dd { (agent.agent_version) } }
-            @if !agent.comments.is_empty() { dt { "Description" } dd { (ellipsize(&agent.comments, 500)) } }
+        section.panel.pad.host-timeline {
+            div.heading { h2 { "Status timeline" } (picker::render(range, &[])) }
+            @match timelines {
+                Ok(timelines) => (availability::chart::render(&timelines, &period, range.now, &range.zone)),
+                Err(error) => { p.muted { "The status timeline is not shown: " (error.message) "." } }
+            }
         }
     }
+}
+
+async fn graphs(
+    view: &View,
+    store: &ScopedStore,
+    cards: &[resources::Card<'_>],
+    range: &TimeRange,
+) -> Result<Markup, ApiError> {
+    if cards.is_empty() {
+        return Ok(html! {});
+    }
+    let rows: Vec<&ModuleRow> = cards.iter().flat_map(|card| card.rows.iter().copied()).collect();
+    let graphs = Graphs::load(store, &rows, range).await?;
+    Ok(html! {
+        (graphs.notice())
+        div.panel.graph-grid { @for card in cards { (graphs.card(view, &card.title, &card.rows)) } }
+    })
+}
+
+async fn recent_events(view: &View, store: &ScopedStore, agent: AgentId) -> Result<Markup, ApiError> {
+    let rows = store
+        .events(&EventFilter { agent: Some(agent), limit: MAX_EVENTS, ..EventFilter::default() })
+        .await?;
+    Ok(html! {
+        section.panel {
+            header { h2 { "Recent events" } a.end href={"/events?agent=id:" (agent)} { "View all" } }
+            (events::page::compact_list(view, &rows))
+        }
+    })
 }

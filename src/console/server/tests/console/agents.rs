@@ -12,14 +12,14 @@ async fn csrf_token(web: &mut WebClient) -> String {
 }
 
 /// Returns one column of a list's CSV export.
-async fn column(web: &mut WebClient, path: &str, index: usize) -> Vec<String> {
+pub(crate) async fn column(web: &mut WebClient, path: &str, index: usize) -> Vec<String> {
     let export = web.get(&format!("{path}&format=csv")).await;
     assert_eq!(export.status, 200, "{path}: {}", export.text);
     let cell = |line: &str| line.split(',').nth(index).unwrap().trim_matches('"').to_owned();
     export.text.lines().skip(1).map(cell).collect()
 }
 
-async fn assert_shows(web: &mut WebClient, path: &str, parts: &[&str]) -> String {
+pub(crate) async fn assert_shows(web: &mut WebClient, path: &str, parts: &[&str]) -> String {
     let page = web.get(path).await;
     for part in parts {
         assert!(page.status == 200 && page.text.contains(part), "{path}: {part:?} not in\n{}", page.text);
@@ -44,7 +44,7 @@ async fn pages_show_readable_units_and_explain_a_counter_with_one_sample() {
         world.db.execute(&sql).await.unwrap();
     }
     let mut web = WebClient::signed_in(&world).await;
-    assert_shows(&mut web, "/agents/id:1", &["14.49\u{a0}kbit/s", "needs a second sample"]).await;
+    assert_shows(&mut web, "/agents/id:1", &["14.5\u{a0}kbit/s", "needs a second sample"]).await;
     assert_shows(&mut web, "/modules/21", &["needs a second sample", "last sample"]).await;
 }
 
@@ -90,7 +90,7 @@ async fn lists_sort_naturally_count_exactly_and_keep_the_severity() {
     let group = overview.groups.iter().find(|group| group.name == "Web").unwrap();
     assert_eq!((group.status.as_str(), group.agents), ("critical", 1));
 
-    assert_shows(web, "/modules", &["1–50 of 1201 modules", "aria-current=\"page\">Modules"]).await;
+    assert_shows(web, "/modules", &["1–50 of 1201 modules", "aria-current=\"true\">Modules"]).await;
     assert_eq!(column(web, "/modules?name=CPU*&agent=web&sort=agent", 2).await[..2], ["web-5", "web-10"]);
     assert_eq!(column(web, "/modules?state=critical", 3).await, ["94.3"]);
     assert_eq!(column(web, "/modules?kind=checks", 1).await.len(), 0);
@@ -127,15 +127,10 @@ async fn search_finds_agent_details_and_several_words() {
 async fn agent_page_shows_trends_relatives_clock_and_module_groups() {
     let world = start_site().await;
     let web = &mut WebClient::signed_in(&world).await;
-    let parts = [
-        "class=\"spark critical\"",
-        "clock is 2 min behind",
-        ">edge-3</a>",
-        ">web-5</a>",
-        "All module groups",
-    ];
+    let parts = ["class=\"spark critical\"", "clock is 2 min behind", ">edge-3</a>", ">web-5</a>"];
     let page = assert_shows(web, "/agents/id:1", &parts).await;
     assert!(!page.contains("94.30000"));
+    assert_shows(web, "/agents/id:1/modules", &["All module groups"]).await;
     assert!(!assert_shows(web, "/agents/id:3", &["In downtime"]).await.contains("clock is"));
 
     let token = csrf_token(web).await;

@@ -6,13 +6,13 @@
 use super::names::{ModuleNames, SortedAgents};
 use crate::db::packed::index_scan;
 use crate::db::pool::read;
-use crate::db::scoped::{BindScope, in_scope};
+use crate::db::scoped::{BindScope, in_scope, scoped_reads};
 use crate::db::statements::statements;
 use crate::db::tags::{self, TaggedModules};
 use crate::monitoring::agents::list::WordMatches;
 use crate::monitoring::queries::rows::{self, ModuleFilter, ModulePattern, ModuleRow};
 use crate::monitoring::queries::{MAX_ROWS, SORTED_AGENTS, listed, module_select};
-use crate::{Scope, ServerKind, Store, StoreError, boxed};
+use crate::{Scope, ScopedStore, ServerKind, Store, StoreError, boxed};
 use elpis_monitor::alert::name_list::matches_parts;
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::tags::{ReportedTags, TagCondition, Tags};
@@ -39,6 +39,10 @@ statements! {
         FROM tmodule_state WHERE status>0 GROUP BY status";
     PACKED_BY_KIND = "SELECT COALESCE(GROUP_CONCAT(id_agent_module), '') \
         FROM tagent_module WHERE id_module=?";
+    PACKED_WEB_CHECKS = "SELECT COALESCE(GROUP_CONCAT(id_agent_module), '') FROM tagent_module WHERE id_type_module=31";
+    /// Web response times and certificates.
+    WEB_COMPANIONS = concat!(module_select!(listed!("tagent_module m ON m.id_agent")),
+        "WHERE m.id_type_module IN (30, 60) AND m.delete_pending=0 AND ", in_scope!("a.id_group"), " LIMIT ?");
     DELETED = "SELECT id_agent_module FROM tagent_module WHERE delete_pending=1";
     BY_IDS = concat!(module_select!(listed!("tagent_module m ON m.id_agent_module")),
         "WHERE m.delete_pending=0 AND ", in_scope!("a.id_group"));
@@ -292,6 +296,14 @@ pub(crate) async fn deleted_ids(c: &mut MySqlConnection) -> Result<HashSet<u32>,
     Ok(sqlx::query_scalar::<_, u32>(DELETED).fetch_all(c).await?.into_iter().collect())
 }
 
+impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        search_web_checks(search: &ModuleSearch) -> Result<(Vec<ModuleId>, u64), StoreError>;
+        web_companions(agents: &HashSet<AgentId>) -> Result<Vec<ModuleRow>, StoreError>;
+    }
+}
+
 impl Store {
     /// Returns the IDs on one page of the module list, and the number of all modules that match.
     #[boxed]
@@ -305,6 +317,27 @@ impl Store {
         let catalog = Box::pin(self.module_catalog(search)).await?;
         let (modules, module_count) = catalog.page(search);
         Ok(NameMatches { agents: catalog.agents_with_words(search), modules, module_count })
+    }
+
+    /// Like [`Store::search_modules`], for the checks of a URL's availability.
+    #[boxed]
+    pub async fn search_web_checks(&self, search: &ModuleSearch) -> Result<(Vec<ModuleId>, u64), StoreError> {
+        let (ids,): (String,) = read!(self, "listing web checks", |c| Ok(index_scan(PACKED_WEB_CHECKS)
+            .fetch_one(&mut *c)
+            .await?))?;
+        let catalog = Box::pin(self.module_catalog(search)).await?;
+        Ok(Catalog { of_kind: Some(unpack_ids(&ids).collect()), ..catalog }.page(search))
+    }
+
+    /// Returns the agents' checks of web response times and of certificates.
+    #[boxed]
+    pub async fn web_companions(&self, agents: &HashSet<AgentId>) -> Result<Vec<ModuleRow>, StoreError> {
+        let list = serde_json::Value::from_iter(agents.iter().map(|id| id.0)).to_string();
+        read!(self, "reading web checks", |c| {
+            let query = sqlx::query(WEB_COMPANIONS).bind(list).bind_scope(self.scope()).bind(MAX_ROWS);
+            let rows = query.fetch_all(&mut *c).await?;
+            rows::parse_modules(c, &rows).await
+        })
     }
 
     async fn module_catalog(&self, search: &ModuleSearch) -> Result<Catalog, StoreError> {

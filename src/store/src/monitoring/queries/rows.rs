@@ -18,6 +18,15 @@ pub struct AgentRow {
     pub status: RollupStatus,
     /// The roll-up status, disregarding fired alerts.
     pub severity: RollupStatus,
+    /// Whether a module other than a check has had a sample.
+    pub has_reported: bool,
+}
+
+impl AgentRow {
+    /// Returns whether the agent has modules, but no sign of software that sends reports.
+    pub fn is_agentless(&self) -> bool {
+        !self.has_reported && self.agent.agent_version.is_empty() && self.counts.total() > 0
+    }
 }
 
 /// A filter for modules.
@@ -162,7 +171,7 @@ pub(crate) fn agent(row: &MySqlRow, now: i64, fired: &FiredCounts) -> Result<Age
     let synchronous: bool = r.take::<i64>()? != 0;
     let status = rollup_with_grace(&counts, &agent, synchronous, now);
     let severity = severity(&counts, &agent, synchronous, now);
-    Ok(AgentRow { agent, group, counts, status, severity })
+    Ok(AgentRow { agent, group, counts, status, severity, has_reported: r.take::<i64>()? != 0 })
 }
 
 /// Converts query rows to modules.

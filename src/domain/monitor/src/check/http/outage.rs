@@ -66,7 +66,7 @@ pub fn find_outage<'a>(
 }
 
 /// Returns whether a check makes the same requests as an availability check, or reads the certificate of its URL.
-fn is_same_endpoint(dependent: &Module, availability: &Module) -> bool {
+pub fn is_same_endpoint(dependent: &Module, availability: &Module) -> bool {
     let (Some(own), Some(other)) = (&dependent.check, &availability.check) else { return false };
     if !own.target.eq_ignore_ascii_case(&other.target) {
         return false;

@@ -1,0 +1,34 @@
+//! The panel for the software agent's lists of top processes, which are texts such as `tar 61%, nginx 4%`.
+
+use elpis_console_core::ui::{View, ellipsize};
+use elpis_monitor::Status;
+use elpis_store::ModuleRow;
+use maud::{Markup, html};
+
+const LISTS: [(&str, &str); 2] = [("Top processes by CPU", "CPU"), ("Top processes by memory", "Memory")];
+const MAX_ENTRIES: usize = 10;
+
+pub(super) fn panel(view: &View, modules: &[ModuleRow]) -> Markup {
+    let find = |name: &str| modules.iter().find(|row| row.module.name == name && !row.module.disabled);
+    let lists: Vec<_> = LISTS.iter().filter_map(|(name, label)| Some((find(name)?, label))).collect();
+    html! { @if let Some((first, _)) = lists.first() {
+        section.panel {
+            header {
+                h2 { "Top processes" }
+                span.end.muted { @if first.state.status == Status::Unknown { "outdated: " } (view.relative_time(first.state.utimestamp)) " ago" }
+            }
+            div.top-processes { @for (row, label) in &lists { div {
+                a href={"/modules/" (row.module.id)} { (label) }
+                ol { @for (name, amount) in row.state.data.split(", ").take(MAX_ENTRIES).map(split_amount) {
+                    li { span { (ellipsize(name, 60)) } span.muted { (ellipsize(amount, 12)) } }
+                } }
+            } } }
+        }
+    } }
+}
+
+/// Splits before the last word that starts with a digit.
+fn split_amount(entry: &str) -> (&str, &str) {
+    let mut parts = entry.rmatch_indices(' ').map(|(at, _)| (&entry[..at], &entry[at + 1..]));
+    parts.find(|(_, amount)| amount.starts_with(|c: char| c.is_ascii_digit())).unwrap_or((entry, ""))
+}

@@ -1,0 +1,149 @@
+//! The list of all URLs, and that of one agent's.
+
+use super::page::{DEFAULT_RANGE_S, REFRESH};
+use super::period::{elapsed, fitted_length_s};
+use super::site::{self, Site};
+use crate::availability::chart;
+use crate::availability::uptime::{self, Subject};
+use crate::graphs::range::TimeRange;
+use axum::extract::State;
+use axum::response::Response;
+use elpis_availability::Timeline;
+use elpis_console_core::app::App;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery, search_words};
+use elpis_console_core::ui::{ErrorPage, View, ellipsize, url_encode};
+use elpis_monitor::Status;
+use elpis_monitor::format::trim_stored_number;
+use elpis_store::{ModuleOrder, ModuleRow, ModuleSearch, ScopedStore};
+use maud::{Markup, html};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+const MAX_PANEL_ROWS: usize = 20;
+const STATES: [(Status, &str); 3] =
+    [(Status::Critical, "down"), (Status::Unknown, "unknown"), (Status::Normal, "up")];
+
+struct Row<'a> {
+    site: Site<'a>,
+    timeline: [Timeline<elpis_availability::State>; 1],
+}
+
+async fn load<'a>(
+    store: &ScopedStore,
+    sites: &[Site<'a>],
+    range: &TimeRange,
+) -> Result<Vec<Row<'a>>, ApiError> {
+    let subjects: Vec<Subject> = sites.iter().map(|site| Subject::Module(site.check.module.id)).collect();
+    let timelines = Box::pin(uptime::timelines(store, &subjects, elapsed(range), range.now)).await?;
+    Ok(sites
+        .iter()
+        .zip(timelines)
+        .map(|(site, timeline)| Row { site: *site, timeline: [timeline] })
+        .collect())
+}
+
+fn exact(row: Option<&ModuleRow>) -> String {
+    row.filter(|row| row.state.status != Status::Unknown)
+        .map_or("", |row| trim_stored_number(&row.state.data))
+        .to_owned()
+}
+
+fn list<'a>(range: &'a TimeRange, shows_agents: bool) -> List<'a, Row<'a>> {
+    let name = move |row: &Row<'a>| {
+        let ModuleRow { module, state, .. } = row.site.check;
+        html! {
+            a href={"/web-checks/" (module.id) @if !shows_agents { "?" (range.query()) }} { (ellipsize(&module.name, 120)) }
+            @if state.status != Status::Normal { small { (ellipsize(&state.last_error, 160)) } }
+        }
+    };
+    let bars = move |row: &Row<'a>| chart::bars(&row.timeline, &elapsed(range), range.now, &range.zone);
+    let mut columns = vec![
+        Column::new("state", "State", |row: &Row<'a>| row.site.state().1.to_owned())
+            .markup(|row| row.site.badge()),
+        Column::new("name", "Check", |row: &Row<'a>| row.site.check.module.name.clone())
+            .primary()
+            .markup(name),
+        Column::display_only("History", bars).class("heartbeat"),
+        Column::new("", "Available", |row: &Row<'a>| {
+            site::availability(&row.timeline).map(|percent| percent.to_string()).unwrap_or_default()
+        })
+        .markup(|row| site::describe_availability(&row.timeline))
+        .numeric(),
+        Column::new("", "Response", |row: &Row<'a>| exact(row.site.response_time))
+            .markup(|row| row.site.response_time_link())
+            .numeric(),
+        Column::new("", "Certificate", |row: &Row<'a>| exact(row.site.certificate))
+            .markup(|row| row.site.certificate_link())
+            .numeric()
+            .hide_on_phone(),
+    ];
+    if shows_agents {
+        let agent = Column::new("agent", "Agent", |row: &Row<'a>| row.site.check.agent_alias.clone())
+            .markup(|row| html! { a href={"/agents/id:" (row.site.check.module.agent)} { (row.site.check.agent_alias) } });
+        columns.insert(2, agent.class("agent").hide_on_phone());
+    }
+    List::new("web check", columns).row_class(|row| row.site.state().0)
+}
+
+pub(super) async fn show(
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+    view: View,
+) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(&app)?;
+    let search = ModuleSearch {
+        words: search_words(query.search()),
+        status: STATES.into_iter().find(|(_, name)| *name == query.get("state")).map(|(status, _)| status),
+        order: match query.sort_key() {
+            "name" => ModuleOrder::Name,
+            "agent" => ModuleOrder::Agent,
+            _ => ModuleOrder::Severity,
+        },
+        is_descending: query.is_descending(),
+        offset: query.offset(),
+        limit: query.limit(),
+        ..ModuleSearch::default()
+    };
+    let (ids, total) = store.search_web_checks(&search).await?;
+    let checks = store.modules_by_id(&ids).await?;
+    let agents: HashSet<_> = checks.iter().map(|row| row.module.agent).collect();
+    let companions = store.web_companions(&agents).await?;
+    let subjects: Vec<Subject> = ids.into_iter().map(Subject::Module).collect();
+    let length_s = fitted_length_s(&store, &subjects, &checks, DEFAULT_RANGE_S, view.now).await;
+    let range = TimeRange::last(length_s, view.now, &view.zone);
+    let page = ListPage { rows: load(&store, &Site::find_all(&checks, &companions), &range).await?, total };
+    let list = list(&range, true)
+        .filters(query.select("state", "State", "Any state", STATES.map(|(_, name)| (name, name))))
+        .empty(html! { strong { "No web checks yet" } "Add a URL to monitor its availability, response time and certificate." });
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head {
+            h1 { "Web checks" } span.sub { (range.label()) }
+            @if view.may_open("/add") { div.tools.end { a.button href="/add" { "Add a URL" } } }
+        }
+        section.panel.web-check-list { (list.render(&view, &query, &page)) }
+    };
+    Ok(view.render("Web checks", "Agents", &REFRESH, &body))
+}
+
+/// Renders the first URLs of one agent.
+pub(crate) async fn panel(
+    store: &ScopedStore,
+    sites: &[Site<'_>],
+    range: &TimeRange,
+) -> Result<Markup, ApiError> {
+    let Some(first) = sites.first() else { return Ok(html! {}) };
+    let rows = load(store, &sites[..sites.len().min(MAX_PANEL_ROWS)], range).await?;
+    let agent: String = first.check.agent.chars().take(100).collect();
+    let query = ListQuery::new("/web-checks", [("q".to_owned(), agent.clone())].into())?;
+    let table = list(range, false).excerpt(&query, &rows);
+    Ok(html! {
+        section.panel.web-check-list {
+            header { h2 { "Web checks" } a.end href={"/web-checks?q=" (url_encode(&agent))} { "View all " (sites.len()) } }
+            (table)
+        }
+    })
+}
