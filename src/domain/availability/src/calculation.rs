@@ -184,7 +184,9 @@ fn apply_outages(
     // If the module's data has a gap, that lasts until its first sample after the outage. A module that never becomes
     // unknown has no gaps, so its status during an outage means nothing.
     let has_gaps = can_expire(agent, module);
-    let delay_s = if has_gaps { validity_s(agent, module, state, 1) } else { 0 };
+    // Silence counts against a host only after as long as it would after a sample.
+    let intervals = if signal == Signal::Contact { environment.unknown_interval } else { 1 };
+    let delay_s = if has_gaps { validity_s(agent, module, state, intervals) } else { 0 };
     let outages = environment.monitoring_outages.iter().map(|outage| outage.start..outage.end + delay_s);
     let is_outage = Timeline::union(&definition.period, outages.collect());
     measure(definition, history, environment.unknown_interval).zip(&is_outage, |state, is_outage| match state

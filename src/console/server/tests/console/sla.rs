@@ -150,7 +150,7 @@ async fn a_silent_host_misses_its_target_and_a_full_disk_does_not() {
     );
     world
         .db
-        .execute(&format!("INSERT INTO tmonitoring_outage VALUES ({day}+200*60, {day}+220*60)"))
+        .execute(&format!("INSERT INTO tmonitoring_outage VALUES ({day}+200*60, {day}+210*60)"))
         .await
         .unwrap();
     let excused = report(&world, day, "measure=uptime&agent=backup-2,switch").await;
