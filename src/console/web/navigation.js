@@ -6,7 +6,7 @@
   if (!sidebar || !toggle) return;
   const canDock = () => getComputedStyle(document.body).getPropertyValue("--can-dock") !== "";
   const save = () => {
-    const sections = [...sidebar.querySelectorAll("[data-pinned]")].map((section) => section.getAttribute("data-section"));
+    const sections = [...sidebar.querySelectorAll("[data-stays-open]")].map((section) => section.getAttribute("data-section"));
     const items = [sidebar.classList.contains("collapsed") ? "collapsed" : "docked", ...sections];
     document.cookie = `elpis-sidebar=${items.join(".")}; Path=/; Secure; SameSite=Lax; Max-Age=31536000`;
   };
@@ -22,7 +22,7 @@
   });
   for (const section of sidebar.querySelectorAll("details")) {
     section.firstElementChild?.addEventListener("click", () => {
-      section.toggleAttribute("data-pinned", !section.open);
+      section.toggleAttribute("data-stays-open", !section.open);
       save();
     });
   }

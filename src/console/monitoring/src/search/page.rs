@@ -11,7 +11,6 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::search_words;
 use elpis_console_core::ui::{ErrorPage, ellipsize, url_encode};
-use elpis_reports::value::format_value;
 use elpis_store::{ModuleOrder, ModuleSearch};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -80,7 +79,7 @@ pub(crate) async fn show(
             @if !modules.is_empty() { section.panel {
                 header { h2 { "Modules" } a.end href={"/modules?q=" (list_query)} { "View all " (found.module_count) } }
                 table { tbody { @for row in &modules { tr {
-                    td { (view.module_status(row)) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td.agent { (row.agent_alias) } td.num.less { (format_value(&row.module, &row.state.data)) }
+                    td { (view.module_status(row)) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td.agent { (row.agent_alias) } td.num.less { (row.module.display_value(&row.state.data)) }
                 } } } }
             } }
             (links("Manual", &manual))

@@ -75,8 +75,8 @@ pub(super) fn off_notice(view: &View) -> Markup {
                 "you turn it on. Its limits are in the " a href="/settings/general#f-remote_access" { "general settings" } "."
                 form.tools method="post" action="/settings/general" {
                     (view.csrf()) input type="hidden" name="back" value=(view.return_url());
-                    input type="hidden" name="was.remote_access" value="off";
-                    button.button name="remote_access" value="on" disabled[!view.writable] { "Turn on for the whole cluster" }
+                    input type="hidden" name="was.remote_access" value="no";
+                    button.button name="remote_access" value="yes" disabled[!view.writable] { "Turn on for the whole cluster" }
                 }
             } @else { "an administrator turns it on in the general settings." }
         }

@@ -57,6 +57,10 @@ const PAGES: &[&str] = &[
     "/modules/20/settings",
     "/modules/change?name=CPU*",
     "/checks/add",
+    "/add?type=snmp",
+    "/add?type=text",
+    "/templates/apply?agents=1,2&template=Ping",
+    "/add-template/from-agent?agent=id:1",
     "/snmp/browse",
     "/templates",
     "/templates/Switch%20or%20router",
@@ -115,6 +119,7 @@ const PAGES: &[&str] = &[
     "/maps/1/share",
     "/settings/share-links",
     "/network-map",
+    "/status-pages",
     "/plugins",
     "/plugins/new",
     "/plugins/queue/edit",
@@ -140,6 +145,11 @@ const PAGES: &[&str] = &[
     "/keys",
     "/inventory",
     "/logs",
+    "/problems/20",
+    "/problems/resolved",
+    "/maps/1/items/3",
+    "/dashboards/add-graph?module=20",
+    "/dashboards/1/widgets/5",
     "/web-checks",
     "/agents/1/modules",
     "/settings/alerts",
@@ -261,6 +271,7 @@ async fn every_page_is_accessible_and_fits_the_viewport() {
     let world = World::start().await;
     fixtures::fill(&world, 60).await;
     fixtures::add_alerts(&world).await;
+    fixtures::add_problem_records(&world).await;
     crate::sync::add_remotes(&world).await;
     crate::export::add_target(&world).await;
     crate::credentials::add_used_credential(&world).await;

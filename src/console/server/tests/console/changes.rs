@@ -112,7 +112,6 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
         "/agents",
         "/agents/10.0.0.1",
         "/modules",
-        "/settings",
         "/settings/users",
         "/settings/groups",
         "/cluster",

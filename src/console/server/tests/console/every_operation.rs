@@ -1,7 +1,7 @@
 //! Calls every API operation successfully, so that the client validates a real response of each against the
 //! OpenAPI document. A new `GET` operation is called automatically; any other needs a line in [`EXAMPLES`].
 
-use crate::support::fixtures::{add_alerts, add_certificate, fill};
+use crate::support::fixtures::{add_alerts, add_certificate, add_problem_records, fill};
 use crate::support::node::{World, socket_request};
 use crate::support::schema::{find_operation, validate};
 use crate::support::web::WebClient;
@@ -53,6 +53,9 @@ POST /modules/20/alerts/Critical/force
 PATCH /modules/21/alerts/Critical {"mode": "standby"}
 DELETE /problems/20/ack
 POST /problems/20/ack {"note": "on it"}
+POST /problems/20/notes {"note": "seen before"}
+GET /problems/20
+GET /lookup?type=module&name=db-001.site.example/CPU%20load
 POST /events/1 {"state": "validated"}
 GET /traps/1
 POST /traps/1,2/ack
@@ -274,6 +277,16 @@ PATCH /graphs/1 {"range": "24h"}
 GET /graphs
 GET /graphs/1
 DELETE /graphs/1
+POST /status-pages {"name": "shop", "components": ["Shop=db-001.site.example/CPU load"]}
+PATCH /status-pages/shop {"title": "Example Shop"}
+PUT /status-pages/shop/logo {"content": "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABAAAAAElFTkQ="}
+POST /status-pages/shop/updates {"title": "Slow checkout", "text": "We are looking into it."}
+GET /status-pages
+GET /status-pages/shop
+GET /status-pages/shop/updates
+DELETE /status-pages/shop/updates/1
+DELETE /status-pages/shop/logo
+DELETE /status-pages/shop
 POST /dashboards {"name": "Shop", "group": "Web", "widgets": [{"type": "problems"}]}
 PATCH /dashboards/1 {"range": "6h"}
 POST /dashboards/1/widgets {"type": "gauge", "module": "CPU load", "max": 50}
@@ -308,6 +321,10 @@ DELETE /maps/1/background
 DELETE /maps/1/items/1
 DELETE /maps/1
 POST /templates {"source": "name: Own\nmodules: [{name: CPU load, warning: 70..}]"}
+POST /discovery/probe {"target": "$SNMPD", "community": "public"}
+POST /discovery/hosts {"target": "$SNMPD", "community": "public", "agent": "probed"}
+POST /agents/new-1/template {"name": "Uptime", "modules": "Uptime"}
+POST /templates/Uptime/apply {"agents": "probed"}
 POST /templates/Ping/copy {"name": "Spare"}
 POST /policies {"name": "All", "templates": [{"name": "Own"}], "agent_patterns": "*"}
 PATCH /templates/Own {"source": "name: Own\nmodules: [{name: CPU load, warning: 75..}]", "dry_run": true}
@@ -391,6 +408,7 @@ async fn every_operation_matches_its_schemas() {
     let world = World::start().await;
     fill(&world, 2).await;
     add_alerts(&world).await;
+    add_problem_records(&world).await;
     crate::enrollment::add_identities(&world).await;
     crate::admission::add_pending_and_inventory(&world).await;
     crate::remote_access::add_targets_and_sessions(&world).await;

@@ -263,7 +263,7 @@ async fn every_page_shows_the_current_state() {
     let world = World::start().await;
     let mut web = WebClient::signed_in(&world).await;
     let empty = web.get("/").await;
-    assert!(empty.text.contains("Nothing is monitored yet") && empty.text.contains("href=\"/checks/add\""));
+    assert!(empty.text.contains("Nothing is monitored yet") && empty.text.contains("href=\"/add\""));
     assert!(web.get("/agents").await.text.contains("No agents yet"));
     fixtures::fill(&world, 50).await;
     for (path, parts) in [

@@ -147,7 +147,7 @@ async fn a_reported_address_is_used_only_after_saving_confirms_it() {
         &[],
     );
     let turned_on = admin
-        .submit("/settings/general", &format!("back={TAB}&was.remote_access=off&remote_access=on"))
+        .submit("/settings/general", &format!("back={TAB}&was.remote_access=no&remote_access=yes"))
         .await;
     assert!(turned_on.header("location").starts_with(TAB), "{}", turned_on.text);
     turn_on(&world).await;

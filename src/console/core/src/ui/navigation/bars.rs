@@ -73,7 +73,7 @@ impl View {
                 @for section in SECTIONS { (self.sidebar_section(section, current)) }
                 @if !self.menu_links.is_empty() {
                     @let is_open = self.sidebar_has("Links").unwrap_or(false);
-                    details.links-menu data-section="Links" data-pinned[is_open] open[is_open] {
+                    details.links-menu data-section="Links" data-stays-open[is_open] open[is_open] {
                         summary { (icon(LINKS_ICON)) "Links" }
                         @for link in self.menu_links.iter() { a href=(link.url) target="_blank" rel="noopener noreferrer" { (link.name) } }
                     }
@@ -88,11 +88,11 @@ impl View {
             Some((entry.label, entry.links.iter().find(|link| link.is_available(self))?.path))
         };
         let entries: Vec<_> = section.entries.iter().filter_map(target).collect();
-        let is_pinned = self.sidebar_has(section.label).unwrap_or(section.starts_open);
+        let stays_open = self.sidebar_has(section.label).unwrap_or(section.starts_open);
         let is_current = entries.iter().any(|(label, _)| Some(*label) == current);
         html! {
             @if !entries.is_empty() {
-                details data-section=(section.label) data-pinned[is_pinned] open[is_pinned || is_current] {
+                details data-section=(section.label) data-stays-open[stays_open] open[stays_open || is_current] {
                     summary { (icon(section.icon)) (section.label) }
                     @for (label, path) in entries { a href=(path) aria-current=[(Some(label) == current).then_some("true")] { (label) } }
                 }

@@ -60,6 +60,10 @@ const ROWS: &str = "SET @now=UNIX_TIMESTAMP();
     INSERT INTO tderived_module VALUES (37, @service), (38, @synthetic), (39, @prediction), (700011, @service), (700012, @synthetic),
     (700013, @prediction);
     UPDATE tagent_module SET prediction_module=1 WHERE id_agent_module IN (SELECT id_agent_module FROM tderived_module);
+    INSERT INTO tstatus_page (id_page, name, title, description, id_group, show_downtimes, on_listener, components) VALUES
+    (1, 'own-page', 'own', '', 8, 1, 0, JSON_ARRAY(JSON_OBJECT('name', 'own', 'agent', 1), JSON_OBJECT('name', 'moved', 'agent', 700001))),
+    (700001, 'zqx-page', 'zqx', '', 700001, 1, 0, JSON_ARRAY(JSON_OBJECT('name', 'zqx', 'agent', 700001)));
+    INSERT INTO tstatus_page_update VALUES (1, 1, 'own', 'resolved', '', 1), (700001, 700001, 'zqx', 'resolved', '', 1);
     INSERT INTO tgraph VALUES (1, 'own-graph', 8, 3600), (700001, 'zqx-graph', 700001, 3600);
     INSERT INTO tgraph_source VALUES (1, 1, 700001), (1, 2, 20), (700001, 1, 700001);
     INSERT INTO tdashboard VALUES (700001, 'zqx-dashboard', 700001, 3600, 0, '[]'), (1, 'own-dashboard', 8, 3600, 4, '[
@@ -123,6 +127,7 @@ pub(super) async fn start() -> World {
     fixtures::fill(&world, 2).await;
     fixtures::add_alerts(&world).await;
     world.db.execute(ROWS).await.unwrap();
+    fixtures::add_problem_records(&world).await;
     for (owner, group, agent, modules) in [
         ("own", GROUP, "db-001.site.example", "Processes and Uptime"),
         (MARKER, "zqx-group", "zqx-agent", "zqx-module and zqx-text"),

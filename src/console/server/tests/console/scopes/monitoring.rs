@@ -85,7 +85,8 @@ async fn controls_follow_the_permissions_in_the_objects_group() {
             ("/", 20, expected[0]),
             ("/events", 700_005, expected[0]),
             ("/modules", 20, expected[1]),
-            ("/agents", 1, expected[1]),
+            // Operators can schedule a downtime for the selected agents.
+            ("/agents", 1, expected[0]),
         ] {
             let page = user.read(path).await;
             let has_checkbox = |id: u32| page.contains(&format!(r#"name="id" value="{id}""#));

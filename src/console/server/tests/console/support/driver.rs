@@ -197,7 +197,7 @@ impl Driver {
         self.session_call("POST", "/execute/async", Some(json!({"script": script, "args": []}))).await
     }
 
-    async fn devtools(&self, command: &str, params: Value) {
+    pub(crate) async fn devtools(&self, command: &str, params: Value) {
         let response = self
             .session_call("POST", "/goog/cdp/execute", Some(json!({"cmd": command, "params": params})))
             .await;

@@ -227,3 +227,11 @@ async fn fill_values(world: &World) {
         world.db.execute(&sql).await.unwrap();
     }
 }
+
+/// Gives module 20, and the modules outside the scope tests' group, a resolved problem.
+pub(crate) async fn add_problem_records(world: &World) {
+    let sql = "INSERT INTO tproblem_record (id_agent, id_agent_module, began, ended, opened_at, closed_at, cause_at, status, error) \
+        SELECT id_agent, id_agent_module, t, t+300, t, t+300, t, 1, name FROM tagent_module, (SELECT UNIX_TIMESTAMP()-900 AS t) v \
+        WHERE id_agent_module=20 OR id_agent_module>700000";
+    world.db.execute(sql).await.unwrap();
+}
