@@ -57,7 +57,10 @@ fn read_token(path: &Path) -> Result<String> {
     .context("cannot read the token; --token-file takes the name of a file, or - for standard input")?;
     // PowerShell writes UTF-16, or UTF-8 with a byte order mark.
     let text = config_file::decode(bytes).replace('\u{feff}', "");
-    ensure!(!text.trim().is_empty(), "the token is empty; create one in the console under Agents → Install");
+    ensure!(
+        !text.trim().is_empty(),
+        "the token is empty; create one in the console under Setup > Agent deployment"
+    );
     Ok(text.trim().to_owned())
 }
 

@@ -58,7 +58,7 @@ enum Command {
         #[arg(long, value_name = "PORT")]
         console_port: Option<u16>,
     },
-    /// Register this machine with a cluster, using the values from the console's page Agents → Install
+    /// Register this machine with a cluster, using the values from the console's page Setup > Agent deployment
     Enroll {
         #[command(flatten)]
         options: enroll::Options,

@@ -10,12 +10,9 @@ mod totp;
 
 use elpis_access::Permission::{ChangeOwn, SignedIn};
 use elpis_api::users::{AccountTimeZone, ChangePasswordRequest, ChangedPassword};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, Operation, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -38,9 +35,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/account/factors/{id}/remove", &REMOVE_FACTOR, post(factors::remove)),
         page!("/account/sessions/end", &END_SESSION, post(sessions::submit)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 30, "/account", "Account")
-        .with_keywords(&["2FA", "MFA", "two-factor"])
-        .with_loader(summary)],
     manual: "getting-started/console#time-zone",
     ..Feature::EMPTY
 };
@@ -61,9 +55,3 @@ static REPLACE_CODES: Operation = Operation::without_api("account recovery codes
 static END_SESSION: Operation = Operation::without_api("account session end", ChangeOwn);
 
 const FACTOR_MANUAL: &str = "how-to/sign-in#second-factors";
-
-fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        Ok(Some(format!("password, second factor, sessions and time zone of {}", caller.name())))
-    })
-}

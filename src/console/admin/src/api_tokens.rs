@@ -11,7 +11,6 @@ use elpis_api::common::Deleted;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -24,8 +23,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/tokens/new", &CREATE, post(form_page::submit)),
         page!("/settings/tokens/{name}/revoke", &REVOKE, post(list_page::revoke)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 18, "/settings/tokens", "API tokens")
-        .with_summary("for scripts and the remote command line")],
     manual: "how-to/api",
     ..Feature::EMPTY
 };

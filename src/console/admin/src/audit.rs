@@ -10,7 +10,6 @@ use elpis_api::common::ChangedObject;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -19,8 +18,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/audit/{id}", &SHOW, get(entry_page::show)),
     ],
     forms: &[page!("/undo", &UNDO, post(page::undo))],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 20, "/settings/audit", "Audit log")
-        .with_summary("who changed what")],
     manual: "how-to/audit",
     ..Feature::EMPTY
 };

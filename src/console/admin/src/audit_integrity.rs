@@ -13,7 +13,6 @@ use elpis_api::common::Changes;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::AUDIT_STREAM_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -27,12 +26,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/audit-integrity/accept", &ACCEPT, post(page::accept)),
         page!("/settings/audit-stream", &SET_STREAM, post(stream_page::submit)),
         page!("/settings/audit-stream/test", &TEST_STREAM, post(stream_page::test)),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Settings(Topic::Access), 21, "/settings/audit-integrity", "Audit log integrity")
-            .with_summary("whether records were altered"),
-        MenuEntry::new(Menu::Settings(Topic::Access), 22, "/settings/audit-stream", "Audit log streaming")
-            .with_summary("a copy of every record on a syslog server"),
     ],
     manual: "how-to/audit",
     ..Feature::EMPTY

@@ -9,13 +9,9 @@ pub(crate) mod page;
 use super::{jobs, settings};
 use elpis_access::Permission::ManageCluster;
 use elpis_api::settings::BackupKeyPair;
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, Operation, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
-use health::BackupOverview;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -28,12 +24,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/cluster/backups/key/generate", &GENERATE_KEY, post(key::generate)),
         page!("/cluster/backups/key", &settings::SET, post(key::activate)),
     ],
-    menu: &[
-        MenuEntry::new(Menu::Cluster, 40, "/cluster/backups", "Backups"),
-        MenuEntry::new(Menu::Settings(Topic::Data), 30, "/cluster/backups", "Backups")
-            .with_keywords(&["restore", "recovery"])
-            .with_loader(summary),
-    ],
     manual: "how-to/backup",
     ..Feature::EMPTY
 };
@@ -45,14 +35,3 @@ operations! {
 }
 
 static TEST_DESTINATION: Operation = Operation::without_api("backup test", ManageCluster);
-
-fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        let overview = BackupOverview::read(caller, app).await?;
-        let (_, health) = overview.health(app.now());
-        Ok(Some(match overview.settings.destination.as_str() {
-            "" => health.to_owned(),
-            destination => format!("{health}; destination: {destination}"),
-        }))
-    })
-}

@@ -11,7 +11,6 @@ use elpis_api::common::PageQuery;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -26,12 +25,6 @@ pub(super) static FEATURE: Feature = Feature {
             post(page::submit).layer(DefaultBodyLimit::max(service::MAX_FORM_BYTES))
         ),
         page!("/cluster/certificate/own", &REMOVE, post(page::submit_reset)),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Cluster, 50, "/cluster/certificate", "Certificate"),
-        MenuEntry::new(Menu::Settings(Topic::System), 10, "/cluster/certificate", "Certificate")
-            .with_keywords(&["SSL", "HTTPS"])
-            .with_summary("the TLS certificate that this node presents"),
     ],
     manual: "reference/appliance#certificates",
     ..Feature::EMPTY

@@ -14,7 +14,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::json::not_found;
 use elpis_console_core::http::operation::{NO_PARAMS, Operation, op, operations};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -22,7 +21,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/cluster", &STATUS, get(page::show)),
         page!("/live/cluster", &STATUS, get(sse::cluster_stream)),
     ],
-    menu: &[MenuEntry::new(Menu::Main, 40, "/cluster", "Cluster")],
     local_routes: &[
         page!("/v1/status", &STATUS, get(api::status)),
         // Callers with write permission send these commands to the node daemon directly, so this route exists

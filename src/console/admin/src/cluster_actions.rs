@@ -12,17 +12,11 @@ use elpis_api::node_documents::ActionResult;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/actions", &PERFORM, get(page::show))],
     forms: &[page!("/cluster/actions", &PERFORM, post(page::submit))],
-    menu: &[
-        MenuEntry::new(Menu::Cluster, 80, "/cluster/actions", "Actions"),
-        MenuEntry::new(Menu::Settings(Topic::System), 30, "/cluster/actions", "Cluster actions")
-            .with_summary("join codes, virtual IPs and emergency login"),
-    ],
     manual: "reference/appliance#virtual-ips",
     ..Feature::EMPTY
 };

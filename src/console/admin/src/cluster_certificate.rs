@@ -16,7 +16,6 @@ use elpis_api::common::Changes;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::cluster_certificate::ACME_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -37,9 +36,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/certificate/renew", &RENEW, post(page::renew)),
         page!("/settings/certificate/delete", &DELETE, post(page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 9, "/settings/certificate", "Cluster certificate")
-        .with_keywords(&["SSL", "HTTPS", "Let's Encrypt"])
-        .with_summary("one TLS certificate for all nodes, uploaded or from ACME")],
     manual: "how-to/certificates",
     task: Some(|app, db| Box::pin(renewal::run(app, db))),
     ..Feature::EMPTY

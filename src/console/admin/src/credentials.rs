@@ -11,15 +11,12 @@ use elpis_api::credentials::Credential;
 use elpis_console_core::feature::Feature;
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::resource::{api, pages};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use resource::Credentials;
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
     operations: OPERATIONS,
     resources: &[pages::<Credentials>()],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 25, "/credentials", "Credentials")
-        .with_summary("passwords and SNMP communities for checks")],
     manual: "how-to/credentials",
     ..Feature::EMPTY
 };

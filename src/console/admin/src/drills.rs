@@ -11,7 +11,6 @@ use elpis_api::drills::{Drill, DrillPrecondition, DrillRequest, PreconditionsQue
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -21,7 +20,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/cluster/drills/{id}", &SHOW, get(report_page::show)),
     ],
     forms: &[page!("/cluster/drill", &START, post(form_page::submit))],
-    menu: &[MenuEntry::new(Menu::Cluster, 65, "/cluster/drill", "Failover drill")],
     manual: "how-to/failover-drill",
     ..Feature::EMPTY
 };

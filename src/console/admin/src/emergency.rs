@@ -6,19 +6,14 @@ pub mod service;
 
 use elpis_access::Permission::{ManageSecurity, ViewSystem};
 use elpis_api::emergency::EmergencyLogin;
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/emergency", &REVOKE, get(page::show))],
     forms: &[page!("/cluster/emergency", &CREATE, post(page::submit), actions: [("take-back", &REVOKE)])],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 40, "/cluster/emergency", "Emergency login")
-        .with_loader(summary)],
     manual: "how-to/troubleshooting#emergency-shell",
     ..Feature::EMPTY
 };
@@ -32,10 +27,4 @@ operations! {
     REVOKE = op!("emergency-login remove", DELETE "/api/v1/emergency-login", ManageSecurity, api::revoke, NO_PARAMS,
         "Revoke the emergency login code")
         .response::<EmergencyLogin>();
-}
-
-fn summary<'a>(_: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        Ok(app.config.has_screen.then(|| "login code for this machine's local screen".to_owned()))
-    })
 }

@@ -8,16 +8,12 @@ pub mod tree;
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::groups::{AddedGroup, Group};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
     Cli, Field, NO_PARAMS, ParamLocation, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::delete_by_api;
-use elpis_console_core::ui::count_of;
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use elpis_store::{DeleteGroup, GROUP_SETTINGS};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -31,8 +27,6 @@ pub(super) static FEATURE: Feature = Feature {
     forms: &[
         page!("/settings/groups", &SET, post(page::submit), actions: [("add", &ADD), ("delete", &DELETE)]),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 20, "/settings/groups", "Groups")
-        .with_loader(summary)],
     manual: "how-to/agents#what-reports-change",
     ..Feature::EMPTY
 };
@@ -52,8 +46,4 @@ operations! {
         || vec![path("group", "Group name")], "Delete an empty group")
         .response::<Deleted>()
         .cli(Cli::message("group {group} deleted"));
-}
-
-fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move { Ok(Some(count_of(caller.store(app)?.groups().await?.len(), "group"))) })
 }

@@ -8,13 +8,9 @@ pub(crate) mod service;
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::common::ChangesWithNotice;
 use elpis_api::history::{HistoryFlags, HistoryOffQuery, HistoryStatus, HistoryTest};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::count_of;
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS};
 
 pub(super) static FEATURE: Feature = Feature {
@@ -26,8 +22,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/history/off", &OFF, post(page::disable)),
         page!("/settings/history/release-hold", &RELEASE_HOLD, post(page::release_hold)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 20, "/settings/history", "History database")
-        .with_loader(summary)],
     manual: "how-to/history",
     ..Feature::EMPTY
 };
@@ -53,14 +47,4 @@ operations! {
         "Let retention delete data that was waiting to be archived when archiving stopped")
         .response::<ChangesWithNotice>()
         .cli(Cli::CHANGES);
-}
-
-fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        let history = caller.store(app)?.history_settings().await?;
-        Ok(Some(match history.enabled {
-            true => format!("numeric data is archived after {}", count_of(history.days, "day")),
-            false => "archive old numeric data to a separate database".to_owned(),
-        }))
-    })
 }

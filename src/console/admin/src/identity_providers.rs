@@ -14,7 +14,6 @@ use elpis_api::identity_providers::{IdentityProvider, ProviderTest, ProviderTest
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, body, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_monitor::setting::FieldType;
 
 const LIST_PATH: &str = "/settings/identity-providers";
@@ -35,9 +34,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/identity-providers/{name}/test", &TEST, post(test_page::submit)),
         page!("/settings/identity-providers/{name}/delete", &DELETE, post(list_page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 15, LIST_PATH, "Sign-in providers")
-        .with_keywords(&["SSO", "OIDC", "login"])
-        .with_summary("LDAP, Active Directory, SAML, OpenID Connect and other single sign-on")],
     manual: "how-to/single-sign-on",
     public_routes: elpis_console_core::auth::providers::routes::routes,
     ..Feature::EMPTY

@@ -10,13 +10,11 @@ use elpis_api::jobs::{HousekeepingRequest, HousekeepingRun, Job, JobRun};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/jobs", &LIST, get(page::show))],
     forms: &[page!("/cluster/jobs/{name}/run", &RUN, post(page::run))],
-    menu: &[MenuEntry::new(Menu::Cluster, 20, "/cluster/jobs", "Jobs")],
     manual: "how-to/troubleshooting#failed-or-overdue-jobs",
     ..Feature::EMPTY
 };

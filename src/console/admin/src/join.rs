@@ -9,13 +9,11 @@ use elpis_api::cluster::{JoinRequest, JoinStatus, NodeDocument};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/accept", &ACCEPT, get(page::show))],
     forms: &[page!("/cluster/accept", &ACCEPT, post(page::submit))],
-    menu: &[MenuEntry::new(Menu::Cluster, 70, "/cluster/accept", "Add a node")],
     manual: "reference/appliance#joining-a-cluster",
     ..Feature::EMPTY
 };

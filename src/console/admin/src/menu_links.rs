@@ -9,7 +9,6 @@ use elpis_api::menu_links::{MenuLink, SetMenuLinkRequest};
 use elpis_console_core::feature::Feature;
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::resource::{api, pages, section};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use resource::MenuLinks;
 
 const PAGE: &str = "/settings/menu-links";
@@ -18,8 +17,6 @@ pub(super) static FEATURE: Feature = Feature {
     config: &[section::<MenuLinks>("menu_links", "Links in the console's menu", 64)],
     operations: OPERATIONS,
     resources: &[pages::<MenuLinks>()],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 7, PAGE, "Menu links")
-        .with_summary("links to your wiki, ticket system or other websites")],
     manual: "how-to/news-and-links#menu-links",
     ..Feature::EMPTY
 };

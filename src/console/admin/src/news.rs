@@ -9,7 +9,6 @@ use elpis_api::news::{NewsItem, SaveNewsRequest};
 use elpis_console_core::feature::Feature;
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::resource::{api, pages, section};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use resource::News;
 
 const PAGE: &str = "/settings/news";
@@ -18,8 +17,6 @@ pub(super) static FEATURE: Feature = Feature {
     config: &[section::<News>("news", "News on the start page, oldest first", 63)],
     operations: OPERATIONS,
     resources: &[pages::<News>()],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 6, PAGE, "News")
-        .with_summary("announcements on the start page")],
     manual: "how-to/news-and-links#news",
     ..Feature::EMPTY
 };

@@ -10,7 +10,6 @@ use elpis_api::common::Changes;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::access::PASSWORD_POLICY_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -18,13 +17,6 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/settings/password-policy", &SHOW, get(page::show))],
     forms: &[page!("/settings/password-policy", &SET, post(page::submit))],
-    menu: &[MenuEntry::new(
-        Menu::Settings(Topic::Access),
-        12,
-        "/settings/password-policy",
-        "Password policy",
-    )
-    .with_summary("length, expiry, history, common passwords")],
     manual: "how-to/users#password-policy",
     ..Feature::EMPTY
 };

@@ -18,7 +18,6 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::plugins::ProgramKind;
 use maud::Markup;
 
@@ -63,8 +62,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/plugins/{name}/reject", &REJECT, post(review_page::reject::<Plugins>)),
         page!("/plugins/{name}/delete", &DELETE, post(delete_by_form(Plugins::delete, PAGE))),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 27, PAGE, "Plugins")
-        .with_summary("scripts and Nagios plugins that the nodes run for checks")],
     manual: "how-to/plugins",
     ..Feature::EMPTY
 };

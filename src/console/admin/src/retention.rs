@@ -8,13 +8,9 @@ pub(crate) mod service;
 
 use elpis_access::Permission::{ManageCluster, ViewSystem};
 use elpis_api::database::{PurgeRequest, PurgeSummary, Retention, RetentionRequest};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::count_of;
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -28,9 +24,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/purge", &PURGE, post(purge_page::submit)),
         page!("/cluster/retention", &SET, post(page::submit)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 10, "/settings/retention", "Retention")
-        .with_keywords(&["purge old data", "delete old data", "cleanup", "housekeeping", "downsampling"])
-        .with_loader(summary)],
     manual: "how-to/retention",
     ..Feature::EMPTY
 };
@@ -44,13 +37,4 @@ operations! {
     PURGE = op!("database purge", POST "/api/v1/database/purge", ManageCluster, api::purge, NO_PARAMS,
         "Delete old samples and events of the selected modules, in small batches")
         .body::<PurgeRequest>().response::<PurgeSummary>();
-}
-
-fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        let retention = caller.store(app)?.retention().await?;
-        let days = |n: u32| if n == 0 { "forever".to_owned() } else { count_of(n, "day") };
-        let [samples, texts, events] = [retention.samples, retention.texts, retention.events].map(days);
-        Ok(Some(format!("numeric data {samples}, text data {texts}, events {events}")))
-    })
 }

@@ -10,7 +10,6 @@ use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -23,8 +22,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/roles", &ADD, post(page::add)),
         page!("/settings/roles/{name}", &SET, post(page::submit), actions: [("delete", &DELETE)]),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 11, "/settings/roles", "Roles")
-        .with_summary("sets of permissions that are granted to users")],
     manual: "how-to/users#roles-and-permissions",
     ..Feature::EMPTY
 };

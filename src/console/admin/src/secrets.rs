@@ -11,7 +11,6 @@ use elpis_api::secrets::{DiscardRequest, EncryptionStatus, RecoverKeysRequest, R
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -23,8 +22,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/encryption/recover", &RECOVER, post(page::recover)),
         page!("/settings/encryption/discard", &DISCARD, post(page::discard)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 15, "/settings/encryption", "Encryption")
-        .with_summary("the keys that protect stored credentials")],
     manual: "how-to/secrets",
     ..Feature::EMPTY
 };

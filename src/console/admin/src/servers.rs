@@ -9,12 +9,10 @@ use elpis_api::cluster::{Health, Server};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/servers", &SERVERS, get(page::show))],
-    menu: &[MenuEntry::new(Menu::Cluster, 10, "/cluster/servers", "Servers")],
     manual: "getting-started/concepts",
     ..Feature::EMPTY
 };

@@ -11,7 +11,6 @@ use elpis_api::sign_in::{
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -25,8 +24,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/sessions/unlock", &UNLOCK, post(page::unlock)),
         page!("/settings/sessions/reset-factors", &RESET_FACTORS, post(page::reset_factors)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 13, "/settings/sessions", "Sessions")
-        .with_summary("who is signed in or locked out; lost second factors")],
     manual: "how-to/sign-in#sessions",
     ..Feature::EMPTY
 };

@@ -12,7 +12,6 @@ use elpis_api::settings::GeneralSettings;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, Operation, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::GENERAL_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -23,11 +22,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/general", &SHOW, get(page::show)),
     ],
     forms: &[page!("/settings/general", &SET, post(page::submit))],
-    menu: &[
-        MenuEntry::new(Menu::Main, 50, "/settings", "Settings").secondary(),
-        MenuEntry::new(Menu::Settings(Topic::Monitoring), 10, "/settings/general", "General")
-            .with_summary("time zone, agent password, no-data detection"),
-    ],
     manual: "how-to/settings",
     ..Feature::EMPTY
 };

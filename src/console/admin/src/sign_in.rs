@@ -10,7 +10,6 @@ use elpis_api::sign_in::SignInSettings;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::sign_in::SIGN_IN_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -18,8 +17,6 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/settings/sign-in", &SHOW, get(page::show))],
     forms: &[page!("/settings/sign-in", &SET, post(page::submit))],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 14, "/settings/sign-in", "Sign-in")
-        .with_summary("session timeouts, lockout and the sign-in notice")],
     manual: "how-to/sign-in",
     ..Feature::EMPTY
 };

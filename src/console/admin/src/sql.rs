@@ -14,7 +14,6 @@ use elpis_api::sql::{SqlAccess, SqlPassword, SqlQueryRequest, SqlQueryResponse};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, ParamLocation, op, operations, settings};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::sql::SQL_ACCESS_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -26,8 +25,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/sql/password", &NEW_PASSWORD, post(page::new_password)),
         page!("/settings/sql/query", &QUERY, post(page::query)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 50, "/settings/sql", "SQL access")
-        .with_summary("read-only queries, and an account for tools such as Grafana")],
     manual: "how-to/sql",
     task: Some(|app, _| Box::pin(listener::serve(app))),
     ..Feature::EMPTY

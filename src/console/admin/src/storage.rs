@@ -10,12 +10,10 @@ use elpis_api::database::{DatabaseInfo, DatabaseQuery};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/storage", &SHOW, get(page::show))],
-    menu: &[MenuEntry::new(Menu::Cluster, 30, "/cluster/storage", "Storage")],
     manual: "how-to/full-disk",
     ..Feature::EMPTY
 };

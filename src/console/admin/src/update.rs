@@ -13,7 +13,6 @@ use elpis_api::node_documents::{UpdateImage, UpdateOptions, UpdatePlan};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -27,12 +26,6 @@ pub(super) static FEATURE: Feature = Feature {
         ),
         page!("/cluster/update/finish", &FINISH, post(page::submit_finish)),
         page!("/cluster/update/order", &CONTROL, post(page::submit_action)),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Cluster, 60, "/cluster/update", "Update"),
-        MenuEntry::new(Menu::Settings(Topic::System), 20, "/cluster/update", "Update")
-            .with_keywords(&["upgrade"])
-            .with_summary("rolling update, one node at a time"),
     ],
     manual: "how-to/upgrade",
     ..Feature::EMPTY

@@ -14,12 +14,10 @@ use elpis_api::common::{Deleted, PageQuery};
 use elpis_api::users::{
     AddUserRequest, AddedUser, ResetPassword, ResetPasswordRequest, SetUserRequest, User, UserRole,
 };
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{AGENT_NAME, Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -36,10 +34,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/users", &SET, post(page::submit), actions: [("add", &ADD), ("delete", &DELETE)]),
         page!("/settings/users/access", &GRANT, post(access_page::submit), actions: [("revoke", &REVOKE)]),
     ],
-    menu: &[
-        MenuEntry::new(Menu::Agent, 80, "/agents/{key}/access", "Access"),
-        MenuEntry::new(Menu::Settings(Topic::Access), 10, "/settings/users", "Users").with_loader(summary),
-    ],
+    agent_tabs: &[AgentTab { position: 80, path: "/agents/{key}/access", label: "Access" }],
     manual: "how-to/users",
     ..Feature::EMPTY
 };
@@ -79,8 +74,4 @@ operations! {
     RESET_PASSWORD = op!("user reset-password", POST "/api/v1/users/{name}/password", ManageUsers, api::reset_password,
         USER_NAME, "Reset a lost password", true, |route| route)
         .body::<ResetPasswordRequest>().response::<ResetPassword>();
-}
-
-fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move { Ok(Some(report::summarize(&report::directory(caller, app).await?))) })
 }

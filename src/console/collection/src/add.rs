@@ -44,7 +44,7 @@ pub(super) static FEATURE: Feature = Feature {
 fn render(view: &View, title: &str, subtitle: &str, content: &Markup) -> Response {
     let body = html! { div.add-flow { div.head { h1 { (title) } span.sub { (subtitle) } } (content) } };
     // No auto-refresh: it would discard form input.
-    view.render(title, "Agents", &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 operations! {

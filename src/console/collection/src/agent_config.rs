@@ -16,7 +16,7 @@ use elpis_api::common::{Changes, PageQuery};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{AGENT_NAME, Cli, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -35,7 +35,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/agents/{agent}/config/enable", &ENABLE, post(page::switch)),
         page!("/agents/{agent}/config/disable", &DISABLE, post(page::switch)),
     ],
-    menu: &[MenuEntry::new(Menu::Agent, 70, "/agents/{agent}/config", "Remote configuration")],
+    agent_tabs: &[AgentTab { position: 70, path: "/agents/{agent}/config", label: "Remote configuration" }],
     manual: "how-to/remote-configuration",
     public_routes: endpoint::routes,
     ..Feature::EMPTY

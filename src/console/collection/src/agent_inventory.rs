@@ -13,7 +13,7 @@ use elpis_api::common::PageQuery;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{AGENT_NAME, Cli, op, operations, path};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -23,9 +23,9 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/agents/{key}/inventory", &SECTIONS, get(inventory_page::show)),
         page!("/agents/{key}/logs", &LOGS, get(log_page::show)),
     ],
-    menu: &[
-        MenuEntry::new(Menu::Agent, 50, "/agents/{key}/logs", "Logs"),
-        MenuEntry::new(Menu::Agent, 40, "/agents/{key}/inventory", "Inventory"),
+    agent_tabs: &[
+        AgentTab { position: 50, path: "/agents/{key}/logs", label: "Logs" },
+        AgentTab { position: 40, path: "/agents/{key}/inventory", label: "Inventory" },
     ],
     manual: "how-to/agents#view-inventory-and-logs",
     ..Feature::EMPTY

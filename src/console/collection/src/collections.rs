@@ -14,12 +14,9 @@ use elpis_api::collections::{
     FileUsage, SetApprovalRequest, UploadFileRequest,
 };
 use elpis_api::common::{Changes, Deleted, PageQuery};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
 /// Maximum size of a request with a file, in bytes. It allows for Base64.
 const MAX_UPLOAD_BYTES: usize = MAX_FILE_BYTES / 2 * 3;
@@ -39,17 +36,9 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/collections/{collection}/files/{name}/reject", &REJECT, post(page::delete)),
         page!("/collections/{collection}/files/{name}/delete", &DELETE, post(page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 35, "/collections", "Collections")
-        .with_loader(summary)],
     manual: "how-to/remote-configuration#collections",
     ..Feature::EMPTY
 };
-
-fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        Ok(caller.may_in_all_groups(&LIST).then(|| "plugins and other files for agents".to_owned()))
-    })
-}
 
 fn file_in_path() -> Vec<Field> {
     vec![path("collection", "Name of the collection"), path("name", "Name of the file")]

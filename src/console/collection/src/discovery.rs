@@ -18,14 +18,12 @@ use elpis_console_core::http::operation::{
 };
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_console_core::ui::{View, url_encode};
 use elpis_store::discovery::{DeleteTask, TASK_SETTINGS};
 use maud::{Markup, html};
 
 const PAGE: &str = "/discovery";
 const NEW_PAGE: &str = "/discovery/new";
-const NAV_ENTRY: &str = "Settings";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -47,8 +45,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/discovery/ignore", &IGNORE, post(host_list::review)),
         page!("/discovery/unignore", &UNIGNORE, post(host_list::review)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 12, PAGE, "Discovery")
-        .with_summary("Scan networks for hosts, and monitor them")],
     manual: "how-to/discovery",
     ..Feature::EMPTY
 };

@@ -23,7 +23,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::enrollment::DeleteIdentity;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -48,12 +47,6 @@ pub(super) static FEATURE: Feature = Feature {
             &DELETE_IDENTITY,
             post(delete_by_form(DeleteIdentity, "/agents/identities"))
         ),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Settings(Topic::Access), 40, "/agents/identities", "Agent identities")
-            .with_summary("enrolled agents and enrollment tokens"),
-        MenuEntry::new(Menu::Settings(Topic::Access), 41, "/settings/agent-keys", "Agent keys")
-            .with_summary("rotate the keys that enrolled agents trust"),
     ],
     manual: "how-to/install-agent",
     public_routes: agent_api::routes,

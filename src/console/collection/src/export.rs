@@ -14,7 +14,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{api as resource_api, pages, section};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use resource::Targets;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -27,8 +26,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/export/{name}/resume", &RESUME, post(detail_page::set_paused::<false>)),
     ],
     resources: &[pages::<Targets>()],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Data), 40, "/export", "Export")
-        .with_summary("send samples to Prometheus, InfluxDB or another cluster")],
     manual: "how-to/export",
     ..Feature::EMPTY
 };

@@ -24,7 +24,7 @@ mod templates;
 
 use elpis_console_core::feature::Feature;
 
-/// Menu entries and configuration sections with equal positions keep this order.
+/// Configuration sections with equal positions keep this order.
 pub static FEATURES: &[&Feature] = &[
     &add::FEATURE,
     &admission::FEATURE,

@@ -17,7 +17,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::mibs::DeleteMibFile;
 
 /// Maximum size of an API request with a file, in bytes. It allows for Base64.
@@ -37,8 +36,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/mibs", &ADD, post(page::upload).layer(DefaultBodyLimit::max(MAX_FORM_BYTES))),
         page!("/mibs/{name}/delete", &DELETE, post(delete_by_form(DeleteMibFile, "/mibs"))),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 37, "/mibs", "MIB files")
-        .with_summary("names for SNMP OIDs in checks and traps")],
     manual: "how-to/mibs",
     ..Feature::EMPTY
 };

@@ -23,14 +23,12 @@ use elpis_api::policies::{
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, MODULE_ID, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_console_core::ui::url_encode;
 use maud::{Markup, html};
 
 pub(crate) const PAGE: &str = "/policies";
 /// Not below [`PAGE`], where it would hide a policy of the same name.
 pub(crate) const ADD_PAGE: &str = "/add-policy";
-const NAV_ENTRY: &str = "Settings";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -50,8 +48,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/policies/{name}/delete", &DELETE, post(detail_page::delete)),
         page!("/modules/{id}/reset-overrides", &RESET, post(origin::reset)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 13, PAGE, "Policies")
-        .with_summary("which agents get which templates")],
     manual: "how-to/templates",
     ..Feature::EMPTY
 };
@@ -71,7 +67,7 @@ pub(crate) fn link_list(names: &[String], link: fn(&str) -> Markup) -> Markup {
 }
 
 fn breadcrumbs() -> Markup {
-    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(PAGE) { "Policies" } } }
+    html! { nav.crumbs aria-label="Breadcrumb" { a href=(PAGE) { "Policies" } } }
 }
 
 fn name_in_path() -> Vec<Field> {

@@ -10,7 +10,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::post;
 use elpis_console_core::resource::{api, pages, section};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use resource::Remotes;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -18,8 +17,6 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     forms: &[page!("/sync/{name}/test", &TEST, post(connection_test::by_form))],
     resources: &[pages::<Remotes>()],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 30, "/sync", "Sync remotes")
-        .with_summary("fetch reports from isolated networks")],
     manual: "how-to/isolated-networks",
     ..Feature::EMPTY
 };

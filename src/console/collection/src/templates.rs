@@ -20,7 +20,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::templates::DeleteTemplate;
 use maud::{Markup, html};
 
@@ -28,7 +27,6 @@ use maud::{Markup, html};
 const ADD_PAGE: &str = "/add-template";
 const FROM_AGENT_PAGE: &str = "/add-template/from-agent";
 const APPLY_PAGE: &str = "/templates/apply";
-const NAV_ENTRY: &str = "Settings";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -49,14 +47,12 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/templates/{name}/edit", &SET, post(editor_page::set)),
         page!("/templates/{name}/delete", &DELETE, post(delete_by_form(DeleteTemplate, PAGE))),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 12, PAGE, "Templates")
-        .with_summary("reusable sets of checks, thresholds and alert rules")],
     manual: "how-to/templates",
     ..Feature::EMPTY
 };
 
 fn breadcrumbs() -> Markup {
-    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(PAGE) { "Templates" } } }
+    html! { nav.crumbs aria-label="Breadcrumb" { a href=(PAGE) { "Templates" } } }
 }
 
 fn name_in_path() -> Vec<Field> {

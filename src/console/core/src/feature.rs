@@ -5,7 +5,7 @@ use crate::auth::SystemDb;
 use crate::config::Section;
 use crate::http::operation::Operation;
 use crate::resource::ResourcePages;
-use crate::ui::menu::MenuEntry;
+use crate::ui::agent_tabs::AgentTab;
 use axum::Router;
 use axum::routing::MethodRouter;
 use futures_util::future::BoxFuture;
@@ -21,8 +21,8 @@ pub struct Feature {
     pub forms: &'static [Page],
     /// The pages and forms that are derived from a [`Resource`](crate::resource::Resource).
     pub resources: &'static [ResourcePages],
-    /// Links to this feature's pages.
-    pub menu: &'static [MenuEntry],
+    /// The pages that are tabs of an agent.
+    pub agent_tabs: &'static [AgentTab],
     /// The part of the manual that the pages link to, as a path in `docs` without `.md`, with an optional anchor.
     pub manual: &'static str,
     /// The sections of configuration files.
@@ -47,7 +47,7 @@ impl Feature {
         pages: &[],
         forms: &[],
         resources: &[],
-        menu: &[],
+        agent_tabs: &[],
         manual: "README",
         config: &[],
         local_routes: &[],

@@ -20,7 +20,7 @@ use crate::http::error::ApiError;
 use crate::http::json::{parse_body, parse_settings};
 use crate::http::operation::Operation;
 use crate::ui::form::FormState;
-use crate::ui::layout::{View, breadcrumbs};
+use crate::ui::layout::View;
 use crate::ui::list::Column;
 use bytes::Bytes;
 use elpis_monitor::setting::compat::current_name;
@@ -120,11 +120,6 @@ pub trait Resource: Sized + 'static {
     fn export(exporter: &mut Exporter, name: &str, object: &Self::Object) -> Option<Object> {
         let path = [Self::DESCRIPTION.noun, name];
         Some(exporter.settings(&path, Self::SETTINGS, object, &Self::Object::default()))
-    }
-
-    /// Renders the heading of the list with the navigation around it.
-    fn list_header(_: &View, heading: &Markup) -> Markup {
-        html! { (breadcrumbs()) (heading) }
     }
 
     /// Renders the buttons of a row that precede Edit and Delete.

@@ -16,7 +16,6 @@ pub mod format;
 pub mod layout;
 pub mod list;
 pub mod manual;
-pub mod menu;
 pub mod navigation;
 pub mod outage;
 pub mod report_table;

@@ -9,12 +9,12 @@ use elpis_api::agent_contacts::{AgentContacts, AgentContactsQuery};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{AGENT_NAME, op, operations};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/agents/{key}/contacts", &CONTACTS, get(page::show))],
-    menu: &[MenuEntry::new(Menu::Agent, 30, "/agents/{key}/contacts", "Contact rate")],
+    agent_tabs: &[AgentTab { position: 30, path: "/agents/{key}/contacts", label: "Contact rate" }],
     manual: "how-to/agents#find-gaps-in-contact",
     ..Feature::EMPTY
 };

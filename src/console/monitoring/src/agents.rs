@@ -27,8 +27,8 @@ use elpis_console_core::http::operation::{
     AGENT_NAME, Cli, NO_PARAMS, ParamLocation, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 use elpis_console_core::ui::edit::MAX_SETTINGS_FORM_BYTES;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 use elpis_monitor::setting::AGENT_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -57,11 +57,10 @@ pub(super) static FEATURE: Feature = Feature {
         ),
         page!("/agents/{key}/delete", &DELETE, post(edit_page::delete)),
     ],
-    menu: &[
-        MenuEntry::new(Menu::Agent, 90, "/agents/{key}/settings", "Settings"),
-        MenuEntry::new(Menu::Agent, 10, "/agents/{key}", "Overview"),
-        MenuEntry::new(Menu::Agent, 15, "/agents/{key}/modules", "Modules"),
-        MenuEntry::new(Menu::Main, 20, "/agents", "Agents"),
+    agent_tabs: &[
+        AgentTab { position: 90, path: "/agents/{key}/settings", label: "Settings" },
+        AgentTab { position: 10, path: "/agents/{key}", label: "Overview" },
+        AgentTab { position: 15, path: "/agents/{key}/modules", label: "Modules" },
     ],
     manual: "how-to/agents#find-agents-and-modules",
     ..Feature::EMPTY

@@ -18,15 +18,12 @@ use elpis_api::alerts::{
     SavedRule, TestChannelRequest,
 };
 use elpis_api::common::{Changes, Deleted, PageQuery};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{
     Cli, MODULE_ID, NO_PARAMS, ParamLocation, body, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::delete_by_api;
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 use elpis_monitor::setting::FieldType;
 use elpis_store::{
     CHANNEL_SETTINGS, COMPOUND_SETTINGS, DELIVERY_SETTINGS, DeleteChannel, DeleteCompound, DeleteRule,
@@ -58,9 +55,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/settings/rule", &SET_RULE, post(rule::submit), actions: [("delete", &DELETE_RULE)]),
         page!("/settings/channel", &SET_CHANNEL, post(channel::submit), actions: [("delete", &DELETE_CHANNEL), ("test", &TEST)]),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 10, "/settings/alerts", "Rules and channels")
-        .with_keywords(&["alert rules", "alert commands", "SMTP", "email", "webhook", "escalation"])
-        .with_loader(summary)],
     manual: "how-to/alerts#rules",
     ..Feature::EMPTY
 };
@@ -119,18 +113,4 @@ operations! {
     RECIPIENTS = op!("alert who", GET "/api/v1/modules/{id}/recipients", View, api::recipients, || vec![MODULE_ID],
         "Show who would be notified of a module's problem, without sending anything")
         .response::<Vec<Recipient>>();
-}
-
-fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        Ok(Some(match caller.store(app)?.channels().await?.len() {
-            0 => "no notification channels yet (email, chat, webhook)".to_owned(),
-            count => {
-                format!(
-                    "alert rules, email delivery, {}",
-                    elpis_console_core::ui::count_of(count, "notification channel")
-                )
-            }
-        }))
-    })
 }

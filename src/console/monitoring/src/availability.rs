@@ -18,12 +18,10 @@ use elpis_api::availability::{AvailabilityQuery, AvailabilityReport};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/availability", &REPORT, get(page::show))],
-    menu: &[MenuEntry::new(Menu::Reports, 20, "/availability", "Availability")],
     manual: "how-to/availability",
     ..Feature::EMPTY
 };

@@ -15,7 +15,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{AGENT_NAME, Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{api as resource_api, pages, section};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use resource::Definitions;
 
 pub const PAGE: &str = "/custom-fields";
@@ -26,8 +25,6 @@ pub(super) static FEATURE: Feature = Feature {
     pages: &[page!("/agents/{key}/fields", &SET, get(agent_page::show))],
     forms: &[page!("/agents/{key}/fields", &SET, post(agent_page::submit))],
     resources: &[pages::<Definitions>()],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Monitoring), 22, PAGE, "Custom fields")
-        .with_summary("links and TeamViewer IDs on agents")],
     manual: "how-to/custom-fields",
     ..Feature::EMPTY
 };

@@ -15,7 +15,6 @@ use elpis_api::derived::{DerivedModule, SavePredictionRequest, SaveServiceReques
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, Operation, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_derived::Kind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,8 +49,6 @@ struct Pages {
     /// The path of the list.
     path: &'static str,
     title: &'static str,
-    /// The entry of the main navigation that the pages belong to.
-    nav_entry: &'static str,
     /// What the type is for.
     purpose: &'static str,
     /// The operation whose permission every change needs.
@@ -59,30 +56,27 @@ struct Pages {
 }
 
 fn pages(kind: Kind) -> Pages {
-    let (path, title, nav_entry, purpose, edit) = match kind {
+    let (path, title, purpose, edit) = match kind {
         Kind::Service => (
             "/services",
             "Services",
-            "Dashboards",
             "A service combines modules, agents and other services into one status, and shows the root cause.",
             &SET_SERVICE,
         ),
         Kind::Synthetic => (
             "/synthetic-modules",
             "Synthetic modules",
-            "Settings",
             "A synthetic module calculates a value from other modules, such as a ratio or a sum over many agents.",
             &SET_SYNTHETIC,
         ),
         Kind::Prediction => (
             "/predictions",
             "Predictions",
-            "Settings",
             "A prediction tells when a disk will be full, or whether a value is unusual for the time of the week.",
             &SET_PREDICTION,
         ),
     };
-    Pages { path, title, nav_entry, purpose, edit }
+    Pages { path, title, purpose, edit }
 }
 
 pub(super) static FEATURE: Feature = Feature {
@@ -113,13 +107,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/predictions/new", &ADD_PREDICTION, post(form_page::add::<Predictions>)),
         page!("/predictions/{id}/edit", &SET_PREDICTION, post(form_page::set::<Predictions>)),
         page!("/predictions/{id}/delete", &DELETE_PREDICTION, post(page::delete::<Predictions>)),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Dashboards, 15, "/services", "Services"),
-        MenuEntry::new(Menu::Settings(Topic::Monitoring), 23, "/synthetic-modules", "Synthetic modules")
-            .with_summary("Arithmetic and aggregates over other modules"),
-        MenuEntry::new(Menu::Settings(Topic::Monitoring), 24, "/predictions", "Predictions")
-            .with_summary("Time until a limit, forecasts and weekly patterns"),
     ],
     manual: "how-to/derived-modules",
     ..Feature::EMPTY

@@ -18,7 +18,6 @@ use elpis_api::downtimes::{
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -35,9 +34,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/downtimes/{id}/extend", &EXTEND, post(list_page::extend)),
         page!("/downtimes/{id}/end", &END, post(end_page::submit), actions: [("occurrence", &END_OCCURRENCE)]),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 20, "/downtimes", "Downtimes")
-        .with_keywords(&["maintenance window", "mute", "silence"])
-        .with_summary("suppress notifications during maintenance")],
     manual: "how-to/alerts#schedule-a-downtime",
     ..Feature::EMPTY
 };

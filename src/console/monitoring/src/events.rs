@@ -8,13 +8,11 @@ use elpis_api::events::{Event, EventQuery, MarkRequest, MarkedEvents};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/events", &LIST, get(page::list))],
     forms: &[page!("/events/mark", &MARK, post(page::set_status))],
-    menu: &[MenuEntry::new(Menu::Main, 30, "/events", "Events")],
     manual: "reference/monitoring#events",
     ..Feature::EMPTY
 };

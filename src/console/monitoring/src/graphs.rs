@@ -18,7 +18,7 @@ use elpis_api::modules::{Series, SeriesQuery};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{MODULE_ID, op, operations};
 use elpis_console_core::http::routing::get;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -26,7 +26,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/modules/{id}/graph.svg", &DATA, get(page::download_svg)),
         page!("/agents/{agent}/graphs", &DATA, get(agent_page::show)),
     ],
-    menu: &[MenuEntry::new(Menu::Agent, 20, "/agents/{agent}/graphs", "Graphs")],
+    agent_tabs: &[AgentTab { position: 20, path: "/agents/{agent}/graphs", label: "Graphs" }],
     manual: "reference/monitoring#graphs",
     ..Feature::EMPTY
 };

@@ -22,11 +22,8 @@ use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations,
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::edit::MAX_SETTINGS_FORM_BYTES;
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::incidents::{DeleteIncident, DeleteSource};
 
-/// The label of the menu entry.
-const NAV_ENTRY: &str = "Incidents";
 /// Maximum size of a request with an attachment, in bytes. It allows for Base64.
 const MAX_UPLOAD_BYTES: usize = elpis_store::incidents::MAX_ATTACHMENT_BYTES / 2 * 3;
 /// The limit of forms with a description, which exceeds the default limit if it is long and not in ASCII.
@@ -68,11 +65,6 @@ pub(super) static FEATURE: Feature = Feature {
             &DELETE_SOURCE,
             post(delete_by_form(DeleteSource, "/incident-sources"))
         ),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Main, 15, "/incidents", NAV_ENTRY).secondary(),
-        MenuEntry::new(Menu::Settings(Topic::Alerts), 45, "/incident-sources", "Incident sources")
-            .with_summary("how incidents are discovered"),
     ],
     manual: "how-to/incidents",
     ..Feature::EMPTY

@@ -16,7 +16,6 @@ use elpis_console_core::http::operation::{
 };
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::edit::MAX_SETTINGS_FORM_BYTES;
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 use elpis_access::Permission::{Acknowledge, EditChecks, View};
 use elpis_api::common::{BulkChanges, Changes};
@@ -49,7 +48,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/modules/{id}/run", &RUN, post(page::run)),
         page!("/modules/{id}/delete", &DELETE, post(edit_page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Main, 25, "/modules", "Modules").secondary()],
     manual: "how-to/settings#set-thresholds",
     ..Feature::EMPTY
 };

@@ -9,7 +9,6 @@ use elpis_api::common::Changes;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -18,8 +17,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/notifications/{id}/resend", &RESEND, post(page::resend)),
         page!("/notifications/{id}/dismiss", &DISMISS, post(page::dismiss)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 30, "/notifications", "Notifications")
-        .with_summary("sent notifications and their delivery status")],
     manual: "how-to/notifications#delivery",
     ..Feature::EMPTY
 };

@@ -16,7 +16,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::delete_by_form;
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_store::DeleteOverride;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -37,8 +36,6 @@ pub(super) static FEATURE: Feature = Feature {
             post(delete_by_form(DeleteOverride, "/on-call"))
         ),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Alerts), 15, "/on-call", "On call")
-        .with_summary("rotations, calendar and overrides")],
     manual: "how-to/notifications#on-call-rotations",
     ..Feature::EMPTY
 };

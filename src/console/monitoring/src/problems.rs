@@ -23,7 +23,6 @@ use elpis_api::problems::{AckRequest, Acknowledged, Problem, ProblemListQuery, U
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -37,7 +36,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/problems/unack", &UNACK, post(forms::unacknowledge)),
         page!("/problems/{record}/notes", &NOTE, post(record::submit_note)),
     ],
-    menu: &[MenuEntry::new(Menu::Main, 10, "/", "Problems")],
     public_routes: || {
         Router::new().route("/p/{token}", get(ack_link_page::show).post(ack_link_page::acknowledge))
     },

@@ -12,11 +12,8 @@ use elpis_api::saved_graphs::{SaveGraphRequest, SavedGraph};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 const PAGE: &str = "/graphs";
-/// The entry of the main navigation that the pages belong to.
-const NAV_ENTRY: &str = "Dashboards";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -33,7 +30,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/graphs/{id}/edit", &SET, post(form_page::set)),
         page!("/graphs/{id}/delete", &DELETE, post(page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Dashboards, 30, PAGE, "Saved graphs")],
     manual: "how-to/saved-graphs",
     ..Feature::EMPTY
 };

@@ -11,7 +11,6 @@ mod receiver_page;
 mod resource;
 mod servers;
 mod service;
-mod tabs;
 
 use elpis_access::Permission::{Acknowledge, EditAlerts, EditChecks, ManageCluster, View, ViewSystem};
 use elpis_api::alerts::SaveOptions;
@@ -21,7 +20,6 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, ParamLocation, op, operations, path, settings};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{api as resource_api, pages};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 use elpis_monitor::trap::{TRAP_RECEIVER_SETTINGS, TrapFilter, TrapRule, TrapUser};
 use object::TrapObject;
 use resource::Objects;
@@ -44,18 +42,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/trap-settings", &SET_SETTINGS, post(receiver_page::save_settings)),
     ],
     resources: &[pages::<Objects<TrapRule>>(), pages::<Objects<TrapFilter>>(), pages::<Objects<TrapUser>>()],
-    menu: &[
-        MenuEntry::new(Menu::Main, 35, "/traps", "Traps").secondary(),
-        MenuEntry::new(Menu::Settings(Topic::Alerts), 35, "/trap-rules", "Trap rules").with_loader(
-            |caller, _| {
-                let summary =
-                    caller.may_in_all_groups(&LIST_RULES).then(|| "alerts for SNMP traps".to_owned());
-                Box::pin(std::future::ready(Ok(summary)))
-            },
-        ),
-        MenuEntry::new(Menu::Settings(Topic::Monitoring), 38, "/trap-settings", "Trap settings")
-            .with_summary("SNMP trap communities, storm protection and retention"),
-    ],
     manual: "how-to/traps",
     ..Feature::EMPTY
 };

@@ -28,7 +28,7 @@ use elpis_console_core::http::operation::{
     AGENT_NAME, Cli, Field, NO_PARAMS, ParamLocation, op, operations, path, settings,
 };
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
+use elpis_console_core::ui::agent_tabs::AgentTab;
 use elpis_store::remote::TARGET_SETTINGS;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -68,13 +68,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/remote/sessions/{id}/end", &END_SESSION, post(sessions_page::end)),
         page!("/remote/recording", &SET_RECORDING, post(recording_page::submit)),
     ],
-    menu: &[
-        MenuEntry::new(Menu::Agent, 60, "/agents/{key}/connect", "Connect"),
-        MenuEntry::new(Menu::Settings(Topic::Access), 42, links::SESSIONS, "Remote sessions")
-            .with_loader(status::summary),
-        MenuEntry::new(Menu::Settings(Topic::Access), 43, links::RECORDING, "Session recording")
-            .with_summary("record the terminal output of SSH and Telnet sessions"),
-    ],
+    agent_tabs: &[AgentTab { position: 60, path: "/agents/{key}/connect", label: "Connect" }],
     manual: "how-to/remote-sessions",
     ..Feature::EMPTY
 };

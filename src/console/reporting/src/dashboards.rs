@@ -19,11 +19,8 @@ use elpis_api::dashboards::{Dashboard, DashboardSummary, SaveDashboardRequest, W
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 const PAGE: &str = "/dashboards";
-/// The entry of the main navigation that the pages belong to.
-const NAV_ENTRY: &str = "Dashboards";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -50,10 +47,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/dashboards/{id}/widgets/new", &ADD_WIDGET, post(widget_page::add)),
         page!("/dashboards/{id}/widgets/{widget}", &SET_WIDGET, post(widget_page::set)),
         page!("/dashboards/{id}/widgets/{widget}/delete", &DELETE_WIDGET, post(widget_page::delete)),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Main, 37, "/dashboards", "Dashboards"),
-        MenuEntry::new(Menu::Dashboards, 10, "/dashboards", "Dashboards"),
     ],
     manual: "how-to/dashboards",
     ..Feature::EMPTY

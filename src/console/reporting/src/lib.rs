@@ -13,7 +13,7 @@ mod widgets;
 
 use elpis_console_core::feature::Feature;
 
-/// Menu entries and configuration sections with equal positions keep this order.
+/// Configuration sections with equal positions keep this order.
 pub static FEATURES: &[&Feature] = &[
     &reports::FEATURE,
     &dashboards::FEATURE,

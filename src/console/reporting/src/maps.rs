@@ -24,12 +24,9 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 use elpis_store::maps::DeleteMap;
 
 const PAGE: &str = "/maps";
-/// The entry of the main navigation that the pages belong to.
-const NAV_ENTRY: &str = "Dashboards";
 /// Interval of live updates, in seconds.
 pub(crate) const REFRESH_S: u32 = 10;
 /// Maximum size of a request with an image, in bytes. It allows for Base64.
@@ -63,7 +60,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/maps/{id}/items/{item}", &SET_ITEM, post(editor::set_item)),
         page!("/maps/{id}/items/{item}/delete", &REMOVE_ITEM, post(editor::remove_item)),
     ],
-    menu: &[MenuEntry::new(Menu::Dashboards, 20, "/maps", "Maps")],
     manual: "how-to/maps",
     ..Feature::EMPTY
 };

@@ -14,10 +14,8 @@ use elpis_api::report_schedules::{ReportSchedule, ReportScheduleDetail, SaveRepo
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 const PAGE: &str = "/reports/schedules";
-const NAV_ENTRY: &str = "Reports";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -36,7 +34,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/reports/schedules/{id}/lift-limit", &SET, post(detail_page::lift_limit)),
         page!("/reports/schedules/{id}/delete", &DELETE, post(detail_page::delete)),
     ],
-    menu: &[MenuEntry::new(Menu::Reports, 30, PAGE, "Schedules")],
     manual: "how-to/scheduled-reports",
     task: Some(|app, db| Box::pin(generator::generate_due_reports(app, &db.store))),
     ..Feature::EMPTY

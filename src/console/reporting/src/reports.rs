@@ -24,11 +24,8 @@ use elpis_api::reports::{
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry};
 
 const PAGE: &str = "/reports";
-/// The entry of the main navigation that the pages belong to.
-const NAV_ENTRY: &str = "Reports";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,
@@ -53,10 +50,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/reports/{id}/items/new", &ADD_ITEM, post(item_page::add)),
         page!("/reports/{id}/items/{item}", &SET_ITEM, post(item_page::set)),
         page!("/reports/{id}/items/{item}/delete", &DELETE_ITEM, post(item_page::delete)),
-    ],
-    menu: &[
-        MenuEntry::new(Menu::Main, 38, "/reports", "Reports").secondary(),
-        MenuEntry::new(Menu::Reports, 10, "/reports", "Reports"),
     ],
     manual: "how-to/reports",
     ..Feature::EMPTY

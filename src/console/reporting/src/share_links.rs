@@ -13,7 +13,6 @@ use elpis_api::share_links::{CreatedShareLink, NewShareLink, ShareLink};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, Topic};
 
 const PAGE: &str = "/settings/share-links";
 
@@ -30,8 +29,6 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/dashboards/{id}/share", &CREATE, post(form_page::submit_for_dashboard)),
         page!("/maps/{id}/share", &CREATE, post(form_page::submit_for_map)),
     ],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::Access), 19, PAGE, "Share links")
-        .with_summary("dashboards and maps that are visible without a sign-in")],
     manual: "how-to/share-links",
     ..Feature::EMPTY
 };

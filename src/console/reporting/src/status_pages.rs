@@ -29,7 +29,6 @@ use elpis_console_core::http::routing::{get, post};
 use elpis_store::status_pages::{MAX_LOGO_BYTES, PAGE_SETTINGS, UPDATE_SETTINGS};
 
 const PAGE: &str = "/status-pages";
-const NAV_ENTRY: &str = "Status pages";
 /// Leaves room for Base64.
 const MAX_UPLOAD_BYTES: usize = 2 * MAX_LOGO_BYTES;
 

@@ -9,12 +9,9 @@ use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{ManageCluster, View};
 use elpis_api::common::ChangesWithNotice;
 use elpis_api::config::{ConfigExport, Document, ExportQuery};
-use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, op, operations};
 use elpis_console_core::http::routing::{get, post};
-use elpis_console_core::ui::menu::{Menu, MenuEntry, SummaryFuture, Topic};
 
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
@@ -28,16 +25,8 @@ pub(super) static FEATURE: Feature = Feature {
         &APPLY,
         post(page::submit).layer(DefaultBodyLimit::max(page::MAX_FORM_BYTES))
     )],
-    menu: &[MenuEntry::new(Menu::Settings(Topic::System), 5, "/settings/config", "Configuration file")
-        .with_loader(summary)],
     ..Feature::EMPTY
 };
-
-fn summary<'a>(caller: &'a Caller, _: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        Ok(caller.may_in_all_groups(&EXPORT).then(|| "export or import everything as YAML".to_owned()))
-    })
-}
 
 operations! {
     EXPORT = op!("config export", GET "/api/v1/config", View, api::export, NO_PARAMS,

@@ -1,4 +1,4 @@
-//! All features. Routes, menus and the OpenAPI document are built from this list.
+//! All features. Routes and the OpenAPI document are built from this list.
 
 use crate::{config, manual, openapi};
 use elpis_console_core::feature::Feature;
@@ -74,9 +74,9 @@ mod tests {
     }
 
     #[test]
-    fn menu_entries_link_to_a_page_of_their_feature() {
+    fn agent_tabs_link_to_a_page_of_their_feature() {
         for feature in FEATURES.iter() {
-            for entry in feature.menu {
+            for entry in feature.agent_tabs {
                 assert!(feature.all_pages().any(|page| page.path == entry.path), "{}", entry.path);
             }
         }

@@ -325,7 +325,7 @@ impl MibIndex {
                     }
                     None => format!(
                         "unknown OID name {entered:?}; upload the MIB file that defines it and the files that it imports \
-                         (Settings > MIB files, or elpis mib add), or write the numeric OID"
+                         (Setup > SNMP > MIB files, or elpis mib add), or write the numeric OID"
                     ),
                 })
             }

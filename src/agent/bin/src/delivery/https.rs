@@ -34,7 +34,7 @@ impl fmt::Display for StatusError {
         match self.status {
             401 => f.write_str(
                 "the cluster does not accept this agent's key, because its identity was revoked or deleted; enroll \
-                 again with a command from Agents → Install",
+                 again with a command from Setup > Agent deployment",
             ),
             status => write!(f, "HTTP status {status}: {}", self.message),
         }

@@ -60,7 +60,7 @@ impl ServerCertVerifier for Verifier {
             return Err(Error::General(match self.is_cluster {
                 true => format!(
                     "the server's key {pin} does not match the cluster's pin; check the address, and that no proxy \
-                     intercepts TLS, or enroll with a new command from Agents → Install"
+                     intercepts TLS, or enroll with a new command from Setup > Agent deployment"
                 ),
                 false => format!(
                     "the server's key {pin} is not in server_pin; add it only if you know that the certificate was replaced"

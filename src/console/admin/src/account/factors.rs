@@ -75,7 +75,7 @@ pub(super) fn render(view: &View, title: &str, content: &Markup) -> Response {
         div.head { h1 { (title) } }
         section.panel.account { (content) }
     };
-    view.render(title, "", &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders the end of a form: the confirmation of the user's identity, and the buttons.

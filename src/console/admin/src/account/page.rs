@@ -148,5 +148,5 @@ async fn render(view: &View, app: &App, error: &str, changed: bool) -> Result<Re
         }
     };
     // No auto-refresh: it would discard form input.
-    Ok(view.render("Account", "", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Account", &LiveUpdate::Refresh(0), &body))
 }

@@ -10,7 +10,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::form::{FormState, Picker};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_monitor::SettingValues;
 use maud::html;
 use std::sync::Arc;
@@ -42,7 +42,6 @@ async fn render_form(view: &View, app: &App, mut form: FormState) -> Result<Resp
         (form.field("expires", "Expires").select(LIFETIMES))
     };
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Create an API token" } }
         section.panel { form.pad method="post" action="/settings/tokens/new" {
             (view.csrf())
@@ -53,13 +52,12 @@ async fn render_form(view: &View, app: &App, mut form: FormState) -> Result<Resp
             }
         } }
     };
-    Ok(view.render("Create an API token", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Create an API token", &LiveUpdate::Refresh(0), &body))
 }
 
 fn render_created(view: &View, created: &CreatedApiToken) -> Response {
     let title = format!("API token {} of {}", created.name, created.user);
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { (title) } }
         @if let Some(notice) = &created.notice { p.note role="status" { (notice) } }
         section.panel { div.pad {
@@ -73,7 +71,7 @@ fn render_created(view: &View, created: &CreatedApiToken) -> Response {
             div.tools { a.button.main href="/settings/tokens" { "Done" } }
         } }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::query::Query;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
 use maud::html;
@@ -75,14 +75,13 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { "API tokens" } span.sub { "for scripts and the remote command line" }
             @if view.caller.may(&CREATE) { div.tools.end { a.button.main href="/settings/tokens/new" { "Create token" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("API tokens", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("API tokens", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_revocation(
@@ -111,7 +110,7 @@ pub(super) async fn confirm_revocation(
             }
         }
     };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn revoke(

@@ -31,7 +31,7 @@ pub(super) async fn show(
     let row = rows.pop().ok_or_else(|| ApiError::not_found(format!("there is no audit log entry {id}")))?;
     let (title, total) = (format!("Audit record {id}"), changes.len());
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href="/settings/audit" { "Audit log" } }
+        nav.crumbs aria-label="Breadcrumb" { a href="/settings/audit" { "Audit log" } }
         div.head { h1 { (title) } }
         section.panel { dl.facts.pad {
             dt { "Time" } dd { (view.exact_time(row.timestamp)) }
@@ -45,7 +45,7 @@ pub(super) async fn show(
             p.note.info { "This page shows " (MAX_OBJECTS) " of " (total) " objects. " code { "elpis audit show " (id) " --json" } " prints all." }
         }
     };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 fn object_panel(object: &ChangedObject) -> Markup {

@@ -8,7 +8,7 @@ use elpis_console_core::compat::command_name;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::flash::redirect_with;
 use elpis_console_core::ui::form::{FormState, Picker};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
 use elpis_store::{AuditFilter, AuditRow, Undo};
@@ -75,10 +75,10 @@ pub(crate) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Audit log" } span.sub { "who changed what; retained for 400 days" } }
+        div.head { h1 { "Audit log" } span.sub { "who changed what; retained for 400 days" } }
         section.panel.audit-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Audit log", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Audit log", &LiveUpdate::Refresh(0), &body))
 }
 
 fn audit_list<'a>(view: &'a View, query: &ListQuery, form: &FormState) -> List<'a, AuditRow> {

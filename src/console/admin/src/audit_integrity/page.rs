@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use maud::{Markup, html};
@@ -39,7 +39,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let job = view.caller.store(app)?.audit_job_state().await?.unwrap_or_default();
     let is_broken = !result.findings.is_empty();
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Audit log integrity" } span.sub { "verified just now" } }
+        div.head { h1 { "Audit log integrity" } span.sub { "verified just now" } }
         p.note.bad[is_broken].info[result.state == "intact"] { (with_code(&result.summary)) ". " a href=(PATH) { "Verify again" } }
         @if let Some(stall) = job.stall(view.now).filter(|_| result.head.is_some()) { p.note { (with_code(&stall)) } }
         div.stack {
@@ -50,7 +50,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         p.muted { "CLI: " code { "elpis audit verify" } "." }
     };
     // No auto-refresh: verification reads the whole log.
-    Ok(view.render("Audit log integrity", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Audit log integrity", &LiveUpdate::Refresh(0), &body))
 }
 
 fn findings_panel(view: &View, result: &AuditVerification, form: &FormState) -> Markup {

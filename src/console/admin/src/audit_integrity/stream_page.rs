@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_store::{AUDIT_STREAM_SETTINGS, SetAuditStream, SettingsUpdate};
@@ -63,7 +63,7 @@ async fn render(
         } }
     };
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Audit log streaming" } span.sub { "to a syslog server, over TLS" } }
+        div.head { h1 { "Audit log streaming" } span.sub { "to a syslog server, over TLS" } }
         @if let Some(test) = test { p.note.bad[!test.delivered].info[test.delivered] role="status" { "Test from " (test.node) ": " (test.summary) } }
         p.note.bad[status.state == "failing"].info[status.state == "streaming"] { (with_code(&status.summary)) "." }
         @if view.may(&super::SET_STREAM) { section.panel {
@@ -79,5 +79,5 @@ async fn render(
         } }
         p.muted { "CLI: " code { "elpis audit stream show" } "." }
     };
-    Ok(view.render("Audit log streaming", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Audit log streaming", &LiveUpdate::Refresh(0), &body))
 }

@@ -67,7 +67,7 @@ pub(super) async fn generate(
             }
         }
     };
-    Ok(view.render("Save your backup key", "Cluster", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Save your backup key", &LiveUpdate::Refresh(0), &body))
 }
 
 /// Activates a generated or pasted public key.

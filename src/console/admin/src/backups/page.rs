@@ -103,12 +103,7 @@ async fn render_page(
     };
     // Refresh while a backup is requested or running, so that the user sees its result.
     let has_feedback = test.is_some() || !form.is_valid() || !key_form.is_valid();
-    Ok(view.render(
-        "Backups",
-        "Cluster",
-        &LiveUpdate::Refresh(if is_running && !has_feedback { 5 } else { 0 }),
-        &body,
-    ))
+    Ok(view.render("Backups", &LiveUpdate::Refresh(if is_running && !has_feedback { 5 } else { 0 }), &body))
 }
 
 async fn render_feedback(view: &View, app: &App, feedback: Feedback) -> Result<Response, ErrorPage> {

@@ -109,7 +109,7 @@ pub(crate) fn certificate_page(
             ". CLI: " code { "elpis certificate set FILE" } "." }
     };
     // No auto-refresh: it would discard form input.
-    view.render("Certificate", "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render("Certificate", &LiveUpdate::Refresh(0), &body)
 }
 
 fn stored_list(view: &View, stored: &[StoredCertificate]) -> Markup {

@@ -10,7 +10,6 @@ use elpis_console_core::health::Fault;
 use elpis_console_core::node_status::{Event, Profile, Status};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View, format_fault_tolerance};
-use elpis_console_core::ui::menu::{self, Menu};
 use elpis_console_core::ui::{ellipsize, labelled_badge};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -22,7 +21,7 @@ const ADD_NODE_PATH: &str = "/cluster/accept";
 
 pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
     let content = body(&app, &view).await;
-    view.render("Cluster", "Cluster", &LiveUpdate::Stream("/live/cluster"), &content)
+    view.render("Cluster", &LiveUpdate::Stream("/live/cluster"), &content)
 }
 
 /// Renders the part of the page that is updated live.
@@ -45,16 +44,11 @@ pub(crate) async fn body(app: &App, view: &View) -> Markup {
 
 /// `staleness` follows each last known state, and says how old it is.
 fn render(view: &View, status: &Status, staleness: &Markup) -> Markup {
-    let (buttons, links): (Vec<_>, Vec<_>) =
-        menu::entries(view.features, Menu::Cluster, view.caller.access())
-            .into_iter()
-            .partition(|entry| entry.path == ADD_NODE_PATH);
     html! {
         div.head {
             h1 { "Cluster " (status.cluster) }
-            div.tools.end { @for entry in buttons { a.button.main href=(entry.path) { (entry.label) } } }
+            @if view.may_open(ADD_NODE_PATH) { div.tools.end { a.button.main href=(ADD_NODE_PATH) { "Add a node" } } }
         }
-        nav.chips.cluster-links aria-label="Cluster" { @for entry in links { a href=(entry.path) { (entry.label) } } }
         (warnings::render(view, &status.warnings))
         (summary(view, status, staleness))
         div.stack {

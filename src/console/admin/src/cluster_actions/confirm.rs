@@ -91,7 +91,7 @@ pub(super) fn page(
             }
         }
     };
-    Ok(view.render(&title, "Cluster", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 fn has_replica(node: &Node) -> bool {

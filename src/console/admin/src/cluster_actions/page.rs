@@ -166,7 +166,7 @@ fn actions_page(view: &View, form: &FormState, message: &str) -> Response {
         (form.with_summary(&forms))
     };
     // No auto-refresh: it would discard form input.
-    view.render("Cluster actions", "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render("Cluster actions", &LiveUpdate::Refresh(0), &body)
 }
 
 fn virtual_ips(view: &View, form: &FormState) -> Markup {

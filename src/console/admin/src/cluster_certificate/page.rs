@@ -9,7 +9,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
@@ -23,13 +23,12 @@ const TIME_FORMAT: &str = "%Y-%m-%d %H:%M";
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
     let status = service::status(&view.caller, &app).await?;
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Cluster certificate" } span.sub { "for the console and agent connections of all nodes and virtual IPs" } }
         @if let Some(why) = &status.order_error { p.note.bad { "The last order failed: " (with_code(why)) } }
         @if let Some(warning) = &status.warning { p.note.bad { "Warning: " (with_code(warning)) } }
         @if !status.not_used_on.is_empty() {
             p.note { "Not in use on " (status.not_used_on.join(", ")) ". A new certificate takes a few seconds. \
-                If a node has a custom certificate, delete it in that node's console, under Cluster > Certificate." }
+                If a node has a custom certificate, delete it in that node's console, under Administration > Keys > Node certificate." }
         }
         div.stack {
             section.panel {
@@ -39,7 +38,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             @if view.may(&super::SET) { (actions(&view, &status)) }
         }
     };
-    Ok(view.render("Cluster certificate", "Settings", &LiveUpdate::Refresh(3), &body))
+    Ok(view.render("Cluster certificate", &LiveUpdate::Refresh(3), &body))
 }
 
 fn details(view: &View, status: &ClusterCertificate) -> Markup {
@@ -87,7 +86,6 @@ fn actions(view: &View, status: &ClusterCertificate) -> Markup {
 
 fn form_page(view: &View, title: &str, action: &str, fields: &Markup) -> Response {
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { (title) } }
         section.panel { form.pad method="post" action={ (PATH) "/" (action) } {
             (fields)
@@ -95,7 +93,7 @@ fn form_page(view: &View, title: &str, action: &str, fields: &Markup) -> Respons
             div.tools { button.button.main disabled[!view.writable] { "Save" } a.button href=(PATH) { "Cancel" } }
         } }
     };
-    view.render(title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 fn render_upload(view: &View, form: &FormState) -> Response {

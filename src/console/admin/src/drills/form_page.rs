@@ -104,7 +104,7 @@ async fn render_form(view: &View, app: &App, form: &FormState) -> Response {
             }
         }
     };
-    view.render("Failover drill", "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render("Failover drill", &LiveUpdate::Refresh(0), &body)
 }
 
 fn render_confirmation(
@@ -137,7 +137,7 @@ fn render_confirmation(
             }
         }
     };
-    view.render("Confirm the drill", "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render("Confirm the drill", &LiveUpdate::Refresh(0), &body)
 }
 
 fn is_ready(preconditions: &Preconditions) -> bool {

@@ -58,7 +58,7 @@ pub(crate) async fn show(
         }
     };
     let refresh = LiveUpdate::Refresh(u32::from(is_running));
-    Ok(view.render(&format!("{title}: {}", drill.outcome()), "Cluster", &refresh, &body))
+    Ok(view.render(&format!("{title}: {}", drill.outcome()), &refresh, &body))
 }
 
 fn progress(view: &View, app: &App, drill: &Drill) -> Markup {
@@ -159,7 +159,7 @@ pub(crate) async fn list(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Past drills", "Cluster", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render("Past drills", &LiveUpdate::Refresh(10), &body))
 }
 
 fn kind_label(drill: &Drill) -> &'static str {

@@ -73,5 +73,5 @@ pub(crate) fn emergency_page(
         p.muted { "On the machine's screen or serial console, press " strong { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
             is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
     };
-    view.render("Emergency login", "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render("Emergency login", &LiveUpdate::Refresh(0), &body)
 }

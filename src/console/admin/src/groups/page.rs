@@ -9,7 +9,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
 use elpis_monitor::setting::format_bool;
@@ -123,7 +123,7 @@ fn list_page(
         return list.csv(&page);
     }
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Groups" } span.sub { "Agent counts include subgroups." } }
+        div.head { h1 { "Groups" } span.sub { "Agent counts include subgroups." } }
         div.cols {
             section.panel { (list.render(view, query, &page)) }
             @if view.may(&ADD) { section.panel {
@@ -136,7 +136,7 @@ fn list_page(
             } }
         }
     };
-    Ok(view.render("Groups", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Groups", &LiveUpdate::Refresh(0), &body))
 }
 
 fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -> Response {
@@ -175,7 +175,7 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
             }
         }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 fn delete_page(view: &View, groups: &Groups, group: &Group, error: &str) -> Response {
@@ -198,7 +198,7 @@ fn delete_page(view: &View, groups: &Groups, group: &Group, error: &str) -> Resp
             }
         }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(crate) async fn show(

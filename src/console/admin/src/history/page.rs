@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::{self, ACTION_FIELD, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, format};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
@@ -42,7 +42,7 @@ async fn render_page(
         }
     };
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
+        div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
         @if let Some(notice) = history.hold_notice() {
             form.note method="post" action="/settings/history/release-hold" {
                 p { (format::with_code(&notice)) }
@@ -93,7 +93,7 @@ async fn render_page(
         }
         }
     };
-    Ok(view.render("History database", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("History database", &LiveUpdate::Refresh(0), &body))
 }
 
 fn test_result(test: &HistoryTest) -> Markup {

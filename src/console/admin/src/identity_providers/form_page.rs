@@ -12,7 +12,7 @@ use elpis_console_core::auth::providers::{Provider, ProviderType, mappings, type
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_identity::{ProviderSetting, SECRET_SETTING};
 use elpis_monitor::SettingValues;
@@ -165,7 +165,6 @@ fn render(view: &View, provider: &Provider, catalog: &Catalog, form: &FormState)
         (mapping_fields(form, provider_type, catalog))
     };
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { (title) } span.sub { (types::title(provider_type)) } }
         section.panel { form.pad method="post" action=(action) {
             (view.csrf())
@@ -176,12 +175,11 @@ fn render(view: &View, provider: &Provider, catalog: &Catalog, form: &FormState)
             }
         } }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 fn render_type_choice(view: &View) -> Response {
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Add a sign-in provider" } }
         section.panel { div.pad {
             p { "Select its type." }
@@ -190,7 +188,7 @@ fn render_type_choice(view: &View) -> Response {
             } }
         } }
     };
-    view.render("Add a sign-in provider", "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render("Add a sign-in provider", &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn show_new(

@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::providers::{ProviderType, types};
 use elpis_console_core::auth::sign_in::EmptyForm;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
 use maud::{Markup, html};
@@ -70,14 +70,13 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { "Sign-in providers" } span.sub { "directories and single sign-on" }
             div.tools.end { a.button.main href={(LIST_PATH) "/new"} { "Add provider" } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Sign-in providers", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Sign-in providers", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -104,7 +103,7 @@ pub(super) async fn confirm_deletion(
             }
         }
     };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn delete(

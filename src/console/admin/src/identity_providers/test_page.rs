@@ -9,7 +9,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::providers::{ProviderType, types};
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
 use elpis_monitor::SettingValues;
 use elpis_store::identity_providers::{ProviderList, ProviderRow};
@@ -42,7 +42,6 @@ fn render(
     let (provider, provider_type) = (service::describe(row, list), row.provider.provider_type);
     let title = format!("Test the provider {}", provider.name);
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { (title) } span.sub { (types::title(provider_type)) }
             div.tools.end { a.button href={(LIST_PATH) "/" (provider.name) "/edit"} { "Edit provider" } }
@@ -64,7 +63,7 @@ fn render(
             div.tools { button.button.main { "Run test" } a.button.quiet href=(LIST_PATH) { "All providers" } }
         } }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn show(

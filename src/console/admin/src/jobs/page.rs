@@ -34,7 +34,7 @@ pub(crate) async fn show(
         div.head { h1 { "Jobs" } span.sub { "background tasks that run on one node for the whole cluster" } a href="/cluster" { "Back to cluster" } }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Jobs", "Cluster", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render("Jobs", &LiveUpdate::Refresh(5), &body))
 }
 
 fn job_list(view: &View) -> List<'_, JobRow> {

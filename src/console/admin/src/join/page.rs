@@ -82,7 +82,7 @@ pub(crate) fn join_page(view: &View, address: &str, is_witness: bool, error: &st
             ". API: " code { "POST /api/v1/cluster/accept" } "." }
     };
     // No auto-refresh: it would discard form input.
-    view.render("Add a node", "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render("Add a node", &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders the machines that are waiting to join, and the progress of the most recent join.

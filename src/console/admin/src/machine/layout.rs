@@ -35,7 +35,7 @@ pub(super) fn render(view: &View, machine: &Machine, tab: &str, content: &Markup
         (content)
     };
     let label = TABS.iter().find(|(path, _)| *path == tab).map_or("", |(_, label)| label);
-    view.render(&format!("{label} of {}", machine.node), "Cluster", &LiveUpdate::Refresh(0), &body)
+    view.render(&format!("{label} of {}", machine.node), &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders a tab that only an appliance has.

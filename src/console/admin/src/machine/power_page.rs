@@ -32,7 +32,7 @@ pub(super) async fn show(view: View, machine: Machine) -> Result<Response, Error
             }
         }
     };
-    Ok(view.render(&title, "Cluster", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn submit(

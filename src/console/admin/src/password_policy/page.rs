@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
@@ -19,7 +19,7 @@ const PAGE_PATH: &str = "/settings/password-policy";
 async fn render_page(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
     let policy = view.caller.store(app)?.password_policy().await?;
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Password policy" } span.sub { "for local users" } }
+        div.head { h1 { "Password policy" } span.sub { "for local users" } }
         section.panel { form.pad method="post" action=(PAGE_PATH) {
             (view.csrf())
             p { "The maximum age also applies to existing passwords. The other rules apply when a password is next changed." }
@@ -27,7 +27,7 @@ async fn render_page(view: &View, app: &App, form: &FormState) -> Result<Respons
             @if view.caller.may(&SET) { div.tools { button.button.main disabled[!view.writable] { "Save policy" } } }
         } }
     };
-    Ok(view.render("Password policy", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Password policy", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::plugins::Plugin;
 use elpis_console_core::app::App;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of};
 use elpis_monitor::format::{ellipsize, format_size};
@@ -79,7 +79,6 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { "Plugins" } span.sub { "add a check such as " code { "plugin NAME ARGUMENTS" } " to run one" }
             @if may_manage(&view.caller) { div.tools.end { a.button.main href="/plugins/new" { "Upload plugin" } } }
@@ -87,7 +86,7 @@ pub(super) async fn show(
         }
         div.stack { (pending) section.panel.stacked-list { (list.render(&view, &query, &page)) } (policy) }
     };
-    Ok(view.render("Plugins", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Plugins", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -119,5 +118,5 @@ pub(super) async fn confirm_deletion(
             }
         }
     };
-    Ok(view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }

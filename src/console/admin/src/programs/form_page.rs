@@ -11,7 +11,7 @@ use elpis_console_core::auth::sign_in::check_csrf;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{self, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_monitor::plugin::MAX_FILE_BYTES;
@@ -71,7 +71,6 @@ fn render<P: Programs>(view: &View, stored: Option<&Stored>, form: &FormState) -
         @for setting in P::KIND.settings() { (form.setting(setting, program)) }
     };
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { (title) } }
         section.panel { form.pad method="post" action=(action) enctype="multipart/form-data" {
             (view.csrf())
@@ -86,7 +85,7 @@ fn render<P: Programs>(view: &View, stored: Option<&Stored>, form: &FormState) -
             }
         } }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub async fn show_new<P: Programs>(view: View) -> Result<Response, ErrorPage> {

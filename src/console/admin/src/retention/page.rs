@@ -11,7 +11,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, format};
 use elpis_monitor::SettingValues;
 use elpis_store::{CompactionSettings, CompactionSkipReason};
@@ -38,7 +38,7 @@ pub(super) async fn render_page(
         form.field(name, label).hint(hint).default(&current.to_string()).required().number()
     };
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Retention" } span.sub { "how long data is stored" } }
+        div.head { h1 { "Retention" } span.sub { "how long data is stored" } }
         (crate::time::page::notice(view, &clock))
         @if history.enabled { p.note.info {
             @if history.event_days > 0 { "Numeric data and events are" } @else { "Numeric data is" } " archived to the "
@@ -67,7 +67,7 @@ pub(super) async fn render_page(
             @if view.caller.may(&super::SET) { (purge_page::panel(view, purge)) }
         }
     };
-    Ok(view.render("Retention", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Retention", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

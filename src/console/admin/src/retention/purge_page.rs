@@ -93,5 +93,5 @@ fn confirmation_page(view: &View, form: &FormState, command: &RequestPurge) -> R
             } }
         }
     };
-    view.render("Purge data", "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render("Purge data", &LiveUpdate::Refresh(0), &body)
 }

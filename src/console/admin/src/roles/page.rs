@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
@@ -81,7 +81,7 @@ async fn render_list(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Roles" } span.sub { "sets of permissions that are granted to users" } }
+        div.head { h1 { "Roles" } span.sub { "sets of permissions that are granted to users" } }
         div.cols {
             section.panel { (list.render(view, query, &page)) }
             @if view.caller.may(&ADD) { section.panel {
@@ -97,7 +97,7 @@ async fn render_list(
             } }
         }
     };
-    Ok(view.render("Roles", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Roles", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn list(
@@ -130,7 +130,7 @@ async fn render_role(view: &View, app: &App, name: &str, form: &FormState) -> Re
     let may_edit = view.caller.may(&SET)
         && view.caller.access().first_missing(&Access::in_all_groups(&role.permissions)).is_none();
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(PAGE_PATH) { "Roles" } }
+        nav.crumbs aria-label="Breadcrumb" { a href=(PAGE_PATH) { "Roles" } }
         div.head { h1 { (role.name) } span.sub { (role.description) } }
         div.cols {
             section.panel {
@@ -152,7 +152,7 @@ async fn render_role(view: &View, app: &App, name: &str, form: &FormState) -> Re
             } }
         }
     };
-    Ok(view.render(&role.name, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&role.name, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(

@@ -13,7 +13,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -110,7 +110,7 @@ async fn render(view: &View, app: &App, error: &str) -> Result<Response, ErrorPa
     let is_converting = matches!(status.state.as_str(), "encrypting" | "decrypting");
     let needs_recovery = is_unreadable && status.keys.iter().any(|key| !key.readable);
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Encryption" } span.sub { "of the credentials in the database" } }
+        div.head { h1 { "Encryption" } span.sub { "of the credentials in the database" } }
         @if !error.is_empty() { p.note.bad role="alert" { "Nothing was changed: " (with_code(error)) } }
         div.note.bad[is_unreadable].info[status.enabled && !is_unreadable] {
             p { (status.summary) @if is_converting { " " a href=(PATH) { "Refresh" } } }
@@ -129,7 +129,7 @@ async fn render(view: &View, app: &App, error: &str) -> Result<Response, ErrorPa
         p.muted { "CLI: " code { "elpis secret status" } "." }
     };
     // No auto-refresh: it would discard form input, and the status reads every credential.
-    Ok(view.render("Encryption", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Encryption", &LiveUpdate::Refresh(0), &body))
 }
 
 fn credentials_panel(kinds: &[CredentialCounts]) -> Markup {

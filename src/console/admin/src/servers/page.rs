@@ -35,7 +35,7 @@ pub(crate) async fn show(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Servers", "Cluster", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render("Servers", &LiveUpdate::Refresh(5), &body))
 }
 
 /// Returns a server's status. Its row is not updated without a master, so `up` then means nothing.

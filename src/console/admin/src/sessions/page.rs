@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, url_encode};
 use elpis_store::sign_in::{Lockout, SessionRow, UserFactors};
@@ -135,13 +135,12 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Sessions" } span.sub { (subtitle) } }
         (user_panel(&view, user, &factors))
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
         (lockout_panel(&view, user, &lockouts))
     };
-    Ok(view.render("Sessions", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Sessions", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn end(
@@ -182,7 +181,7 @@ pub(super) async fn confirm_reset(view: View, Query(query): Query<Selection>) ->
             }
         }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn reset_factors(

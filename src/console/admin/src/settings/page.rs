@@ -7,7 +7,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::safe_redirect_path;
 use elpis_console_core::ui::form::{self, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::time::zone_options;
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
@@ -54,7 +54,7 @@ async fn render_page(
         }
     };
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "General" } span.sub { "settings for all agents, on every node" } }
+        div.head { h1 { "General" } span.sub { "settings for all agents, on every node" } }
         section.panel { form.pad method="post" action="/settings/general" {
             (view.csrf())
             (form.with_summary(&html! {
@@ -65,7 +65,7 @@ async fn render_page(
             @if view.caller.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.render("General", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("General", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

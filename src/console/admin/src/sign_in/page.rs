@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
@@ -31,7 +31,6 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         }
     };
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Sign-in" } span.sub { "shorter timeouts also apply to open sessions" } }
         section.panel { form.pad method="post" action="/settings/sign-in" {
             (form.with_summary(&fields))
@@ -39,7 +38,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
             @if view.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.render("Sign-in", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Sign-in", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -10,7 +10,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::count_of;
@@ -97,7 +97,6 @@ async fn render_page(view: &View, app: &App, input: &Input) -> Result<Response, 
     let fields =
         html! { @for setting in SQL_ACCESS_SETTINGS { (input.settings.setting(setting, &access.settings)) } };
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { (TITLE) } span.sub { "read-only, on " @if status.uses_replica { "a replica" } @else { "the primary" } } }
         @for problem in &status.problems { p.note.bad { (with_code(problem)) } }
         div.stack {
@@ -113,7 +112,7 @@ async fn render_page(view: &View, app: &App, input: &Input) -> Result<Response, 
             }
         }
     };
-    Ok(view.render(TITLE, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(TITLE, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
@@ -165,8 +164,7 @@ pub(super) async fn new_password(
     if let Some(current) = &access.password {
         // Reloading the result submits the form again, which must not replace the password that was just copied.
         if form.get(REPLACED_FIELD).parse::<i64>() != Ok(current.created) {
-            let text =
-                "The password has already been changed. To replace it, open Settings > SQL access again.";
+            let text = "The password has already been changed. To replace it, open Administration > Integrations > SQL access again.";
             return Err(ApiError::new(StatusCode::CONFLICT, text).into());
         }
         if !form.is_checked(CONFIRM_FIELD) {
@@ -178,7 +176,6 @@ pub(super) async fn new_password(
     let generated = service::new_password(&view.caller, &app).await?;
     let title = "Password of the SQL account";
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { (title) } }
         section.panel { div.pad {
             p { "Click the password of the user " code { (generated.user) } " to select it, and copy it now. It cannot be shown again." }
@@ -186,5 +183,5 @@ pub(super) async fn new_password(
             div.tools { a.button.main href=(PAGE_PATH) { "Done" } }
         } }
     };
-    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }

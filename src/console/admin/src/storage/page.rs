@@ -56,7 +56,7 @@ pub(crate) async fn show(
             p.muted { "CLI: " code { "elpis database show" } ". " a href="/settings/retention" { "Retention and purge" } " · " a href="/settings/history" { "History database" } }
         }
     };
-    Ok(view.render("Storage", "Cluster", &LiveUpdate::Refresh(60), &body))
+    Ok(view.render("Storage", &LiveUpdate::Refresh(60), &body))
 }
 
 fn tables_panel(title: &str, tables: &[TableSize]) -> Markup {

@@ -207,12 +207,7 @@ pub(crate) fn update_page(
         p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
     };
     // Refresh only during a rollout; at other times it would clear the selected file.
-    view.render(
-        "Update",
-        "Cluster",
-        &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }),
-        &body,
-    )
+    view.render("Update", &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }), &body)
 }
 
 fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Markup {

@@ -116,7 +116,7 @@ async fn render_page(
     let is_manageable = catalog.is_manageable(account, view.caller.access());
     let global_role = access.grants.iter().find(|grant| grant.group.is_none());
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(page::PAGE_PATH) { "Users" } }
+        nav.crumbs aria-label="Breadcrumb" { a href=(page::PAGE_PATH) { "Users" } }
         div.head { h1 { (name) } span.sub { (access.full_name) } }
         (error_banner(error))
         div.cols {
@@ -135,7 +135,7 @@ async fn render_page(
         }
         (permissions_panel(&access))
     };
-    Ok(view.render(name, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(name, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(
@@ -155,7 +155,7 @@ pub(crate) async fn show_own(view: View, State(app): State<Arc<App>>) -> Result<
             section.panel {
                 header { h2 { "You have no role yet" } }
                 div.pad {
-                    p { "You are signed in, but you cannot see anything until an administrator grants you a role. They can do that in Settings > Users, or with this command:" }
+                    p { "You are signed in, but you cannot see anything until an administrator grants you a role. They can do that in Administration > Users and roles, or with this command:" }
                     p { code { "elpis user grant " (access.user) " --role viewer --group GROUP" } }
                     p { "The role takes effect immediately. " a href="/" { "Try again" } }
                 }
@@ -164,7 +164,7 @@ pub(crate) async fn show_own(view: View, State(app): State<Arc<App>>) -> Result<
             (roles_panel(&view, &access, false, false)) (permissions_panel(&access))
         }
     };
-    Ok(view.render("Your access", "", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Your access", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn submit(

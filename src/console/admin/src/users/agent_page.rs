@@ -42,5 +42,5 @@ pub(crate) async fn show(
             }
         }
     };
-    Ok(view.render(&format!("Access · {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("Access · {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }

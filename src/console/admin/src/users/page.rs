@@ -11,7 +11,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs, error_banner};
+use elpis_console_core::ui::layout::{LiveUpdate, View, error_banner};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
@@ -102,7 +102,7 @@ async fn render_page(
         false => "your account, and those that you manage",
     };
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Users" } span.sub { (subtitle) } }
+        div.head { h1 { "Users" } span.sub { (subtitle) } }
         (notice)
         div.cols {
             section.panel { (list.render(view, query, &page)) }
@@ -120,7 +120,7 @@ async fn render_page(
             } }
         }
     };
-    Ok(view.render("Users", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Users", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(
@@ -139,7 +139,9 @@ pub(crate) async fn confirm_switch(
     let directory = report::directory(&view.caller, &app).await?;
     let user = directory.account(query.get("name"))?;
     let (role, label) = role_switch(&view, user).ok_or_else(|| {
-        ApiError::bad_request("To change this user's roles, select the user's name in Settings > Users.")
+        ApiError::bad_request(
+            "To change this user's roles, select the user's name in Administration > Users and roles.",
+        )
     })?;
     let (noun, effect) = match role {
         Preset::Administrator => (
@@ -161,7 +163,7 @@ pub(crate) async fn confirm_switch(
             }
         }
     };
-    Ok(view.render("Change role", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Change role", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn confirm_delete(
@@ -185,7 +187,7 @@ pub(crate) async fn confirm_delete(
             }
         }
     };
-    Ok(view.render("Delete user", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Delete user", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn submit(

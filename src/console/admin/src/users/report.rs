@@ -1,7 +1,7 @@
 //! Answers "what can this user do?" and "who can see this agent?", for the API and the pages.
 
 use super::{AGENT_ACCESS, SET};
-use elpis_access::{Access, Permission, Preset};
+use elpis_access::{Access, Permission};
 use elpis_api::access::{AgentAccess, AgentViewer, Grant, HeldPermission, UserAccess};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -13,26 +13,6 @@ use elpis_store::{AgentRow, StoreError};
 /// Returns the users that the caller may see.
 pub(crate) async fn directory(caller: &Caller, app: &App) -> Result<Directory, ApiError> {
     Ok(caller.store(app)?.directory(caller.name(), caller.access()).await?)
-}
-
-/// Counts the users, such as `administrators: 1, group administrators: 2, others: 5`. Empty categories are left out.
-pub(super) fn summarize(Directory { catalog, accounts }: &Directory) -> String {
-    let category = |account: &Account| {
-        if catalog.is_administrator(account) {
-            "administrators"
-        } else if account.grants.iter().any(|grant| grant.role == Preset::Administrator.name()) {
-            "group administrators"
-        } else {
-            "others"
-        }
-    };
-    let categories: Vec<&str> = accounts.iter().map(category).collect();
-    let describe = |label: &str| {
-        let count = categories.iter().filter(|one| **one == label).count();
-        (count > 0).then(|| format!("{label}: {count}"))
-    };
-    let counts = ["administrators", "group administrators", "others"].into_iter().filter_map(describe);
-    counts.collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the types of a user's second factors.

@@ -136,7 +136,7 @@ pub(super) async fn show(
             }
         }
     };
-    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn submit(

@@ -116,5 +116,5 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Pending agents", "Agents", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render("Pending agents", &LiveUpdate::Refresh(5), &body))
 }

@@ -163,12 +163,7 @@ async fn render(
         @if may_edit { (editor(view, &url, &config, draft)) }
         div #config-versions data-live-part { @if !versions.is_empty() { (history_panel(view, &url, &config, &versions, may_edit)) } }
     };
-    Ok(view.render(
-        &format!("Configuration of {}", row.agent.alias),
-        "Agents",
-        &LiveUpdate::Refresh(REFRESH_S),
-        &body,
-    ))
+    Ok(view.render(&format!("Configuration of {}", row.agent.alias), &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 fn redirect_saved(view: &View, row: &AgentRow, saved: &SavedConfig) -> Response {
@@ -253,7 +248,7 @@ pub(super) async fn show_version(
             }
         }
     };
-    Ok(view.render(&format!("{title} of {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("{title} of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn restore(

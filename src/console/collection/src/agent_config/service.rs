@@ -240,7 +240,7 @@ pub(super) async fn save(
         may_add_collections && !files.iter().any(|file| file.collection == **name && !file.is_pending)
     };
     warnings.extend(collections.iter().filter(is_missing).map(|name| {
-        format!("the cluster has no active file in collection {name}; upload or approve one under Settings > Collections")
+        format!("the cluster has no active file in collection {name}; upload or approve one under Setup > Agent deployment > Collections")
     }));
     if row.is_disabled || row.status.is_disabled_locally {
         warnings.push(

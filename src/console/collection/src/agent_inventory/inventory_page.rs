@@ -58,7 +58,7 @@ pub(super) async fn show(
                 strong { "No inventory" } "Hardware and software appear here when the agent's reports contain an " code { "inventory" } " section."
             } }
         };
-        return Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body));
+        return Ok(view.render(&title, &LiveUpdate::Refresh(0), &body));
     };
     let items = store.inventory_items(row.agent.id, &section.name).await?.unwrap_or_default();
     let options = sections.iter().map(|one| (one.name.as_str(), format!("{} ({})", one.name, one.items)));
@@ -85,5 +85,5 @@ pub(super) async fn show(
             }
         }
     };
-    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }

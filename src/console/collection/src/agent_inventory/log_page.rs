@@ -49,5 +49,5 @@ pub(super) async fn show(
         section.panel.event-list { (list.render(&view, &query, &page)) }
     };
     // A refresh would move the lines while they are being read.
-    Ok(view.render(&format!("Logs of {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("Logs of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }

@@ -89,5 +89,5 @@ fn render(
         @if is_incomplete { p.note.info { "The list and its export end after " (count_of(total, texts.noun)) ". Search to find others." } }
         section.panel.stacked-list { (list.render(view, query, &page)) }
     };
-    Ok(view.render(texts.title, "", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(texts.title, &LiveUpdate::Refresh(0), &body))
 }

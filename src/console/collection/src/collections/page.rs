@@ -17,7 +17,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::approval::{ReviewPage, policy_panel, submitted_approval, submitted_policy};
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
 use elpis_monitor::SettingValues;
@@ -124,13 +124,12 @@ async fn render(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Collections" } span.sub { "plugins and other files for agents" } }
         @if may_manage(view) { (upload_panel(view, refused)) }
         (policy_panel(view, Collections, &policy, may_manage(view).then_some("/collections/approval")))
         section.panel.stacked-list { (list.render(view, query, &page)) }
     };
-    Ok(view.render("Collections", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Collections", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn upload(
@@ -239,7 +238,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", file_url(&collection, &name)),
         back: PAGE,
     };
-    Ok(dialog.render(&view, "Settings"))
+    Ok(dialog.render(&view))
 }
 
 /// Deletes the active or the pending file, depending on the operation.

@@ -1,7 +1,7 @@
 //! The form that adds and changes a discovery task. For a new one, only the network is required.
 
 use super::task_page::breadcrumbs;
-use super::{NAV_ENTRY, NEW_PAGE, PAGE, page_url, service};
+use super::{NEW_PAGE, PAGE, page_url, service};
 use crate::held_secrets;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -86,7 +86,7 @@ fn render(view: &View, stored: Option<&TaskSettings>, form: &FormState) -> Respo
             }
         }
     };
-    view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 /// Returns the first of the networks, without the slash that is awkward in a URL.

@@ -1,6 +1,6 @@
 //! The list of discovery tasks.
 
-use super::{NAV_ENTRY, page_url, scan_button, service};
+use super::{page_url, scan_button, service};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::discovery::DiscoveryTask;
@@ -72,9 +72,8 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } }
         div.head { h1 { "Discovery" } div.tools.end { (scan_button(&view)) } }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Discovery", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render("Discovery", &LiveUpdate::Refresh(REFRESH_S), &body))
 }

@@ -2,7 +2,7 @@
 
 use super::form_page::require_all_groups;
 use super::list_page::status_badge;
-use super::{ACCEPT, NAV_ENTRY, PAGE, RUN, SET, host_list, page_url, service};
+use super::{ACCEPT, PAGE, RUN, SET, host_list, page_url, service};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use elpis_api::discovery::DiscoveryTask;
@@ -115,7 +115,7 @@ pub(super) async fn show(
         }
     };
     let refresh_s = if described.active { ACTIVE_REFRESH_S } else { IDLE_REFRESH_S };
-    Ok(view.render(&described.name, NAV_ENTRY, &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render(&described.name, &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 pub(super) async fn run(
@@ -153,5 +153,5 @@ pub(super) async fn confirm_deletion(
         action: &format!("{url}/delete"),
         back: &url,
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }

@@ -117,7 +117,7 @@ pub(super) async fn list(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Agent identities", "Agents", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render("Agent identities", &LiveUpdate::Refresh(10), &body))
 }
 
 async fn confirm(
@@ -144,7 +144,7 @@ async fn confirm(
             }
         }
     };
-    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_revocation(

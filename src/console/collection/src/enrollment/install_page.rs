@@ -61,7 +61,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         } }
         section.panel.follows { header { h2 { "Packages" } } div.pad { (packages) } }
     };
-    Ok(view.render("Install an agent", "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Install an agent", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -11,7 +11,7 @@ use elpis_console_core::auth::{Caller, CsrfForm};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{ApiResult, command_changes, json_response, parse_body};
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
 use elpis_store::enrollment::{ActivateAgentKeys, KeyRotation, RotateAgentKeys};
@@ -87,7 +87,7 @@ fn activation_form(view: &View, status: &AgentKeyStatus) -> Markup {
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
     let status = read_status(&view.caller, &app).await?;
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Agent keys" } span.sub { "the keys by which enrolled agents recognize this cluster" } }
+        div.head { h1 { "Agent keys" } span.sub { "the keys by which enrolled agents recognize this cluster" } }
         section.panel { dl.facts.pad {
             dt { "Current pin" } dd.mono { (status.pin) }
             @if let Some(next) = &status.next_pin { dt { "Next pin" } dd.mono { (next) } }
@@ -97,7 +97,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             div.pad { @if status.next_pin.is_some() { (activation_form(&view, &status)) } @else { (start_form(&view)) } }
         }
     };
-    Ok(view.render("Agent keys", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Agent keys", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn rotate_by_form(

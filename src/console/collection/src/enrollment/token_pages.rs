@@ -89,7 +89,7 @@ pub(super) async fn list(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Enrollment tokens", "Agents", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render("Enrollment tokens", &LiveUpdate::Refresh(10), &body))
 }
 
 fn commands(created: &CreatedEnrollmentToken, packages: &Markup) -> Markup {
@@ -193,7 +193,7 @@ pub(super) async fn show(
         }
         section.panel.follows { header { h2 { "Agents" } } div.pad { (progress(&view, &token, &agents, total)) } }
     };
-    Ok(view.render(title, "Agents", &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn revoke(

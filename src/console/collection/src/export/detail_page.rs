@@ -20,7 +20,7 @@ use maud::{Markup, html};
 use std::sync::Arc;
 
 fn breadcrumbs() -> Markup {
-    html! { nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href="/export" { "Export" } } }
+    html! { nav.crumbs aria-label="Breadcrumb" { a href="/export" { "Export" } } }
 }
 
 fn actions(view: &View, settings: &Settings) -> Markup {
@@ -78,12 +78,7 @@ pub(super) async fn show(
         section.panel { header { h2 { "Delivery" } } (status(&view, &target)) }
         section.panel { header { h2 { "Exported modules" } } (selection(&row.target)) }
     };
-    Ok(view.render(
-        &format!("Export target {}", target.name),
-        "Settings",
-        &LiveUpdate::Refresh(REFRESH_S),
-        &body,
-    ))
+    Ok(view.render(&format!("Export target {}", target.name), &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn test(
@@ -107,7 +102,7 @@ pub(super) async fn test(
             }
         }
     };
-    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn set_paused<const PAUSED: bool>(

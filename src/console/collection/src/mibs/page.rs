@@ -13,7 +13,7 @@ use elpis_console_core::auth::sign_in::check_csrf;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
 use elpis_mib::MAX_FILE_BYTES;
@@ -122,13 +122,12 @@ async fn render(view: &View, app: &App, query: &ListQuery, errors: &[String]) ->
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "MIB files" } span.sub { "names for SNMP OIDs in checks and traps" } }
         @if view.caller.may_in_all_groups(&ADD) { (upload_panel(view, errors)) }
         (lookup)
         section.panel.stacked-list { (list.render(view, query, &page)) }
     };
-    Ok(view.render("MIB files", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("MIB files", &LiveUpdate::Refresh(0), &body))
 }
 
 async fn read_uploads(view: &View, mut form: Multipart) -> Result<Vec<Upload>, ApiError> {
@@ -217,5 +216,5 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", file_url(&name)),
         back: PAGE,
     };
-    Ok(dialog.render(&view, "Settings"))
+    Ok(dialog.render(&view))
 }

@@ -2,7 +2,7 @@
 
 use super::list_page::{format_exceptions, item_badge, status_badge};
 use super::service::{self, MAX_DETAIL_ROWS};
-use super::{DELETE, NAV_ENTRY, PAGE, SET, breadcrumbs, owner, page_url, spec};
+use super::{DELETE, PAGE, SET, breadcrumbs, owner, page_url, spec};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::policies::{PolicyDetail, PolicyItem, Variables};
@@ -151,7 +151,7 @@ pub(super) async fn show(
             (settings_panel(&view, &policy))
         }
     };
-    Ok(view.render(&summary.name, NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(&summary.name, &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn refresh(
@@ -205,7 +205,7 @@ pub(super) async fn confirm_deletion(
             }
         }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn delete(

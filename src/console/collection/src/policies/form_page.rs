@@ -1,9 +1,7 @@
 //! The form that adds and changes a policy, with a preview before it is applied.
 
 use super::detail_page::REMOVAL_OPTIONS;
-use super::{
-    ADD, ADD_PAGE, NAV_ENTRY, PAGE, SET, breadcrumbs, owner, page_url, preview, revision, service, spec,
-};
+use super::{ADD, ADD_PAGE, PAGE, SET, breadcrumbs, owner, page_url, preview, revision, service, spec};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_api::policies::{PolicyMember, PolicyPreview, PolicyTemplate, SavePolicyRequest, Variables};
@@ -223,7 +221,7 @@ async fn render(
             }
         }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn submit(

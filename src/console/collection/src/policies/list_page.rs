@@ -1,11 +1,11 @@
 //! The list of policies.
 
-use super::{ADD, ADD_PAGE, NAV_ENTRY, link, link_list, service};
+use super::{ADD, ADD_PAGE, link, link_list, service};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::policies::{PolicyItemCounts, PolicySummary};
 use elpis_console_core::app::App;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, labelled_badge};
 use maud::{Markup, html};
@@ -78,7 +78,6 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { "Policies" }
             div.tools.end {
@@ -88,5 +87,5 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Policies", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render("Policies", &LiveUpdate::Refresh(REFRESH_S), &body))
 }

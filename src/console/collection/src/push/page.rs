@@ -107,5 +107,5 @@ pub(crate) async fn url_page(view: &View, app: &App, id: ModuleId, url: &str) ->
             } }
         }
     };
-    Ok(view.render("Push URL", "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Push URL", &LiveUpdate::Refresh(0), &body))
 }

@@ -247,5 +247,5 @@ fn render(view: &View, subtitle: &str, content: &Markup) -> Response {
         (content)
     };
     // No auto-refresh: it would discard form input.
-    view.render(TITLE, "Agents", &LiveUpdate::Refresh(0), &body)
+    view.render(TITLE, &LiveUpdate::Refresh(0), &body)
 }

@@ -103,5 +103,5 @@ pub(super) async fn by_form(
             }
         }
     };
-    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }

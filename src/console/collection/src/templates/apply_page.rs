@@ -1,6 +1,6 @@
 //! The short form that applies a template to some agents, with a preview.
 
-use super::{APPLY_PAGE, NAV_ENTRY, apply};
+use super::{APPLY_PAGE, apply};
 use crate::policies::form_page::{variable_field, variable_input};
 use crate::policies::membership::{Join, Policies};
 use crate::policies::{self, preview, template_links};
@@ -210,5 +210,5 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Ap
             }
         }
     } };
-    Ok(view.render(TITLE, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(TITLE, &LiveUpdate::Refresh(0), &body))
 }

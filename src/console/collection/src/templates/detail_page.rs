@@ -1,7 +1,7 @@
 //! The page of one template, and its deletion.
 
 use super::list_page::origin_label;
-use super::{ADD, ADD_PAGE, NAV_ENTRY, SET, breadcrumbs, service};
+use super::{ADD, ADD_PAGE, SET, breadcrumbs, service};
 use crate::policies;
 use crate::policies::template_links::page_url;
 use axum::extract::{Path, State};
@@ -139,7 +139,7 @@ pub(super) async fn show(
             section.panel { details.pad.advanced { summary { "Definition in YAML" } pre.template-source { (row.source) } } }
         }
     };
-    Ok(view.render(&row.name, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&row.name, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -160,5 +160,5 @@ pub(super) async fn confirm_deletion(
         action: &format!("{url}/delete"),
         back: &url,
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }

@@ -1,6 +1,6 @@
 //! The editor that adds, copies and changes a template.
 
-use super::{ADD, ADD_PAGE, NAV_ENTRY, SET, breadcrumbs, service};
+use super::{ADD, ADD_PAGE, SET, breadcrumbs, service};
 use crate::policies::template_links::{PAGE, page_url};
 use crate::policies::{owner, preview, revision};
 use axum::extract::{Path, State};
@@ -87,7 +87,7 @@ async fn render(
             }
         }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn submit(

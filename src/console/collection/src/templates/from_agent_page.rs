@@ -1,7 +1,7 @@
 //! The form that makes a template from an agent's checks and thresholds.
 
 use super::from_agent::{self, Candidate};
-use super::{ADD, ADD_PAGE, FROM_AGENT_PAGE, NAV_ENTRY, service};
+use super::{ADD, ADD_PAGE, FROM_AGENT_PAGE, service};
 use crate::policies::owner;
 use crate::policies::template_links::{PAGE, page_url};
 use axum::extract::State;
@@ -114,7 +114,6 @@ async fn render_selection(
 fn render(view: &View, content: &Markup) -> Response {
     view.render(
         TITLE,
-        NAV_ENTRY,
         &LiveUpdate::Refresh(0),
         &html! { div.add-flow { div.head { h1 { (TITLE) } } (content) } },
     )

@@ -1,13 +1,13 @@
 //! The list of templates.
 
-use super::{ADD, FROM_AGENT_PAGE, NAV_ENTRY, service};
+use super::{ADD, FROM_AGENT_PAGE, service};
 use crate::policies;
 use crate::policies::template_links::link;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::templates::TemplateSummary;
 use elpis_console_core::app::App;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
 use maud::html;
@@ -60,7 +60,6 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { "Templates" }
             div.tools.end {
@@ -71,5 +70,5 @@ pub(super) async fn show(
         p.lead { "A template is a set of checks, thresholds and alert rules. A policy applies it to agents." }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Templates", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Templates", &LiveUpdate::Refresh(0), &body))
 }

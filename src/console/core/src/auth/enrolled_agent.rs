@@ -109,12 +109,12 @@ impl EnrolledAgent {
             Some(identity) => {
                 super::revoked_agents::report_request(app, &identity.name, request.address).await;
                 Err(unauthorized(format!(
-                    "the identity of agent {:?} has been revoked; enroll it again with a command from Agents > Install",
+                    "the identity of agent {:?} has been revoked; enroll it again with a command from Setup > Agent deployment",
                     identity.name
                 )))
             }
             None => Err(unauthorized(
-                "this agent's key is not enrolled in this cluster; enroll it with a command from Agents > Install",
+                "this agent's key is not enrolled in this cluster; enroll it with a command from Setup > Agent deployment",
             )),
         }
     }

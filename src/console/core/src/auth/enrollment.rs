@@ -26,7 +26,7 @@ pub fn unusable_token(state: Option<TokenState>) -> ApiError {
         Some(TokenState::GroupDeleted) => "is for a group that has been deleted",
         Some(TokenState::Expired | TokenState::Active) => "has expired",
     };
-    unauthorized(format!("the enrollment token {why}; create another one under Agents > Install"))
+    unauthorized(format!("the enrollment token {why}; create another one under Setup > Agent deployment"))
 }
 
 /// Returns the token with this secret, whatever its state. Unknown secrets are rate-limited per address.

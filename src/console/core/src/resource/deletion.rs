@@ -24,7 +24,7 @@ pub(super) async fn confirm<R: Resource>(
 ) -> PageResult {
     let row = find::<R>(&view.caller, &app, &key).await?;
     R::authorize(&view, R::OPERATIONS.delete, Some(&row))?;
-    let (Description { noun, short_noun, nav_entry, .. }, (name, _)) = (R::DESCRIPTION, R::parts(&row));
+    let (Description { noun, short_noun, .. }, (name, _)) = (R::DESCRIPTION, R::parts(&row));
     let (title, consequence, button) = match R::deletion(&row, &app) {
         Ok(consequence) => {
             (format!("Delete the {noun} {name}?"), consequence, format!("Delete {short_noun}"))
@@ -33,8 +33,7 @@ pub(super) async fn confirm<R: Resource>(
     };
     let key = R::key(&row);
     let (action, back) = (&url(R::ROUTES.delete, &key), &R::ROUTES.back(&key));
-    Ok(DeletionDialog { title: &title, consequence, button: &button, action, back }
-        .render(&view, nav_entry.0))
+    Ok(DeletionDialog { title: &title, consequence, button: &button, action, back }.render(&view))
 }
 
 pub(super) async fn submit<R: Resource>(

@@ -33,8 +33,6 @@ pub struct Description {
     pub deletion: &'static str,
     /// The confirmation of a change; empty = the usual one.
     pub saved: &'static str,
-    /// The label and path of the entry in the main navigation.
-    pub nav_entry: (&'static str, &'static str),
     /// The interval at which the list is refreshed, in seconds; 0 = never.
     pub refresh_s: u32,
     /// Whether the list starts with the newest object, so that files must have the reverse order.
@@ -54,7 +52,6 @@ impl Description {
             name_hint: "It cannot be changed later.",
             deletion: "",
             saved: "",
-            nav_entry: ("Settings", "/settings"),
             refresh_s: 0,
             is_newest_first: false,
         }

@@ -107,19 +107,19 @@ fn render_page<R: Resource>(
     draft: &Draft<R::Object>,
     row: Option<&R::Row>,
 ) -> Response {
-    let Description { noun, title: list_title, nav_entry: (nav_label, nav_path), .. } = R::DESCRIPTION;
+    let Description { noun, title: list_title, .. } = R::DESCRIPTION;
     let (title, object) = match row.map(R::parts) {
         Some((name, object)) => (format!("Edit {noun} {name}"), object),
         None => (format!("Add {noun}"), &draft.object),
     };
     let (above, form) = render::<R>(view, form, object, row);
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href=(nav_path) { (nav_label) } " / " a href=(R::ROUTES.list) { (list_title) } }
+        nav.crumbs aria-label="Breadcrumb" { a href=(R::ROUTES.list) { (list_title) } }
         div.head { h1 { (title) } }
         (above)
         @if let Some(aside) = &draft.aside { div.cols { section.panel { (form) } (aside) } } @else { section.panel { (form) } }
     };
-    view.render(&title, nav_label, &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 /// Returns the settings that the user has edited, and their values when the form was opened. One that is submitted

@@ -30,7 +30,7 @@ pub(super) async fn render<R: Resource>(
     form: FormState,
 ) -> Result<Response, ErrorPage> {
     let rows = R::load(&view.caller.store(app)?).await?;
-    let Description { noun, short_noun, title, subtitle, purpose, nav_entry, refresh_s, .. } = R::DESCRIPTION;
+    let Description { noun, short_noun, title, subtitle, purpose, refresh_s, .. } = R::DESCRIPTION;
     let mut columns: Vec<Column<'_, (R::Response, R::Row)>> =
         R::columns(view).into_iter().map(|column| column.project(|(response, _)| response)).collect();
     if R::ROUTES.detail.is_empty() && R::authorize(view, R::OPERATIONS.set, None).is_ok() {
@@ -50,7 +50,7 @@ pub(super) async fn render<R: Resource>(
         @if may_add && !has_form { div.tools.end { a.button.main href=(R::ROUTES.add) { "Add " (short_noun) } } }
     } };
     let body = html! {
-        (R::list_header(view, &heading))
+        (heading)
         div.stack {
             section.panel.stacked-list { (list.render(view, query, &page)) }
             @if may_add && has_form {
@@ -58,7 +58,7 @@ pub(super) async fn render<R: Resource>(
             }
         }
     };
-    Ok(view.render(title, nav_entry.0, &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 pub(super) async fn show<R: Resource>(

@@ -2,10 +2,26 @@
 
 use crate::ui::format::{badge, emphasized_badge, state_label};
 use crate::ui::layout::View;
-use crate::ui::menu::{self, Menu};
 use elpis_reports::labels::group_label;
 use elpis_store::AgentRow;
 use maud::{Markup, html};
+
+/// A tab of an agent's page.
+pub struct AgentTab {
+    /// The sort key.
+    pub position: u16,
+    /// The route, which starts with `/agents/` and a parameter.
+    pub path: &'static str,
+    pub label: &'static str,
+}
+
+/// Returns the tabs that the user may open, in display order.
+fn permitted_tabs(view: &View) -> Vec<&'static AgentTab> {
+    let all = view.features.iter().flat_map(|feature| feature.agent_tabs);
+    let mut tabs: Vec<_> = all.filter(|tab| view.may_open(tab.path)).collect();
+    tabs.sort_by_key(|tab| tab.position);
+    tabs
+}
 
 /// The tabs that concern the software on a host.
 const SOFTWARE_TABS: [&str; 4] = ["/contacts", "/inventory", "/logs", "/config"];
@@ -19,7 +35,7 @@ fn suffix(route: &str) -> &str {
 /// Renders the header of an agent's page. `active_tab` is the end of the tab's path, such as `/graphs`.
 pub fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
     let agent_url = format!("/agents/id:{}", row.agent.id);
-    let mut tabs = menu::entries(view.features, Menu::Agent, view.caller.access());
+    let mut tabs = permitted_tabs(view);
     let may_open = |route: &str| view.may_open_in(route, row.agent.group);
     let applies = |tab: &str| tab != CONNECT && !(row.is_agentless() && SOFTWARE_TABS.contains(&tab));
     tabs.retain(|tab| may_open(tab.path) && (suffix(tab.path) == active_tab || applies(suffix(tab.path))));

@@ -1,7 +1,7 @@
 //! The forms for a second user's approval, which collections, plugins and alert commands share.
 
 use super::diff::diff_block;
-use super::layout::{LiveUpdate, View, breadcrumbs};
+use super::layout::{LiveUpdate, View};
 use axum::response::Response;
 use elpis_api::approval::ChangeReview;
 use elpis_monitor::SettingValues;
@@ -66,7 +66,6 @@ impl ReviewPage<'_> {
     pub fn render(&self, view: &View, policy: &ApprovalPolicy, review: &ChangeReview) -> Response {
         let may_approve = policy.allows_approval(&review.requested_by, view.caller.name());
         let body = html! {
-            (breadcrumbs())
             div.head { h1 { (self.title) } span.sub { "changed by " (review.requested_by) } }
             div.stack {
                 section.panel { header { h2 { "Properties" } } div.pad { (diff_block("Changes to the properties", &review.settings_diff)) } }
@@ -86,7 +85,7 @@ impl ReviewPage<'_> {
                 }
             }
         };
-        view.render(self.title, "Settings", &LiveUpdate::Refresh(0), &body)
+        view.render(self.title, &LiveUpdate::Refresh(0), &body)
     }
 }
 

@@ -59,8 +59,8 @@ pub fn value<'a>(pairs: &'a FormPairs, name: &str) -> &'a str {
 /// The description of the bulk edit of one type of object.
 pub struct BulkEdit<T: 'static> {
     pub noun: &'static str,
-    /// The list's path, and its label in the main navigation.
-    pub list: (&'static str, &'static str),
+    /// The list's path.
+    pub list: &'static str,
     pub settings: &'static [Setting<T>],
     /// The settings that are not folded away.
     pub basic: &'static [&'static str],
@@ -125,7 +125,7 @@ impl<T> BulkEdit<T> {
                 view.caller.dry_run(app, &command).await.map(|applied| applied.affected)
             }
             Ok(command) => match view.caller.execute(app, &command).await {
-                Ok(result) => return Ok(flash::redirect_with_undo(view, self.list.0, &result)),
+                Ok(result) => return Ok(flash::redirect_with_undo(view, self.list, &result)),
                 Err(error) => Err(error),
             },
         };
@@ -147,7 +147,7 @@ impl<T> BulkEdit<T> {
             @for setting in shown { (setting_fields(form, setting)) }
             (form::advanced("More settings", &html! { @for setting in folded { (setting_fields(form, setting)) } }))
         };
-        let (count, (list_url, list_label)) = (count_of(ids.len(), self.noun), self.list);
+        let (count, list_url) = (count_of(ids.len(), self.noun), self.list);
         // The IDs are submitted instead of the filter, so that the change applies to the objects that were counted.
         let id_list = ids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         let body = html! {
@@ -167,7 +167,7 @@ impl<T> BulkEdit<T> {
                 }
             }
         };
-        view.render("Bulk edit", list_label, &LiveUpdate::Refresh(0), &body)
+        view.render("Bulk edit", &LiveUpdate::Refresh(0), &body)
     }
 
     fn preview(&self, affected: &[AuditChange], selected: usize) -> Markup {

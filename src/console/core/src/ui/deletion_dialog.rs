@@ -18,8 +18,8 @@ pub struct DeletionDialog<'a, C> {
 }
 
 impl<C: Render> DeletionDialog<'_, C> {
-    /// Renders the dialog as a page below the menu entry `nav_entry`.
-    pub fn render(&self, view: &View, nav_entry: &str) -> Response {
+    /// Renders the dialog as a page.
+    pub fn render(&self, view: &View) -> Response {
         let body = html! {
             form.panel.sheet method="post" action=(self.action) aria-labelledby="sheet-title" {
                 header { h1 #sheet-title { (self.title) } }
@@ -33,6 +33,6 @@ impl<C: Render> DeletionDialog<'_, C> {
                 }
             }
         };
-        view.render(self.title, nav_entry, &LiveUpdate::Refresh(0), &body)
+        view.render(self.title, &LiveUpdate::Refresh(0), &body)
     }
 }

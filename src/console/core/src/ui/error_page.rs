@@ -103,7 +103,7 @@ async fn render(app: &Arc<App>, mut request: Parts, status: StatusCode, message:
         div.head data-error { h1 { (title) } span.sub { "error " (status.as_u16()) } }
         section.panel { (explanation(message, view.may_view_system())) }
     };
-    view.render(title, "", &LiveUpdate::Refresh(if retries { RETRY_INTERVAL_S } else { 0 }), &body)
+    view.render(title, &LiveUpdate::Refresh(if retries { RETRY_INTERVAL_S } else { 0 }), &body)
 }
 
 fn explanation(message: &str, may_view_system: bool) -> Markup {

@@ -165,7 +165,7 @@ impl View {
     }
 
     /// Renders the whole page, or only its content for a live update.
-    pub fn render(&self, title: &str, _nav_entry: &str, live: &LiveUpdate, body: &Markup) -> Response {
+    pub fn render(&self, title: &str, live: &LiveUpdate, body: &Markup) -> Response {
         let (refresh, stream) = match live {
             LiveUpdate::Refresh(seconds) => (Some(*seconds), None),
             LiveUpdate::Stream(path) => (None, Some(*path)),
@@ -203,13 +203,6 @@ impl View {
     /// Renders an element that reloads the page if JavaScript is off. A live update omits it, because it would take effect.
     pub fn reload_without_script(&self, seconds: u32) -> Markup {
         html! { @if !self.is_live_update { noscript { meta http-equiv="refresh" content=(seconds); } } }
-    }
-
-    pub fn dashboard_tabs(&self, _: &str) -> Markup {
-        html! {}
-    }
-    pub fn report_tabs(&self, _: &str) -> Markup {
-        html! {}
     }
 
     fn banners(&self) -> Markup {
@@ -347,10 +340,6 @@ impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         error_page::placeholder(&self.0)
     }
-}
-
-pub fn breadcrumbs() -> Markup {
-    html! {}
 }
 
 pub fn error_banner(error: &str) -> Markup {

@@ -59,7 +59,7 @@ pub(super) async fn show(
             } }
         }
     };
-    Ok(view.render(&format!("Contacts of {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(60), &body))
+    Ok(view.render(&format!("Contacts of {}", row.agent.alias), &LiveUpdate::Refresh(60), &body))
 }
 
 fn format_hours(view: &View, start: i64, count: usize) -> String {

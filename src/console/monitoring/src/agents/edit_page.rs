@@ -26,7 +26,7 @@ const BASIC_SETTINGS: &[&str] =
 
 static BULK_EDIT: BulkEdit<AgentSettings> = BulkEdit {
     noun: "agent",
-    list: ("/agents", "Agents"),
+    list: "/agents",
     settings: AGENT_SETTINGS,
     basic: &["group", "tags", "parent", "interval", "disabled", "quiet"],
 };
@@ -46,7 +46,7 @@ async fn render_page(view: &View, app: &App, key: &str, form: FormState) -> Resu
         delete_form(view, &format!("/agents/id:{}/delete", row.agent.id), &row.agent.name, &consequences);
     let body = html! { (agent_tabs::header(view, &row, "/settings")) (settings_form(view, (AGENT_SETTINGS, BASIC_SETTINGS), &settings, &form, &delete)) };
     // No auto-refresh: it would discard form input.
-    Ok(view.render(&format!("{} settings", row.agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("{} settings", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(

@@ -257,7 +257,7 @@ pub(crate) async fn list(
         }
         div.cols.left { (all.group_nav(&view, &query, group)) section.panel { (list.render(&view, &query, &page)) } }
     };
-    Ok(view.render("Agents", "Agents", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render("Agents", &LiveUpdate::Refresh(5), &body))
 }
 
 /// Returns the agents whose connections were rejected in the last 24 hours, one per address: the agent name

@@ -45,7 +45,7 @@ pub(super) async fn show(
         (agent_tabs::header(&view, &row, "/modules"))
         section.panel.module-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render(&format!("Modules of {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(&format!("Modules of {}", row.agent.alias), &LiveUpdate::Refresh(5), &body))
 }
 
 /// Renders the first of `rows`, which are some or all of the agent's `total` modules.

@@ -85,7 +85,7 @@ pub(crate) async fn show(
     let body = Box::pin(overview(&view, &app, &row, &modules, &range)).await?;
     // A long range costs more to read, and hardly changes.
     let refresh_s = if range.length.is_some_and(|length_s| length_s <= DEFAULT_RANGE_S) { 5 } else { 60 };
-    Ok(view.render(&row.agent.alias, "Agents", &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render(&row.agent.alias, &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 async fn overview(

@@ -219,5 +219,5 @@ pub(super) async fn show(
     }
     let panel = panel(&view, &store, row.agent.id, &query, find_all(&modules)).await?;
     let body = html! { (agent_tabs::header(&view, &row, "")) (panel) };
-    Ok(view.render(&format!("Ports of {}", row.agent.alias), "Agents", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(&format!("Ports of {}", row.agent.alias), &LiveUpdate::Refresh(10), &body))
 }

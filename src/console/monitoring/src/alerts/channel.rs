@@ -129,7 +129,7 @@ fn choose_type(view: &View, stored: Option<&NotificationChannel>) -> Response {
             li { a.panel href=(link(kind)) { strong { (kind.label) } span.muted { (kind.description) } } }
         } }
     };
-    view.render(title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 async fn send_test(view: &View, app: &App, name: &str) -> Result<Response, ErrorPage> {
@@ -250,7 +250,7 @@ async fn render(
         (editor::heading(LIST, title, &html! { span.sub { (kind.label) } a href=(change_type) { "Change type" } }))
         div.cols.alert-form { div { (form.with_summary(&inputs)) } @if let Some(test) = test { (test) } }
     };
-    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 fn option_fields(form: &FormState, kind: &Kind, channels: &[NotificationChannel], zone: &str) -> Markup {

@@ -152,7 +152,7 @@ fn render(view: &View, form: &FormState, stored: Option<&CompoundAlert>) -> Resp
     let subtitle = html! { @if let Some(compound) = stored { span.sub { "on " (compound.agent) } a href={"/modules/" (compound.module)} { "View its module" } } };
     let body =
         html! { (editor::heading(LIST, title, &subtitle)) div.alert-form { (form.with_summary(&fields)) } };
-    view.render(title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 fn row_fields(form: &FormState, row: usize) -> Markup {

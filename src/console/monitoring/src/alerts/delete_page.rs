@@ -30,7 +30,7 @@ fn render(view: &View, (noun, path): (&str, &str), name: &str, effects: &Result<
             }
         }
     } };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn rule(

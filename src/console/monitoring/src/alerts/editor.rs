@@ -195,7 +195,7 @@ pub(super) fn authority(host: &str, port: &str) -> String {
 /// Renders the breadcrumbs and the heading of a form whose list is `(path, label)`.
 pub(super) fn heading((path, label): (&str, &str), title: &str, subtitle: &Markup) -> Markup {
     html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/settings" { "Settings" } " / " a href=(path) { (label) } }
+        nav.crumbs aria-label="Breadcrumb" { a href=(path) { (label) } }
         div.head.alert-head { h1 { (title) } (subtitle) }
     }
 }

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
 use elpis_monitor::GroupId;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// A tab's path and label, and the path and label of its main action, if any.
 type Tab = (&'static str, &'static str, Option<(&'static str, &'static str)>);
-pub(super) const RULES: Tab = ("/settings/alerts", "Rules", Some(("/settings/rule", "Add a rule")));
+pub(super) const RULES: Tab = ("/settings/alerts", "Alert rules", Some(("/settings/rule", "Add a rule")));
 const CHANNELS: Tab = ("/settings/channels", "Channels", Some(("/settings/channel", "Add a channel")));
 const COMPOUNDS: Tab =
     ("/settings/compounds", "Compound alerts", Some(("/settings/compound", "Add a compound alert")));
@@ -36,20 +36,13 @@ pub(super) fn render(view: &View, (current, title, action): Tab, content: &Marku
     } else {
         view.may(&SET_RULE)
     };
-    let tabs = [RULES, CHANNELS, COMPOUNDS]
-        .into_iter()
-        .chain(view.caller.may_in_all_groups(&commands::LIST).then_some(COMMANDS))
-        .chain(view.may(&SET_DELIVERY).then_some(DELIVERY));
     let body = html! {
-        (breadcrumbs())
-        div.head { h1 { "Alerts" } div.tools.end {
-            a.button href="/notifications" { "Notification log" }
+        div.head { h1 { (title) } div.tools.end {
             @if let Some((path, label)) = action.filter(|_| may_add) { a.button.main href=(path) { (label) } }
         } }
-        nav.tabs.wrapping aria-label="Alert settings" { @for (path, label, _) in tabs { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } } }
         div.stack.alert-lists { (content) }
     };
-    view.render(&format!("{title} · Alerts"), "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders an object's name, as a link if the user may edit it.

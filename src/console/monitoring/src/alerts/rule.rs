@@ -198,7 +198,7 @@ async fn render(
             div.stack { (preview.render(view, form, draft)) }
         }
     };
-    Ok(view.render(title, "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {

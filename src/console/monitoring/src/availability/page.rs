@@ -108,7 +108,6 @@ pub(super) async fn show(
         }
     };
     let body = html! {
-        (view.report_tabs("/availability"))
         div.head {
             h1 { "Availability" } span.sub { "uptime and SLA" }
             @if let Some(url) = download { div.tools.end { a.button href=(url) download { "Download PDF" } } }
@@ -116,7 +115,7 @@ pub(super) async fn show(
         (render_form(&form))
         (content)
     };
-    Ok((status, view.render("Availability", "Reports", &LiveUpdate::Refresh(0), &body)).into_response())
+    Ok((status, view.render("Availability", &LiveUpdate::Refresh(0), &body)).into_response())
 }
 
 fn to_query(form: &FormState) -> AvailabilityQuery {

@@ -91,12 +91,7 @@ async fn render(view: &View, app: &App, row: &AgentRow, mut form: FormState) -> 
             }
         }
     };
-    Ok(view.render(
-        &format!("Custom fields of {}", row.agent.alias),
-        "Agents",
-        &LiveUpdate::Refresh(0),
-        &body,
-    ))
+    Ok(view.render(&format!("Custom fields of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(

@@ -139,7 +139,7 @@ fn render(view: &View, kind: Kind, id: Option<ModuleId>, form: &FormState) -> Re
             }
         } }
     };
-    view.render(&title, pages.nav_entry, &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 /// Returns `AGENT/MODULE` for the value of a module picker, which is an ID unless the user has typed a name.
@@ -250,12 +250,7 @@ pub(super) async fn edit<V: Variant>(
             div.head { h1 { (derived.module.name) } }
             p.note { "You cannot edit this definition, because it has inputs in groups that you cannot view. Ask an administrator." }
         };
-        return Ok(view.render(
-            &derived.module.name,
-            pages(V::KIND).nav_entry,
-            &LiveUpdate::Refresh(0),
-            &body,
-        ));
+        return Ok(view.render(&derived.module.name, &LiveUpdate::Refresh(0), &body));
     }
     let mut form = FormState::default();
     form.set_version(derived.version());

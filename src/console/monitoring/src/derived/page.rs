@@ -9,7 +9,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash};
 use elpis_derived::{Kind, NEVER_DAYS};
@@ -99,14 +99,13 @@ pub(super) async fn list<V: Variant>(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        @if V::KIND == Kind::Service { (view.dashboard_tabs(pages.path)) } @else { (breadcrumbs()) }
         div.head {
             h1 { (pages.title) }
             @if view.may(pages.edit) { div.tools.end { a.button.main href={(pages.path) "/new"} { "Add a " (V::KIND.noun()) } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render(pages.title, pages.nav_entry, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(pages.title, &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn confirm_deletion<V: Variant>(
@@ -125,7 +124,7 @@ pub(super) async fn confirm_deletion<V: Variant>(
         action: &action_path(&derived, "delete"),
         back: &path(V::KIND, derived.id),
     };
-    Ok(dialog.render(&view, pages(V::KIND).nav_entry))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete<V: Variant>(

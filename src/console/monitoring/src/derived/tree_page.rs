@@ -93,5 +93,5 @@ pub(super) async fn show(
             div.stack { (availability) }
         }
     };
-    Ok(view.render(&derived.module.name, pages.nav_entry, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(&derived.module.name, &LiveUpdate::Refresh(REFRESH_S), &body))
 }

@@ -375,6 +375,6 @@ impl<'a> Editor<'a> {
                 }
             }
         };
-        view.render(title, "Problems", &LiveUpdate::Refresh(0), &body)
+        view.render(title, &LiveUpdate::Refresh(0), &body)
     }
 }

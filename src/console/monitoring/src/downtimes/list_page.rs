@@ -71,7 +71,7 @@ pub(super) async fn show(
         }
         section.panel.stacked-list.downtimes { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Downtimes", "Problems", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render("Downtimes", &LiveUpdate::Refresh(10), &body))
 }
 
 fn columns(view: &View) -> Vec<Column<'_, Row>> {

@@ -114,7 +114,7 @@ pub(crate) async fn list(
                 div.empty role="alert" { strong { "Correct the filter to see events" } a href="/events" { "Show all" } }
             }
         };
-        let page = view.render("Events", "Events", &LiveUpdate::Refresh(0), &body);
+        let page = view.render("Events", &LiveUpdate::Refresh(0), &body);
         return Ok((StatusCode::BAD_REQUEST, page).into_response());
     }
     let started = Instant::now();
@@ -163,7 +163,7 @@ pub(crate) async fn list(
         (false, true) => 60,
         (false, false) => 5,
     });
-    Ok(view.render("Events", "Events", &live, &body))
+    Ok(view.render("Events", &live, &body))
 }
 
 async fn newest_id(store: &ScopedStore) -> Result<u64, ApiError> {

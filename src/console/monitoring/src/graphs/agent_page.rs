@@ -73,12 +73,7 @@ pub(super) async fn show(
     let refresh_s = Some(options.refresh_s())
         .filter(|seconds| *seconds > 0)
         .map_or(0, |seconds| seconds.max(MIN_REFRESH_S));
-    Ok(view.render(
-        &format!("{} graphs", agent.agent.alias),
-        "Agents",
-        &LiveUpdate::Refresh(refresh_s),
-        &body,
-    ))
+    Ok(view.render(&format!("{} graphs", agent.agent.alias), &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 /// Describes what the filter searches and the CSV export contains.

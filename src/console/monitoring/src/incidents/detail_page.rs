@@ -1,7 +1,7 @@
 //! The page of one incident.
 
 use super::list_page::{label, priority_badge};
-use super::{NAV_ENTRY, SET, page_url, service, timeline};
+use super::{SET, page_url, service, timeline};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::incidents::{Incident, IncidentDetails, IncidentLink};
@@ -52,7 +52,7 @@ pub(super) async fn render(view: &View, app: &App, id: u32, form: &FormState) ->
         }
         (form.with_summary(&panels))
     };
-    Ok(view.render(&format!("Incident {id}: {}", incident.title), NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("Incident {id}: {}", incident.title), &LiveUpdate::Refresh(0), &body))
 }
 
 fn actions(view: &View, incident: &Incident) -> Markup {

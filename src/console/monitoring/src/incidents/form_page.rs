@@ -2,7 +2,7 @@
 
 use super::detail_page::link_summary;
 use super::list_page::options;
-use super::{LINK, NAV_ENTRY, SET, page_url, service, timeline};
+use super::{LINK, SET, page_url, service, timeline};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_api::incidents::IncidentLinkRequest;
@@ -134,7 +134,7 @@ async fn render_new(view: &View, app: &App, links: &[LinkRow], mut form: FormSta
             @if let Some(selection) = &selection { (selection) }
         }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show_new(view: View, State(app): State<Arc<App>>) -> PageResult {
@@ -241,7 +241,7 @@ async fn render_existing(view: &View, app: &App, id: u32, form: &FormState) -> P
             }
         } }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show_existing(

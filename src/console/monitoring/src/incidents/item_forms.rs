@@ -1,6 +1,6 @@
 //! The forms and dialogs of an incident's page, and the download of attachments.
 
-use super::{DELETE, NAV_ENTRY, detail_page, page_url, service};
+use super::{DELETE, detail_page, page_url, service};
 use axum::extract::{Multipart, Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -99,7 +99,7 @@ async fn confirm(
         action: &format!("{}{path}/delete", page_url(id)),
         back: &page_url(id),
     };
-    Ok(dialog.render(view, NAV_ENTRY))
+    Ok(dialog.render(view))
 }
 
 pub(super) async fn confirm_deletion(

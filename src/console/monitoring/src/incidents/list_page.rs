@@ -1,6 +1,6 @@
 //! The Incidents page.
 
-use super::{NAV_ENTRY, OPEN, page_url};
+use super::{OPEN, page_url};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_console_core::app::App;
@@ -113,5 +113,5 @@ pub(super) async fn show(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Incidents", NAV_ENTRY, &LiveUpdate::Refresh(30), &body))
+    Ok(view.render("Incidents", &LiveUpdate::Refresh(30), &body))
 }

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::FormState;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
 use elpis_store::incidents::AddSource;
@@ -20,7 +20,6 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let sources = view.caller.store(app)?.incident_sources().await?;
     let may_edit = view.caller.may_in_all_groups(&ADD_SOURCE);
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Incident sources" } span.sub { "how incidents are discovered" } }
         section.panel.form-panel {
             @if sources.is_empty() { p.pad.muted { "There are no sources." } }
@@ -38,7 +37,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
             } }
         }
     };
-    Ok(view.render("Incident sources", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Incident sources", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

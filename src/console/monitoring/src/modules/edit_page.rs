@@ -47,7 +47,7 @@ const BASIC_SETTINGS: &[&str] = &[
 
 static BULK_EDIT: LazyLock<BulkEdit<Module>> = LazyLock::new(|| BulkEdit {
     noun: "module",
-    list: ("/modules", "Modules"),
+    list: "/modules",
     settings: module_settings(),
     basic: &[
         "module_group",
@@ -76,7 +76,7 @@ async fn render_page(view: &View, app: &App, id: ModuleId, form: FormState) -> R
     };
     let delete = delete_form(view, &format!("/modules/{id}/delete"), &row.module.name, consequences);
     let body = html! { (page::page_header(view, &row, "settings")) (settings_form(view, (module_settings(), BASIC_SETTINGS), &row.module, &form, &delete)) };
-    Ok(view.render(&format!("{} settings", row.module.name), "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("{} settings", row.module.name), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(

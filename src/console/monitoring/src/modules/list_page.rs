@@ -80,5 +80,5 @@ pub(crate) async fn list(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Modules", "Modules", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render("Modules", &LiveUpdate::Refresh(10), &body))
 }

@@ -177,7 +177,7 @@ pub(super) async fn render(
     let downtime = Box::pin(crate::downtimes::notice::for_module(view, app, &row.module)).await?;
     // A refresh would discard the entered thresholds.
     let live = LiveUpdate::Refresh(if form.values().is_empty() { refresh_s } else { 0 });
-    Ok(view.render(&row.module.name, "Agents", &live, &body(view, &data, &downtime, &threshold_form)))
+    Ok(view.render(&row.module.name, &live, &body(view, &data, &downtime, &threshold_form)))
 }
 
 fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Markup) -> Markup {

@@ -60,7 +60,7 @@ pub(crate) async fn show(
         section.panel.notification-log { (list.render(&view, &query, &page)) }
     };
     let live = LiveUpdate::Refresh(if before.is_some() || query.offset() > 0 { 0 } else { 5 });
-    Ok(view.render("Notifications", "Problems", &live, &body))
+    Ok(view.render("Notifications", &live, &body))
 }
 
 fn columns<'a>(view: &'a View, channels: &'a [NotificationChannel]) -> Vec<Column<'a, NotificationRow>> {

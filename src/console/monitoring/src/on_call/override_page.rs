@@ -133,7 +133,7 @@ fn render(
             }
         }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn confirm_deletion(
@@ -166,5 +166,5 @@ pub(super) async fn confirm_deletion(
             }
         }
     };
-    Ok(view.render("Delete override", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Delete override", &LiveUpdate::Refresh(0), &body))
 }

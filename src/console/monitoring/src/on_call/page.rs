@@ -7,7 +7,7 @@ use axum::response::Response;
 use elpis_api::on_call::OnCallOverride;
 use elpis_console_core::app::App;
 use elpis_console_core::http::query::Query;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
 use elpis_monitor::time::{format_time_of_day, zone_name};
 use elpis_store::NotificationChannel;
@@ -35,7 +35,6 @@ pub(super) async fn show(
     let days = calendar::days(schedules.now, week, &view.zone);
     let has_rotations = schedules.rotations().next().is_some();
     let body = html! {
-        (breadcrumbs())
         div.head {
             h1 { "On call" } span.sub { "times in " (zone_name(&view.zone)) }
             div.tools.end {
@@ -52,7 +51,7 @@ pub(super) async fn show(
             } } }
         }
     };
-    Ok(view.render("On call", "Settings", &LiveUpdate::Refresh(30), &body))
+    Ok(view.render("On call", &LiveUpdate::Refresh(30), &body))
 }
 
 fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, days: &[Range<i64>]) -> Markup {

@@ -182,5 +182,5 @@ fn render(view: &View, schedules: &Schedules, form: &FormState, command: Option<
             }
         }
     };
-    view.render(&title, "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
 }

@@ -92,12 +92,7 @@ pub(crate) async fn show(
             (overview::render(&view, &overview))
         }
     };
-    Ok(view.render(
-        &title(is_monitoring, unfiltered.unacknowledged),
-        "Problems",
-        &LiveUpdate::Refresh(5),
-        &body,
-    ))
+    Ok(view.render(&title(is_monitoring, unfiltered.unacknowledged), &LiveUpdate::Refresh(5), &body))
 }
 
 /// Renders the tabs of both lists, and the switch that shows the filters on a phone.

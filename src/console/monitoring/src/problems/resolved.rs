@@ -140,7 +140,7 @@ pub(super) async fn show(
     // A search may read all records, and a refresh would shift the rows of later pages.
     let live = LiveUpdate::Refresh(if query.is_filtered() || offset > 0 { 0 } else { 30 });
     let status = if found.is_some() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
-    Ok((status, view.render("Resolved problems", "Problems", &live, &body)).into_response())
+    Ok((status, view.render("Resolved problems", &live, &body)).into_response())
 }
 
 pub(super) async fn list(

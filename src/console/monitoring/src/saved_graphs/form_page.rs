@@ -2,7 +2,7 @@
 //! checkbox. Picking a module submits the form without the Save button, which only adds that module's checkbox.
 
 use super::page::{breadcrumbs, path};
-use super::{NAV_ENTRY, PAGE, service};
+use super::{PAGE, service};
 use crate::graphs::controls::join_ids;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -151,7 +151,7 @@ async fn render(
             }
         } }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn submit(

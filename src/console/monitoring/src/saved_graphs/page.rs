@@ -1,6 +1,6 @@
 //! The list of saved graphs, the page of one graph, and its deletion.
 
-use super::{NAV_ENTRY, PAGE, service};
+use super::{PAGE, service};
 use crate::graphs::page::ModuleGraph;
 use crate::graphs::query::GraphQuery;
 use axum::extract::{Path, State};
@@ -81,14 +81,13 @@ pub(super) async fn list(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (view.dashboard_tabs(PAGE))
         div.head {
             h1 { "Saved graphs" }
             @if view.may(&super::ADD) { div.tools.end { a.button href="/graphs/new" { "Add a graph" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Saved graphs", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Saved graphs", &LiveUpdate::Refresh(0), &body))
 }
 
 fn module_table(view: &View, rows: &[&ModuleRow]) -> Markup {
@@ -142,7 +141,7 @@ pub(super) async fn show(
             @else { section.panel { div.empty { strong { "Nothing to draw" } "None of this graph's modules is available." } } }
         }
     };
-    Ok(view.render(&graph.name, NAV_ENTRY, &live, &body))
+    Ok(view.render(&graph.name, &live, &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -159,7 +158,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", path(graph.id)),
         back: &path(graph.id),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

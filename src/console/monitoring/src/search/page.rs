@@ -85,7 +85,7 @@ pub(crate) async fn show(
             (links("Manual", &manual))
         }
     };
-    Ok(view.render("Search", "", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Search", &LiveUpdate::Refresh(0), &body))
 }
 
 /// The keyboard shortcuts, which are active while no input field has the focus.
@@ -115,5 +115,5 @@ pub(crate) async fn keys(view: View) -> Response {
             } } }
         }
     };
-    view.render("Keyboard shortcuts", "", &LiveUpdate::Refresh(0), &body)
+    view.render("Keyboard shortcuts", &LiveUpdate::Refresh(0), &body)
 }

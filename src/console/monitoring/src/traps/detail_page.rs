@@ -1,7 +1,6 @@
 //! The page of one trap, and its deletion.
 
 use super::service::{self, printable};
-use super::tabs::NAV_ENTRY;
 use super::{ACKNOWLEDGE, DELETE, SET_FILTER, SET_RULE};
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -138,7 +137,7 @@ pub(super) async fn show(
         section.panel { (facts(&view, &trap)) }
         section.panel { (variables(&trap, &index)) }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -153,8 +152,7 @@ pub(super) async fn confirm_deletion(
         (format!("Delete trap {} from {}?", trap.id, trap.source), format!("/traps/{}", trap.id));
     let consequence = "The trap will be deleted permanently. An alert that it raised remains open.";
     let action = &format!("{page}/delete");
-    Ok(DeletionDialog { title: &title, consequence, button: "Delete", action, back: &page }
-        .render(&view, NAV_ENTRY))
+    Ok(DeletionDialog { title: &title, consequence, button: "Delete", action, back: &page }.render(&view))
 }
 
 pub(super) async fn delete(

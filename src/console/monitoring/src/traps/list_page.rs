@@ -1,7 +1,6 @@
 //! The Traps page: the received traps, newest first.
 
 use super::service::{self, printable};
-use super::tabs::{self, NAV_ENTRY};
 use super::{ACKNOWLEDGE, detail_page, receiver_page};
 use crate::events;
 use axum::extract::State;
@@ -128,7 +127,7 @@ pub(super) async fn show(
     let index = mibs::index_of(&store).await?;
     let filters = parse_filters(&view, &store, &index, params).await?;
     let Filters { query, form, selection } = &filters;
-    let head = html! { div.head { h1 { "SNMP traps" } } (tabs::render(&view, "/traps")) };
+    let head = html! { div.head { h1 { "SNMP traps" } } };
     if !form.is_valid() {
         let body = html! {
             (head)
@@ -137,11 +136,9 @@ pub(super) async fn show(
                 div.empty role="alert" { strong { "Correct the filter to see traps" } a href="/traps" { "Show all" } }
             }
         };
-        return Ok((
-            StatusCode::BAD_REQUEST,
-            view.render("Traps", NAV_ENTRY, &LiveUpdate::Refresh(0), &body),
-        )
-            .into_response());
+        return Ok(
+            (StatusCode::BAD_REQUEST, view.render("Traps", &LiveUpdate::Refresh(0), &body)).into_response()
+        );
     }
     let (started, limit) = (Instant::now(), query.limit().min(MAX_ROWS));
     // One more trap reveals whether the list continues.
@@ -178,7 +175,7 @@ pub(super) async fn show(
         }
         section.panel.event-list { (list.render(&view, query, &page)) }
     };
-    Ok(view.render("Traps", NAV_ENTRY, &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render("Traps", &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 /// Returns the IDs of the traps that match the submitted filters, and that the user may change.

@@ -80,8 +80,7 @@ macro_rules! common_items {
 }
 
 const fn description(noun: &'static str, title: &'static str) -> Description {
-    let (saved, nav_entry) = ("Saved. It takes effect within seconds.", (super::tabs::NAV_ENTRY, "/traps"));
-    Description { saved, nav_entry, ..Description::new(noun, title) }
+    Description { saved: "Saved. It takes effect within seconds.", ..Description::new(noun, title) }
 }
 
 impl TrapObject for TrapRule {

@@ -1,7 +1,6 @@
 //! The pages of the trap servers: their state and their settings.
 
 use super::service::printable;
-use super::tabs::{self, NAV_ENTRY};
 use super::{LIST_SERVERS, SET_SETTINGS, servers};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -84,7 +83,6 @@ pub(super) async fn show_servers(view: View, State(app): State<Arc<App>>) -> Res
     let servers = servers::list(&view.caller, &app).await?;
     let body = html! {
         div.head { h1 { "Trap servers" } span.sub { "counters since each server started" } }
-        (tabs::render(&view, "/trap-servers"))
         section.panel {
             div.pad {
                 p { (destinations(&view)) }
@@ -96,14 +94,13 @@ pub(super) async fn show_servers(view: View, State(app): State<Arc<App>>) -> Res
             } }
         }
     };
-    Ok(view.render("Trap servers", NAV_ENTRY, &LiveUpdate::Refresh(5), &body))
+    Ok(view.render("Trap servers", &LiveUpdate::Refresh(5), &body))
 }
 
 async fn render_settings(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
     let settings = view.caller.store(app)?.trap_receiver_settings().await?;
     let body = html! {
         div.head { h1 { "Trap settings" } span.sub { "for all nodes" } }
-        (tabs::render(view, SETTINGS_PATH))
         section.panel { form.pad method="post" action=(SETTINGS_PATH) {
             (view.csrf())
             p { @match servers::community_count(&settings) {
@@ -115,7 +112,7 @@ async fn render_settings(view: &View, app: &App, form: &FormState) -> Result<Res
             @if view.may(&SET_SETTINGS) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.render("Trap settings", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Trap settings", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show_settings(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -1,7 +1,7 @@
 //! Trap rules, filters and SNMPv3 users as resources.
 
 use super::object::{Entry, TrapObject};
-use super::{detail_page, service, tabs};
+use super::{detail_page, service};
 use crate::alerts::api::readable_settings;
 use elpis_console_collection::mibs;
 use elpis_console_core::app::App;
@@ -66,10 +66,6 @@ impl<T: TrapObject> Resource for Objects<T> {
 
     fn delete_command(key: String) -> AnyCommand {
         T::delete(key)
-    }
-
-    fn list_header(view: &View, heading: &Markup) -> Markup {
-        html! { (heading) (tabs::render(view, T::ROUTES.list)) }
     }
 
     async fn draft(view: &View, app: &App, query: &SettingValues) -> Result<Draft<T>, ApiError> {

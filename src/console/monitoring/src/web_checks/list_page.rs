@@ -126,7 +126,7 @@ pub(super) async fn show(
         }
         section.panel.web-check-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Web checks", "Agents", &REFRESH, &body))
+    Ok(view.render("Web checks", &REFRESH, &body))
 }
 
 /// Renders the first URLs of one agent.

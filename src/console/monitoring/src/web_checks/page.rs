@@ -51,7 +51,7 @@ pub(super) async fn show(
         (downtime)
         div.cols.agent-overview { div.stack { (picker::render(&range, &[])) (panels) } (availability) }
     };
-    Ok(view.render(&ellipsize(&check.module.name, 80), "Agents", &REFRESH, &body))
+    Ok(view.render(&ellipsize(&check.module.name, 80), &REFRESH, &body))
 }
 
 /// Renders the state, the heartbeat bar, the response time and the outages.

@@ -135,7 +135,7 @@ async fn render(
             @if may_see_targets { (tab.recent_sessions(&sessions)) }
         }
     };
-    Ok(view.render(&format!("Connect to {}", agent.alias), "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("Connect to {}", agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 /// Renders the tab with a TeamViewer ID that could not be saved, and the reason.

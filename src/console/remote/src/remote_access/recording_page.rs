@@ -68,7 +68,7 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (status::header(&view, links::RECORDING, limits.is_enabled))
+        (status::header(&view, limits.is_enabled))
         div.cols {
             section.panel.remote-recording { (list.render(&view, &query, &page)) }
             section.panel {
@@ -87,7 +87,7 @@ pub(super) async fn show(
             }
         }
     };
-    Ok(view.render("Session recording", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Session recording", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn submit(

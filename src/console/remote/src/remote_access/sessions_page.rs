@@ -181,7 +181,7 @@ pub(super) async fn show(
         strong { "No remote sessions" } "Open one from an agent's Connect tab, or with the Connect button on a problem."
     });
     let body = html! {
-        (status::header(&view, links::SESSIONS, is_enabled))
+        (status::header(&view, is_enabled))
         @if let Some(gateways) = &gateways { (status::gateway_tiles(&view, gateways)) }
         section.panel.stacked-list.remote-sessions {
             header {
@@ -194,7 +194,7 @@ pub(super) async fn show(
             (list.render(&view, &query, &page))
         }
     };
-    Ok(view.render("Remote sessions", "Settings", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render("Remote sessions", &LiveUpdate::Refresh(5), &body))
 }
 
 pub(super) async fn confirm_end(
@@ -214,7 +214,7 @@ pub(super) async fn confirm_end(
         action: &format!("{}/{id}/end", links::SESSIONS),
         back: links::SESSIONS,
     };
-    Ok(dialog.render(&view, "Settings"))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn end(

@@ -1,13 +1,11 @@
 //! Whether remote access is on and its gateways work, and the header that the remote access pages share.
 
-use super::{SET_RECORDING, links, service};
+use super::service;
 use elpis_api::remote_access::RemoteGateway;
 use elpis_console_admin::settings;
 use elpis_console_core::app::App;
-use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::ui::layout::{View, breadcrumbs};
-use elpis_console_core::ui::menu::SummaryFuture;
+use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{count_of, labelled_badge};
 use elpis_store::ScopedStore;
 use elpis_store::remote::GatewayStatus;
@@ -83,16 +81,10 @@ pub(super) fn off_notice(view: &View) -> Markup {
     }
 }
 
-/// Renders the heading and tabs of the remote access page at `path`.
-pub(super) fn header(view: &View, path: &str, is_enabled: bool) -> Markup {
-    let tab = |href: &str, label: &str| html! { a href=(href) aria-current=[(href == path).then_some("page")] { (label) } };
+/// Renders the heading of the remote access pages.
+pub(super) fn header(view: &View, is_enabled: bool) -> Markup {
     html! {
-        (breadcrumbs())
         div.head { h1 { "Remote sessions" } span.sub { "SSH, Telnet and VNC in the browser" } }
-        nav.tabs aria-label="Remote access pages" {
-            (tab(links::SESSIONS, "Sessions")) (tab(links::TARGETS, "Targets"))
-            @if view.may(&SET_RECORDING) { (tab(links::RECORDING, "Recording")) }
-        }
         @if !service::has_remote_access(&view.caller) {
             p.note.info {
                 strong { "You have no permission for remote sessions. " }
@@ -100,19 +92,6 @@ pub(super) fn header(view: &View, path: &str, is_enabled: bool) -> Markup {
             }
         } @else if !is_enabled { (off_notice(view)) }
     }
-}
-
-/// Loads the summary in the Settings index, which the search also covers.
-pub(super) fn summary<'a>(caller: &'a Caller, app: &'a App) -> SummaryFuture<'a> {
-    Box::pin(async move {
-        if !service::has_remote_access(caller) {
-            return Ok(None);
-        }
-        let state = if caller.store(app)?.remote_settings().await?.is_enabled { "on" } else { "off" };
-        Ok(Some(format!(
-            "remote access is {state}; SSH and Telnet terminals, VNC remote desktops, targets, gateways"
-        )))
-    })
 }
 
 #[cfg(test)]

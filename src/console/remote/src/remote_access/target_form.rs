@@ -228,7 +228,7 @@ async fn render(view: &View, app: &App, subject: &Subject, form: &FormState) -> 
             }
         }
     };
-    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(
@@ -281,7 +281,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", subject.path()),
         back: &subject.connect_tab(),
     };
-    Ok(dialog.render(&view, "Agents"))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(
@@ -326,7 +326,7 @@ pub(super) async fn confirm_reset(
             }
         }
     };
-    Ok(view.render(&title, "Agents", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn reset(

@@ -1,6 +1,6 @@
 //! The list of all remote targets.
 
-use super::{links, service, status};
+use super::{service, status};
 use crate::remote_sessions::OPEN;
 use axum::extract::State;
 use axum::response::Response;
@@ -50,8 +50,8 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (status::header(&view, links::TARGETS, is_enabled))
+        (status::header(&view, is_enabled))
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Remote targets", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Remote targets", &LiveUpdate::Refresh(0), &body))
 }

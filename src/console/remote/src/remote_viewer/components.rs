@@ -18,7 +18,7 @@ pub(super) fn render_page(view: &View, title: &str, script: &str, body: &Markup)
         },
         Err(reason) => missing_libraries(title, reason),
     };
-    view.render(title, "Agents", &LiveUpdate::Refresh(0), &content)
+    view.render(title, &LiveUpdate::Refresh(0), &content)
 }
 
 fn missing_libraries(title: &str, reason: &str) -> Markup {

@@ -1,7 +1,7 @@
 //! The dialog that adds a graph from another page to a dashboard.
 
 use super::page::path;
-use super::{ADD_WIDGET, NAV_ENTRY, PAGE, service};
+use super::{ADD_WIDGET, PAGE, service};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
@@ -90,7 +90,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
             }
         }
     } };
-    Ok(view.render("Add to dashboard", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Add to dashboard", &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(

@@ -2,7 +2,7 @@
 
 use super::board::{Board, Mode, default_range};
 use super::page::{breadcrumbs, path};
-use super::{NAV_ENTRY, PAGE, service};
+use super::{PAGE, service};
 use crate::share_links::editor_notice;
 use crate::widgets::gallery;
 use axum::extract::{Path, State};
@@ -78,7 +78,7 @@ pub(super) async fn render_editor(
             aside #editor-panel.panel aria-label="Widget" { (panel) }
         }
     } };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 /// Parses entries of the form `ID:WIDTH:HEIGHT`, which are separated by spaces.

@@ -1,7 +1,7 @@
 //! The list of dashboards, and the page that shows one.
 
 use super::board::{Board, Mode};
-use super::{NAV_ENTRY, PAGE, service};
+use super::{PAGE, service};
 use crate::share_links::share_button;
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -118,7 +118,7 @@ pub(super) async fn list(
         } }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Dashboards", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Dashboards", &LiveUpdate::Refresh(0), &body))
 }
 
 #[derive(Default, Deserialize)]
@@ -201,7 +201,7 @@ async fn render(
             (grid)
         }
     };
-    Ok(view.render(&summary.name, NAV_ENTRY, &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render(&summary.name, &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 pub(super) async fn overview(

@@ -2,7 +2,7 @@
 
 use super::edit_page::{edit_path, find_editable};
 use super::page::{breadcrumbs, path};
-use super::{NAV_ENTRY, PAGE, add_graph, service};
+use super::{PAGE, add_graph, service};
 use crate::widgets::form::default_group;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -62,7 +62,7 @@ async fn render_settings(
             }
         } }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn save(
@@ -166,7 +166,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", path(summary.id)),
         back: &path(summary.id),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

@@ -3,7 +3,7 @@
 use super::board::{Board, Mode, default_range};
 use super::edit_page::{edit_path, find_editable, render_editor};
 use super::page::path;
-use super::{NAV_ENTRY, service};
+use super::service;
 use crate::widgets::form as widget_form;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
@@ -226,7 +226,7 @@ pub(super) async fn confirm_deletion(
         ),
         back: &edit_path(dashboard.summary.id),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

@@ -2,7 +2,7 @@
 //! `web/editor.js` takes the parts to replace.
 
 use super::page::{PageResult, breadcrumbs, hidden_items_note};
-use super::{NAV_ENTRY, drawing, item_form, page_url, service};
+use super::{drawing, item_form, page_url, service};
 use crate::share_links::editor_notice;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -92,7 +92,7 @@ async fn render(view: &View, app: &App, id: u32, item: Option<u32>, form: Option
             aside #editor-panel.panel aria-label="Item" { (panel) }
         }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>, Path(id): Path<u32>) -> PageResult {

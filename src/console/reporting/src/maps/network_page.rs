@@ -3,7 +3,7 @@
 use super::drawing::{Symbol, legend, translate};
 use super::network::{Content, Layout, Node, Point};
 use super::page::{PageResult, breadcrumbs, live_panel};
-use super::{NAV_ENTRY, REFRESH_S, service};
+use super::{REFRESH_S, service};
 use axum::extract::State;
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
@@ -111,5 +111,5 @@ pub(super) async fn show(
         }
         (live_panel("Network map", &summary, &content))
     };
-    Ok(view.render("Network map", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render("Network map", &LiveUpdate::Refresh(REFRESH_S), &body))
 }

@@ -1,7 +1,7 @@
 //! The list of maps, and the page of one map.
 
 use super::status::Statuses;
-use super::{NAV_ENTRY, PAGE, REFRESH_S, drawing, page_url, service};
+use super::{PAGE, REFRESH_S, drawing, page_url, service};
 use crate::share_links::share_button;
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
@@ -91,7 +91,7 @@ pub(super) async fn list(view: View, State(app): State<Arc<App>>, query: ListQue
         @if is_migrated { section.panel.stacked-list { (list.render(&view, &query, &page)) } }
         @else { p.note { (service::NOT_MIGRATED) } }
     };
-    Ok(view.render("Maps", NAV_ENTRY, &LiveUpdate::Refresh(LIST_REFRESH_S), &body))
+    Ok(view.render("Maps", &LiveUpdate::Refresh(LIST_REFRESH_S), &body))
 }
 
 fn legend(map: &Map, statuses: &Statuses) -> Markup {
@@ -160,7 +160,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>, Path(id): Path
         }
         (live_panel(&map.name, &legend(&map, &statuses), &drawing::canvas(&map, &statuses, false)))
     };
-    Ok(view.render(&map.name, NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(&map.name, &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 /// Serves the background image with the type that was determined from its content.

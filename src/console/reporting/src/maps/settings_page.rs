@@ -1,7 +1,7 @@
 //! The forms that add and delete a map, and that change its settings and its background image.
 
 use super::page::{PageResult, breadcrumbs};
-use super::{NAV_ENTRY, PAGE, page_url, service};
+use super::{PAGE, page_url, service};
 use crate::widgets::form::default_group;
 use axum::extract::{Multipart, Path, State};
 use axum::response::IntoResponse;
@@ -92,7 +92,7 @@ async fn render(
         } }
         @if let Some(map) = &map { (background_panel(view, map, &upload)) }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn submit(view: &View, app: &App, id: Option<u32>, settings: SettingValues) -> PageResult {
@@ -182,5 +182,5 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", page_url(id)),
         back: &page_url(id),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }

@@ -1,7 +1,7 @@
 //! The page of one report schedule, with its runs and the actions that send and delete it.
 
 use super::list_page::{owner_label, report_link, smtp_warning, status_badge};
-use super::{NAV_ENTRY, PAGE, SET, page_url, service};
+use super::{PAGE, SET, page_url, service};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::report_schedules::{ReportRun, ReportSchedule, ReportScheduleDetail};
@@ -96,7 +96,7 @@ pub(super) async fn show(
         (warning)
         div.stack { (settings_panel(&view, &schedule)) (history_panel(&view, &runs)) }
     };
-    Ok(view.render(&schedule.name, NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(&schedule.name, &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn send(
@@ -140,7 +140,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{url}/delete"),
         back: &url,
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

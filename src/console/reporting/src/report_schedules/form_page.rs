@@ -1,7 +1,7 @@
 //! The form that adds and changes a report schedule.
 
 use super::detail_page::breadcrumbs;
-use super::{NAV_ENTRY, PAGE, page_url, service};
+use super::{PAGE, page_url, service};
 use crate::reports::generate;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -67,7 +67,7 @@ async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Re
             }
         }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn save(view: &View, app: &App, id: Option<u32>, input: SettingValues) -> Result<Response, ErrorPage> {

@@ -1,6 +1,6 @@
 //! The list of report schedules.
 
-use super::{ADD, NAV_ENTRY, PAGE, page_url, service};
+use super::{ADD, PAGE, page_url, service};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::report_schedules::ReportSchedule;
@@ -88,7 +88,6 @@ pub(super) async fn show(
     }
     let warning = smtp_warning(&view, &app).await?;
     let body = html! {
-        (view.report_tabs(PAGE))
         div.head {
             h1 { "Schedules" }
             @if view.caller.may(&ADD) { div.tools.end { a.button href={(PAGE) "/new"} { "Add a schedule" } } }
@@ -96,5 +95,5 @@ pub(super) async fn show(
         (warning)
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Report schedules", NAV_ENTRY, &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render("Report schedules", &LiveUpdate::Refresh(REFRESH_S), &body))
 }

@@ -1,7 +1,7 @@
 //! The report builder, and the pages that add, change and delete a report.
 
 use super::page::{breadcrumbs, path};
-use super::{NAV_ENTRY, PAGE, html as report_html, load, service};
+use super::{PAGE, html as report_html, load, service};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_api::availability::Measure;
@@ -76,7 +76,7 @@ pub(super) async fn builder(
             Err(error) => div.note.bad role="alert" { strong { "No preview. " } (error.message) },
         }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn render_settings(
@@ -123,7 +123,7 @@ async fn render_settings(
             }
         } }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 async fn to_command(
@@ -231,7 +231,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", path(summary.id)),
         back: &path(summary.id),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

@@ -3,7 +3,7 @@
 use super::definition::{TYPES, applicable};
 use super::edit_page::{edit_path, find_editable};
 use super::page::{breadcrumbs, path};
-use super::{NAV_ENTRY, service};
+use super::service;
 use crate::widgets::form::source_fields;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -105,7 +105,7 @@ async fn render(
             }
         } }
     };
-    Ok(view.render(title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 /// Saves an item, or only moves it if the form has nothing but its position.
@@ -199,7 +199,7 @@ pub(super) async fn confirm_deletion(
         action: &format!("{}/delete", item_path(&report, Some(service::find_item(&report, &item)?))),
         back: &edit_path(report.summary.id),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

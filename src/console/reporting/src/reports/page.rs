@@ -2,7 +2,7 @@
 
 use super::generate::{ReportFile, ReportFormat, ReportRef};
 use super::service::{self, Entry};
-use super::{NAV_ENTRY, PAGE, api, html as report_html, load};
+use super::{PAGE, api, html as report_html, load};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -85,14 +85,13 @@ pub(super) async fn list(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (view.report_tabs(PAGE))
         div.head {
             h1 { "Reports" }
             @if view.may(&super::ADD) { div.tools.end { a.button href="/reports/new" { "Add a report" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Reports", NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Reports", &LiveUpdate::Refresh(0), &body))
 }
 
 fn to_query(form: &FormState) -> ReportQuery {
@@ -189,7 +188,7 @@ pub(super) async fn show(
         @if is_too_early { p.note.info { "Nothing was measured last month, so this is the current month so far." } }
         (content)
     };
-    Ok((status, view.render(&report.summary.name, NAV_ENTRY, &LiveUpdate::Refresh(0), &body)).into_response())
+    Ok((status, view.render(&report.summary.name, &LiveUpdate::Refresh(0), &body)).into_response())
 }
 
 pub(super) async fn download(

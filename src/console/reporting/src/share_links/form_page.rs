@@ -24,7 +24,6 @@ use std::sync::Arc;
 
 type PageResult = Result<Response, ErrorPage>;
 
-const NAV_ENTRY: &str = "Dashboards";
 const LIFETIMES: [(&str, &str); 6] = [
     ("1d", "After a day"),
     ("7d", "After 7 days"),
@@ -151,7 +150,7 @@ async fn render(
             @if has_links { section.panel.stacked-list { header { h2 { "Existing links" } } (list.render(view, query, &page)) } }
         }
     };
-    Ok(view.render(&format!("Share {name}"), NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("Share {name}"), &LiveUpdate::Refresh(0), &body))
 }
 
 async fn submit(
@@ -195,7 +194,7 @@ async fn submit(
             }
         } }
     };
-    Ok(view.render(&format!("Share {name}"), NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&format!("Share {name}"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show_for_dashboard(

@@ -8,7 +8,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
 use elpis_store::share_links::{LinkState, ShareLink, not_found};
@@ -83,11 +83,10 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        (breadcrumbs())
         div.head { h1 { "Share links" } span.sub { "dashboards and maps that are visible without a sign-in" } }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Share links", "Settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render("Share links", &LiveUpdate::Refresh(0), &body))
 }
 
 async fn find(view: &View, app: &App, id: u32) -> Result<ShareLink, ApiError> {
@@ -111,7 +110,7 @@ pub(super) async fn confirm_revocation(
         action: &format!("{PAGE}/{id}/revoke"),
         back: PAGE,
     };
-    Ok(dialog.render(&view, "Settings"))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn revoke(

@@ -1,6 +1,6 @@
 //! The form that publishes or changes a status page.
 
-use super::{NAV_ENTRY, PAGE, SET, console_path, publisher};
+use super::{PAGE, SET, console_path, publisher};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_access::Permission::ManageSecurity;
@@ -123,7 +123,7 @@ async fn render(
             div.tools { button.button.main disabled[!view.writable] { (button) } a.button.quiet href=(back) { "Cancel" } }
         } }
     };
-    Ok(view.render(&title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
 fn command(form: &FormState, stored: Option<&StatusPage>, rows: &[Row]) -> Result<SaveStatusPage, ApiError> {

@@ -1,6 +1,6 @@
 //! The list of status pages, and their deletion.
 
-use super::{ADD, DELETE, NAV_ENTRY, PAGE, console_path, public_path, publisher};
+use super::{ADD, DELETE, PAGE, console_path, public_path, publisher};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_core::app::App;
@@ -56,7 +56,7 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Status pages", NAV_ENTRY, &LiveUpdate::Refresh(10), &body))
+    Ok(view.render("Status pages", &LiveUpdate::Refresh(10), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -73,7 +73,7 @@ pub(super) async fn confirm_deletion(
         action: &console_path(&page.name, "delete"),
         back: &console_path(&page.name, "manage"),
     };
-    Ok(dialog.render(&view, NAV_ENTRY))
+    Ok(dialog.render(&view))
 }
 
 pub(super) async fn delete(

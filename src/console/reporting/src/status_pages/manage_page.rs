@@ -3,7 +3,7 @@
 use super::list_page::banner_badge;
 use super::public_page::capitalize;
 use super::snapshot::{Incident, incidents};
-use super::{NAV_ENTRY, PAGE, SET, console_path, public_path, publisher};
+use super::{PAGE, SET, console_path, public_path, publisher};
 use axum::extract::{Multipart, Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -145,7 +145,7 @@ async fn render(view: &View, app: &App, name: &str, form: &FormState, logo_error
             div.stack { (facts(app, &page)) @if may_edit { (logo_panel(view, &page)) } }
         }
     };
-    Ok(view.render(&page.title, NAV_ENTRY, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&page.title, &LiveUpdate::Refresh(0), &body))
 }
 
 fn done(view: &View, name: &str, text: &str) -> Response {

@@ -14,7 +14,7 @@ use elpis_console_core::config::{Plan, yaml};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
-use elpis_console_core::ui::layout::{LiveUpdate, View, breadcrumbs};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::compat::current_name;
@@ -93,7 +93,7 @@ pub(crate) async fn submit(
 
 fn render(view: &View, form: &FormState, preview: Option<&ChangesWithNotice>) -> Response {
     let body = html! {
-        (breadcrumbs()) div.head { h1 { "Configuration file" } span.sub { "for version control, or to set up another cluster" } }
+        div.head { h1 { "Configuration file" } span.sub { "for version control, or to set up another cluster" } }
         section.panel.form-panel {
             header { h2 { "Export" } }
             div.pad {
@@ -118,7 +118,7 @@ fn render(view: &View, form: &FormState, preview: Option<&ChangesWithNotice>) ->
             }
         } }
     };
-    view.render("Configuration file", "Settings", &LiveUpdate::Refresh(0), &body)
+    view.render("Configuration file", &LiveUpdate::Refresh(0), &body)
 }
 
 fn fields(form: &FormState) -> Markup {

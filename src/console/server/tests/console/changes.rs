@@ -107,15 +107,9 @@ async fn viewer_cannot_change_anything_and_every_attempt_is_audited() {
     assert_eq!(world.db.rows(denied_via_cli).await.unwrap(), ["agent delete", "node order"]);
     assert_eq!(world.db.rows(tables).await.unwrap(), before, "the database should be unchanged");
     // Pages hide the controls that a viewer may not use.
-    for path in [
-        "/",
-        "/agents",
-        "/agents/10.0.0.1",
-        "/modules",
-        "/settings/users",
-        "/settings/groups",
-        "/cluster",
-    ] {
+    for path in
+        ["/", "/agents", "/agents/10.0.0.1", "/modules", "/settings/users", "/settings/groups", "/cluster"]
+    {
         let page = web.get(path).await;
         assert_eq!(page.status, 200, "{path}");
         // This checkbox only changes how the browser draws graphs.

@@ -109,13 +109,13 @@ impl fmt::Display for Refusal {
             Refusal::Policy => {
                 "the agent does not exist, and the setting new-agents is refuse. Enroll the agent, or create it first"
             }
-            Refusal::Rejected => "an operator rejected this agent. To accept it, approve it under Agents → Pending",
+            Refusal::Rejected => "an operator rejected this agent. To accept it, approve it under Setup > Agent deployment > Pending agents",
             Refusal::AgentHoldFull => {
                 "the agent is waiting for approval and has reached its limit of held reports. Approve or reject it \
-                 under Agents → Pending"
+                 under Setup > Agent deployment > Pending agents"
             }
             Refusal::ClusterHoldFull => {
-                "too many agents or reports are waiting for approval. Approve or reject some under Agents → Pending"
+                "too many agents or reports are waiting for approval. Approve or reject some under Setup > Agent deployment > Pending agents"
             }
         })
     }

@@ -214,7 +214,7 @@ impl Lane {
         if is_first {
             let text = format!(
                 "Agent '{agent}' is waiting for approval and is not monitored yet. Approve or reject it under \
-                 Agents → Pending"
+                 Setup > Agent deployment > Pending agents"
             );
             let now = self.server.link.cluster_now_ms().div_euclid(1000);
             self.open_batch.builder.add_event(Event {

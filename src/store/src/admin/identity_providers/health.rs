@@ -32,7 +32,7 @@ impl Store {
         let error = ellipsize(error, MAX_ERROR_CHARS).to_string();
         // Viewers can read events, so the details are only on the provider's page.
         let event = format!(
-            "Sign-in provider {} is failing. Settings > Sign-in providers shows the error",
+            "Sign-in provider {} is failing. Administration > Authentication > Sign-in providers shows the error",
             provider.name
         );
         Ok(fenced!(self, w, "recording an identity provider's failure", |c| {

@@ -77,7 +77,7 @@ fn conflict(token: &Token, name: &str, existing: &Existing) -> Option<String> {
     if existing.with_name.as_ref().is_some_and(|identity| !identity.is_revoked) {
         return Some(format!(
             "an agent named {name:?} is already enrolled with another key; set another name with --name, or revoke \
-             the old identity under Agents > Identities if this machine replaces it"
+             the old identity under Setup > Agent deployment > Identities if this machine replaces it"
         ));
     }
     if existing.with_key.is_some() {

@@ -124,5 +124,5 @@ pub(super) async fn confirm_deletion(
         action: &format!("{PAGE}/{name}/delete"),
         back: PAGE,
     };
-    Ok(dialog.render(&view, "Settings"))
+    Ok(dialog.render(&view))
 }

@@ -94,7 +94,7 @@ pub(crate) async fn show(
     } };
     let body = html! { @if !rows.is_empty() { div.problem-range { (picker::render(&range, &[])) } } (sheet) };
     let live = LiveUpdate::Refresh(if record.ended.is_none() { 30 } else { 0 });
-    Ok(view.render(&description.title, "Problems", &live, &body))
+    Ok(view.render(&description.title, &live, &body))
 }
 
 fn heading(view: &View, record: &ProblemRecord, description: &Description, open: Option<&Problem>) -> Markup {

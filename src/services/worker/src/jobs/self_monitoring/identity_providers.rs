@@ -6,7 +6,7 @@ use elpis_store::identity_providers::ProviderState;
 /// Seconds in which another sign-in can show that a failure was temporary.
 const GRACE_S: i64 = 90;
 /// Viewers can read this note, so the details are only on the provider's page.
-const FAILURE: &str = "The last sign-in or re-check failed. Settings > Sign-in providers shows the error";
+const FAILURE: &str = "The last sign-in or re-check failed. Administration > Authentication > Sign-in providers shows the error";
 
 pub(super) fn measure(report: &mut Report<'_>, providers: &[ProviderState]) {
     for ProviderState { name, is_failing } in providers {

@@ -143,8 +143,11 @@ fn pending_agents(report: &mut Report<'_>, count: &Result<u64, String>) {
         _ if report.duration_s(&definition.name) < APPROVAL_GRACE_S => Status::Warning,
         _ => Status::Critical,
     };
-    let note =
-        if count > 0 { "Not monitored yet. Approve or reject them under Agents > Pending" } else { "" };
+    let note = if count > 0 {
+        "Not monitored yet. Approve or reject them under Setup > Agent deployment > Pending agents"
+    } else {
+        ""
+    };
     let observation =
         Observation::Value { value: count as f64, default_status: Some(status), max_status: None };
     report.add(definition, observation, note);
