@@ -226,7 +226,7 @@ pub(crate) enum Command {
     /// Show, verify and stream the audit log, and undo changes
     #[command(subcommand)]
     Audit(Audit),
-    /// List and acknowledge current problems
+    /// List, inspect and acknowledge problems
     #[command(subcommand)]
     Problem(Problem),
     /// Manage alert rules and notification channels, and show the notification log

@@ -104,9 +104,16 @@ fn severity_badge(severity: &str) -> Markup {
     labelled_badge(state, severity)
 }
 
+/// Rewords the text of an event, which may follow the name of its agent.
+fn readable(text: &str) -> String {
+    let start = [": Module '", ": Alert "].into_iter().filter_map(|start| text.find(start)).min();
+    let (agent, event) = text.split_at(start.map_or(0, |start| start + 2));
+    format!("{agent}{}", event_summary(event, "", ""))
+}
+
 /// Renders a linked problem or event.
 pub(super) fn link_summary(view: &View, link: &IncidentLink) -> Markup {
-    let text = ellipsize(&event_summary(&link.text, "", ""), 160);
+    let text = ellipsize(&readable(&link.text), 160);
     html! { div {
         @if let Some(module) = link.module { a href={"/modules/" (module)} { (text) } } @else { (text) }
         span.under-line { (severity_badge(&link.severity)) " " (link.kind) " · " (view.timestamp(link.at)) }
@@ -129,7 +136,7 @@ fn timeline_panel(view: &View, details: &IncidentDetails, may_edit: bool, form: 
                     @if entry.user.is_empty() { (entry.kind) } @else { strong { (entry.user) } }
                     @if !entry.severity.is_empty() { " · " (severity_badge(&entry.severity)) }
                 }
-                p.user-text { (entry.text) }
+                p.user-text { @if entry.kind == "event" { (readable(&entry.text)) } @else { (entry.text) } }
             }
             @if may_edit && entry.kind == timeline::NOTE {
                 a.button.quiet href={(url) "/notes/" (entry.id) "/delete"} data-dialog { "Delete…" span.vh { " note " (entry.id) } }
