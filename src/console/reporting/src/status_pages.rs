@@ -123,5 +123,5 @@ operations! {
     REMOVE_LOGO = op!("status-page remove-logo", DELETE "/api/v1/status-pages/{name}/logo", EditChecks, api::remove_logo, || vec![NAME],
         "Remove the logo of a status page")
         .response::<Changes>()
-        .cli(Cli::message("logo of {name} removed"));
+        .cli(Cli::message("status page {name} has no logo now"));
 }

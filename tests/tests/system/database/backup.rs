@@ -386,6 +386,8 @@ async fn restores_without_the_data_key_and_recovers_it() {
     original.run(&["user", "add", "script"]).unwrap();
     original.run(&["token", "create", "ci", "--user", "script"]).unwrap();
     original.run(&["agent", "token", "create"]).unwrap();
+    original.run(&["agent", "add", "shop"]).unwrap();
+    original.run(&["status-page", "add", "shop", "--component", "shop"]).unwrap();
     let old_key = format!("{}.old", backups.key);
     let old_public = original.json(&["backup", "key", "--out", &old_key]).unwrap()["public"].clone();
     let mut server = original.connect_to_server("n1").await.unwrap();
@@ -414,6 +416,7 @@ async fn restores_without_the_data_key_and_recovers_it() {
     for part in [
         "backup restored",
         "API tokens restored: 1.",
+        "Status pages restored: 1.",
         "Enrollment tokens restored:",
         "scheduled reports. If this cluster replaces",
         "elpis secret recover",

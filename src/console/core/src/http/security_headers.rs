@@ -45,7 +45,6 @@ pub struct AllowDataImages;
 
 /// Middleware that adds the headers.
 pub(crate) async fn add(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let is_cacheable = request.uri().path().starts_with("/static/");
     let is_secret_url = request.uri().path().starts_with(share_links::PATH_PREFIX);
     let host = Host::of(request.headers());
     let mut response = next.run(request).await;
@@ -66,9 +65,7 @@ pub(crate) async fn add(State(app): State<Arc<App>>, request: Request, next: Nex
     if is_secret_url {
         headers.insert("x-robots-tag", HeaderValue::from_static("noindex, nofollow, noarchive"));
     }
-    if !is_cacheable {
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    }
+    headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     // Subdomains are excluded, because they may belong to other systems.
     if host.is_some_and(|host| allows_hsts(&app.cert_resolver.info().0, &host, app.now()))
         && let Some(seconds) = *app.state::<HstsMaxAge>().0.lock()

@@ -7,6 +7,8 @@ use crate::app::App;
 use crate::auth::Principal;
 use crate::auth::providers::ClientCertificates;
 use axum::body::Body;
+use axum::http::header::{CONNECTION, HeaderValue};
+use axum::response::Response;
 use axum::{Extension, Router};
 use elpis_access::Access;
 use elpis_node_api::{ClusterMap, NodeClient};
@@ -15,6 +17,7 @@ use futures_util::future::BoxFuture;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use nix::sys::socket::{setsockopt, sockopt};
 use nix::unistd::{Uid, User};
 use rustls::{ConnectionCommon, ProtocolVersion, ServerConfig};
 use std::net::{IpAddr, SocketAddr};
@@ -34,6 +37,8 @@ use tower::ServiceExt;
 const MAX_CONNECTIONS: usize = 512;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a visitor may leave a response unread or unacknowledged.
+const VISITOR_SEND_TIMEOUT_MS: u32 = 30_000;
 /// Delay after a failed `accept`, for example when file descriptors run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long requests in flight may take to finish at shutdown.
@@ -42,6 +47,11 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The client's IP address, stored in every request's extensions; `None` for the local socket.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub Option<IpAddr>);
+
+/// A response extension that closes the connection if half of the listener's connections are in use. Browsers keep an
+/// idle connection until it times out, so a few dozen visitors per second would otherwise take them all.
+#[derive(Clone, Copy)]
+pub struct CloseIfBusy;
 
 /// A value that only the two ends of a TLS connection know (RFC 9266), stored in the extensions of its requests.
 #[derive(Clone, Copy)]
@@ -148,7 +158,7 @@ pub fn has_console_role(link: &NodeClient, map: &ClusterMap) -> bool {
     map.has_role(link.welcome().node, elpis_node_api::Role::Console)
 }
 
-/// Opens a further port with the console's certificate. The returned future serves it until `stop` is cancelled.
+/// Opens a port for visitors, with the console's certificate. The returned future serves it until `stop` is cancelled.
 pub fn tls_at(
     app: &App,
     address: SocketAddr,
@@ -157,7 +167,10 @@ pub fn tls_at(
 ) -> std::io::Result<BoxFuture<'static, ()>> {
     let config = app.cert_resolver.server_config(None, &[b"http/1.1"]).map_err(std::io::Error::other)?;
     let (_, config) = watch::channel(Arc::new(config));
-    Ok(Box::pin(tls(elpis_tls::listener::bind(address)?, config, routes, stop)))
+    let listener = elpis_tls::listener::bind(address)?;
+    // Its connections inherit the option.
+    setsockopt(&listener, sockopt::TcpUserTimeout, &VISITOR_SEND_TIMEOUT_MS)?;
+    Ok(Box::pin(tls(listener, config, routes, stop)))
 }
 
 /// Serves TLS until shutdown.
@@ -235,6 +248,15 @@ async fn serve_connection(
             Some(_) => Body::new(DeadlineBody::new(body, expiry_signal.clone())),
             None => body,
         })
+    });
+    let permits = permit.semaphore().clone();
+    let service = service.map_response(move |mut response: Response| {
+        if response.extensions().get::<CloseIfBusy>().is_some()
+            && permits.available_permits() < MAX_CONNECTIONS / 2
+        {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     });
     let service = service.map_future(Budget::per_poll);
     let served = http1::Builder::new()

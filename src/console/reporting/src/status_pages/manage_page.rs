@@ -121,6 +121,7 @@ async fn render(view: &View, app: &App, name: &str, form: &FormState, logo_error
     let page = store.status_page(name).await?;
     let (updates, may_edit) =
         (store.status_page_updates(Some(page.id)).await?, view.may_in(&SET, page.group_id));
+    let has_incident = incidents(&updates).iter().any(Incident::is_open);
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href=(PAGE) { "Status pages" } }
         div.head {
@@ -138,9 +139,10 @@ async fn render(view: &View, app: &App, name: &str, form: &FormState, logo_error
         @if !logo_error.is_empty() { (error_banner(logo_error)) }
         div.cols {
             div.stack {
-                (components(app, &page))
+                @if !has_incident { (components(app, &page)) }
                 @if may_edit { section.panel { header { h2 { "Post an incident update" } } (update_form(view, &page, &updates, form)) } }
                 @if !updates.is_empty() { section.panel { header { h2 { "Posted updates" } } (update_list(view, &page, &updates)) } }
+                @if has_incident { (components(app, &page)) }
             }
             div.stack { (facts(app, &page)) @if may_edit { (logo_panel(view, &page)) } }
         }

@@ -1,6 +1,7 @@
 //! Reads the states, daily totals and downtimes of all components, with the calculation of SLA reports.
 
-use super::snapshot::{DAYS, Day, Level, States};
+use super::snapshot::{DAYS, Day, Level, Source, States};
+use axum::http::StatusCode;
 use elpis_availability::last_days;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_monitoring::availability::uptime::{Subject, timelines};
@@ -14,6 +15,8 @@ use std::ops::Range;
 
 /// Past days are read again after this many seconds, because late samples can change them.
 const HISTORY_INTERVAL_S: i64 = 300;
+/// Each failure in a row delays the next attempt by this many seconds more.
+const HISTORY_RETRY_S: i64 = 5;
 /// How many seconds in advance a downtime is announced.
 const NOTICE_S: i64 = 14 * 86_400;
 
@@ -55,11 +58,15 @@ pub(super) async fn update(
     }
     states.is_live = true;
     (states.measured_at, states.zone, states.days) = (now, zone_name(&zone).to_owned(), starts);
-    if let Err(error) = Box::pin(update_history(store, &components, states, &days)).await {
-        // The next step takes other components, so the task's driver would not report this.
-        tracing::warn!(%error, "cannot read the past days of status pages; retrying in {HISTORY_INTERVAL_S} s");
+    Box::pin(update_history(store, &components, states, &days)).await;
+    // Each step reads other components, so the task fails until all have been read.
+    match states.sources.values().find_map(|source| source.history_failure.as_ref()) {
+        Some((_, error)) => Err(ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("the past days are out of date: {error}"),
+        )),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 async fn update_today(
@@ -77,11 +84,10 @@ async fn update_today(
     agent_ids.dedup();
     let measured = Box::pin(timelines(store, &subjects, today.start.min(now - 1)..now, now)).await?;
     let modules = store.modules_by_id(&module_ids).await?;
-    let agents = store.agent_summaries(Some(&agent_ids), now).await?;
+    let agents = store.agent_settings_by_id(&agent_ids, now).await?;
     let downtimes = store.availability_data(&[], &(now..now + NOTICE_S), 0).await?.downtimes;
 
     let modules: HashMap<_, _> = modules.iter().map(|row| (row.module.id, row)).collect();
-    let agents: HashMap<_, _> = agents.iter().map(|row| (row.agent.id, &row.agent)).collect();
     let current = downtimes.iter().filter(|(valid, _)| valid.end == i64::MAX);
     let planned: Vec<_> =
         current.filter_map(|(_, one)| Some((one, next_occurrence(one, now, zone)?))).collect();
@@ -110,24 +116,32 @@ async fn update_history(
     components: &Components<'_>,
     states: &mut States,
     days: &[Range<i64>],
-) -> Result<(), ApiError> {
+) {
     let now = states.measured_at;
     let mut due: Vec<_> =
         states.sources.values_mut().zip(components.values().copied().map(subject)).collect();
-    due.retain(|(source, _)| (now - source.history_at).abs() >= HISTORY_INTERVAL_S);
-    due.sort_by_key(|(source, _)| source.history_at);
+    due.retain(|(source, _)| (now - source.history_at).abs() >= history_interval(source));
+    // A first failure skips the queue, so that a brief fault raises no alert.
+    due.sort_by_key(|(source, _)| (!matches!(source.history_failure, Some((1, _))), source.history_at));
     due.truncate(MAX_COMPONENTS);
-    let Some(first_day) = days.first().filter(|_| !due.is_empty()) else { return Ok(()) };
-    let mut subjects = Vec::new();
-    for (source, subject) in &mut due {
+    let Some(first_day) = days.first().filter(|_| !due.is_empty()) else { return };
+    let subjects: Vec<Subject> = due.iter().map(|(_, subject)| *subject).collect();
+    let measured = timelines(store, &subjects, first_day.start..now, now).await;
+    for (index, (source, _)) in due.into_iter().enumerate() {
         source.history_at = now;
-        subjects.push(*subject);
+        let failures = source.history_failure.take().map_or(0, |(count, _)| count);
+        match &measured {
+            Ok(all) => {
+                source.days = days.iter().map(|day| (day.start, Day::of(all[index].spans_in(day)))).collect();
+            }
+            Err(error) => source.history_failure = Some((failures.saturating_add(1), error.to_string())),
+        }
     }
-    let measured = timelines(store, &subjects, first_day.start..now, now).await?;
-    for ((source, _), timeline) in due.into_iter().zip(measured) {
-        source.days = days.iter().map(|day| (day.start, Day::of(timeline.spans_in(day)))).collect();
-    }
-    Ok(())
+}
+
+fn history_interval(source: &Source) -> i64 {
+    let retry = source.history_failure.as_ref().map(|(count, _)| i64::from(*count) * HISTORY_RETRY_S);
+    retry.unwrap_or(HISTORY_INTERVAL_S).min(HISTORY_INTERVAL_S)
 }
 
 /// Returns the start and the end of a downtime's current occurrence, or else of the next one to announce.

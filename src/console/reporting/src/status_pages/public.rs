@@ -1,21 +1,26 @@
 //! The routes for visitors. None of them reads the database.
 
-use super::public_page::notice;
+use super::public_page::{NO_RELOAD, notice};
 use super::public_path;
 use super::publisher::edition;
 use super::snapshot::Page;
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_TYPE, REFRESH};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, REFRESH};
+use axum::middleware::map_response;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Router};
 use elpis_console_core::app::App;
 use elpis_console_core::http::routing::get;
+use elpis_console_core::http::serve::CloseIfBusy;
 use elpis_console_core::ui::assets::concatenate;
 use std::sync::Arc;
 
 /// Browsers reload a page at this interval, so that one that is left open does not stay green.
 const RELOAD_S: &str = "60";
+/// For styles and images, which each reload would otherwise fetch again.
+const CACHED: &str = "public, max-age=600";
+const UNCACHED: &str = "no-store";
 
 /// Where a request has arrived.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,11 +37,20 @@ impl Port {
 
 /// All that a page needs is below `/status/`, so a reverse proxy has to forward only that.
 pub(super) fn routes(port: Port) -> Router<Arc<App>> {
-    Router::new().route("/status/{*path}", get(serve).layer(Extension(port)))
+    Router::new()
+        .route("/status/{*path}", get(serve).layer(Extension(port)))
+        .route_layer(map_response(close_if_busy))
 }
 
 pub(super) fn listener_routes() -> Router<Arc<App>> {
-    routes(Port::Listener).route("/", get(redirect_to_only_page)).fallback(|| async { not_found() })
+    routes(Port::Listener)
+        .route("/", get(redirect_to_only_page))
+        .fallback(|| async { not_found() })
+        .layer(map_response(close_if_busy))
+}
+
+async fn close_if_busy(response: Response) -> Response {
+    (Extension(CloseIfBusy), response).into_response()
 }
 
 fn not_found() -> Response {
@@ -54,33 +68,43 @@ async fn redirect_to_only_page(State(app): State<Arc<App>>) -> Response {
     }
 }
 
-fn file(media_type: &str, content: impl IntoResponse) -> Response {
-    ([(CONTENT_TYPE, media_type)], content).into_response()
+fn file(media_type: &str, caching: &str, content: impl IntoResponse) -> Response {
+    ([(CONTENT_TYPE, media_type), (CACHE_CONTROL, caching)], content).into_response()
 }
 
 async fn serve(
     State(app): State<Arc<App>>,
     Extension(port): Extension<Port>,
     Path(path): Path<String>,
+    RawQuery(query): RawQuery,
 ) -> Response {
     // The name of a page has no dot.
     let (name, rest) = match path.as_str() {
-        "style.css" => return file("text/css; charset=utf-8", concatenate(&["status-page.css"])),
-        "icon.svg" => return file("image/svg+xml", concatenate(&["icon.svg"])),
+        "style.css" => return file("text/css; charset=utf-8", CACHED, concatenate(&["status-page.css"])),
+        "icon.svg" => return file("image/svg+xml", CACHED, concatenate(&["icon.svg"])),
         path => path.split_once('/').unwrap_or((path, "")),
     };
     let Some(edition) = edition(&app) else {
         let page =
             notice("Status unavailable", "The status is not known at the moment. Try again in a minute.");
-        return (StatusCode::SERVICE_UNAVAILABLE, Html(page.0)).into_response();
+        return (StatusCode::SERVICE_UNAVAILABLE, [(REFRESH, RELOAD_S)], Html(page.0)).into_response();
     };
     let Some((index, page)) = edition.find(name).filter(|(_, page)| port.serves(page)) else {
         return not_found();
     };
+    let query = query.unwrap_or_default();
     match (rest, &page.logo) {
-        ("", _) => ([(REFRESH, RELOAD_S)], Html(edition.html(&app, index))).into_response(),
-        ("feed.atom", _) => file("application/atom+xml; charset=utf-8", edition.feed(index)),
-        ("logo", Some(logo)) => file(&logo.media_type, logo.content.clone()),
+        ("", _) => {
+            // Without a URL, a browser that has followed a link to `#update-1` only scrolls there again.
+            let reload = format!("{RELOAD_S}; url={}", public_path(&page.name));
+            ((query != NO_RELOAD).then_some([(REFRESH, reload)]), Html(edition.html(&app, index)))
+                .into_response()
+        }
+        ("feed.atom", _) => file("application/atom+xml; charset=utf-8", UNCACHED, edition.feed(index)),
+        ("logo", Some(logo)) => {
+            let caching = if query == logo.sha256 { CACHED } else { UNCACHED };
+            file(&logo.media_type, caching, logo.content.clone())
+        }
         _ => not_found(),
     }
 }

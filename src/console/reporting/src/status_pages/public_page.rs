@@ -2,7 +2,7 @@
 
 use super::public_path;
 use super::snapshot::{DAYS, Day, Incident, Level, Page, STALE_BANNER, Source, States, incidents};
-use elpis_api::availability::format_for_target;
+use elpis_api::availability::format_percent;
 use elpis_monitor::format::format_span;
 use elpis_monitor::time::zone_name;
 use elpis_reports::labels::format_in_zone;
@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// Maximum number of downtimes, and of past incidents.
 const MAX_LISTED: usize = 10;
+/// The query of a page that does not reload, because a reload interrupts screen readers.
+pub(super) const NO_RELOAD: &str = "reload=no";
 
 pub(super) fn rfc3339(at: i64) -> String {
     format_in_zone(at, &TimeZone::UTC, "%Y-%m-%dT%H:%M:%SZ")
@@ -70,7 +72,7 @@ pub(super) fn render(page: &Page, states: &States, is_stale: bool) -> Markup {
     let head = html! { link rel="alternate" type="application/atom+xml" title=(page.title) href={ (path) "/feed.atom" }; };
     let body = html! {
         header {
-            @if page.logo.is_some() { img src={ (path) "/logo" } alt=""; }
+            @if let Some(logo) = &page.logo { img src={ (path) "/logo?" (logo.sha256) } alt=""; }
             div { h1 { (page.title) } @if !page.description.is_empty() { p { (page.description) } } }
             a href={ (path) "/feed.atom" } { "Subscribe to the feed" }
         }
@@ -95,7 +97,10 @@ pub(super) fn render(page: &Page, states: &States, is_stale: bool) -> Markup {
                 section.sp-card { @for one in past.iter().take(MAX_LISTED) { (incident(one, zone)) } }
             }
         }
-        footer { "Times are in " (zone_name(zone)) ". Uptime excludes planned maintenance and time without data." }
+        footer {
+            p { "Times are in " (zone_name(zone)) ". Uptime excludes planned maintenance and time without data." }
+            a href={ (path) "?" (NO_RELOAD) } { "View without automatic reloading" }
+        }
     };
     document(&format!("{}: {headline}", page.title), &head, &body)
 }
@@ -108,14 +113,11 @@ fn legend() -> Markup {
         (Level::Maintenance, "Maintenance"),
         (Level::Unknown, "Incomplete data"),
     ];
-    html! { ul.sp-legend aria-hidden="true" { @for (level, label) in entries { li data-level=(level.state()) { (label) } } } }
+    html! { ul.sp-legend aria-hidden="true" { @for (level, label) in entries { li data-level=(level.state()) { (label) } } li { "Not monitored" } } }
 }
 
-/// Has two decimals, because a tenth of a percent of 90 days is two hours.
 fn uptime(day: Day) -> Option<String> {
-    day.totals()
-        .availability()
-        .map(|percent| format!("{} uptime", format_for_target(Some(percent.to_f64()), Some(99.99))))
+    day.totals().availability().map(|percent| format!("{} uptime", format_percent(Some(percent.to_f64()))))
 }
 
 fn describe(day: Day) -> String {
@@ -135,6 +137,10 @@ fn component(name: &str, source: &Source, days: &[(i64, String)], is_stale: bool
     // Until the past days have been read, a total would only be today's.
     let total =
         source.days.values().filter(|_| source.days.len() >= days.len()).fold(Day::default(), Day::plus);
+    let is_monitored = |start: &i64| source.days.get(start).is_some_and(|day| day.level().is_some());
+    let first_day = days.iter().position(|(start, _)| is_monitored(start)).filter(|index| *index > 0);
+    // An outage that has not ended is not known to be brief.
+    let ongoing = days.last().filter(|_| source.level == Level::Outage).map(|(start, _)| start);
     html! { article {
         div.sp-row {
             h3 { (name) }
@@ -143,13 +149,15 @@ fn component(name: &str, source: &Source, days: &[(i64, String)], is_stale: bool
         div.sp-bars role="img" aria-label={ "Last " (DAYS) " days: " (describe(total)) } {
             @for (start, date) in days {
                 @let day = source.days.get(start).copied().unwrap_or_default();
-                i data-level=[day.level().map(Level::state)] data-day={ (date) ": " (describe(day)) } {}
+                @let colour = (ongoing == Some(start)).then_some(Level::Outage).or(day.level());
+                i data-level=[colour.map(Level::state)] data-day={ (date) ": " (describe(day)) } {}
             }
         }
         div.sp-row.sp-axis {
             span { (DAYS) " days ago" }
             b {
                 (uptime(total).unwrap_or_else(|| "No data".to_owned()))
+                @if let Some(index) = first_day.filter(|_| uptime(total).is_some()) { " since " (days[index].1) }
                 @if total.has_gaps() && total.totals().availability().is_some() {
                     ", " (format_span(total.totals().unknown_s)) " without data"
                 }

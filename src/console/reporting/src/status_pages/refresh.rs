@@ -16,7 +16,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Shortest interval while the configuration keeps changing.
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// States are written to disk when a level changes, and otherwise after this many seconds.
-const SAVE_INTERVAL_S: i64 = 60;
+const SAVE_INTERVAL_S: u64 = 60;
+/// Limits the disk writes of many pages. A source takes about 2.5 kB.
+const SAVED_SOURCES_PER_S: usize = 10;
 
 pub(super) async fn run(app: &App, db: &SystemDb) {
     let publisher = app.state::<Publisher>();
@@ -93,15 +95,19 @@ fn levels(states: &States) -> Vec<(&String, Level)> {
     states.sources.iter().map(|(key, source)| (key, source.level)).collect()
 }
 
+fn is_save_due(states: &States, saved: &States) -> bool {
+    let age_s = states.measured_at.abs_diff(saved.measured_at);
+    age_s >= (states.sources.len() / SAVED_SOURCES_PER_S) as u64
+        && (age_s >= SAVE_INTERVAL_S || levels(states) != levels(saved))
+}
+
 async fn save(app: &App, snapshot: &Snapshot, saved: &mut Snapshot) -> Result<(), ApiError> {
     let Snapshot { pages, states } = snapshot;
     if *pages != saved.pages {
         write_file(app, PAGES_FILE, pages).await?;
         saved.pages.clone_from(pages);
     }
-    if (states.measured_at - saved.states.measured_at).abs() >= SAVE_INTERVAL_S
-        || levels(states) != levels(&saved.states)
-    {
+    if is_save_due(states, &saved.states) {
         write_file(app, STATES_FILE, states).await?;
         saved.states.clone_from(states);
     }

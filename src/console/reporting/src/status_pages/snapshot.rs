@@ -1,4 +1,4 @@
-//! All that visitors can see, and the rules that summarize it. It holds no internal name or text. Pure.
+//! All that visitors can see, and the rules that summarize it. It holds no internal name. Pure.
 
 use bytes::Bytes;
 use elpis_availability::{State, Totals};
@@ -83,6 +83,9 @@ pub(super) struct Source {
     pub(super) days: BTreeMap<i64, Day>,
     /// When the past days were last requested, in Unix seconds.
     pub(super) history_at: i64,
+    /// How many times in a row that has failed, and the last error.
+    #[serde(skip)]
+    pub(super) history_failure: Option<(u32, String)>,
     /// The current or next occurrence of each downtime.
     pub(super) downtimes: Vec<(i64, i64)>,
 }

@@ -1,5 +1,7 @@
 //! Tests of status pages. The agent web-1 is in the group Servers, and web-2 in Databases.
 
+mod load;
+
 use crate::accessibility::{check_page, load_axe};
 use crate::api_tokens::{create_token, with_token};
 use crate::availability::setup;
@@ -53,7 +55,10 @@ async fn a_page_shows_only_what_was_chosen_and_follows_its_sources() {
     let world = start().await;
     let mut visitor = WebClient::open(&world).await;
     let page = visitor.wait_for(SHOP, HEALTHY).await;
-    assert_contains(&page, &["Website", "API &lt;v2&gt;", "95.23% uptime, 1 h down, 3 h without data"]);
+    assert_contains(
+        &page,
+        &["Website", "API &lt;v2&gt;", "uptime since ", "95.2% uptime, 1 h down, 3 h without data"],
+    );
     assert_eq!(page.matches("data-day=").count(), 2 * 90);
 
     schedule_downtime(&world, "web-2").await;
@@ -72,13 +77,30 @@ async fn a_page_shows_only_what_was_chosen_and_follows_its_sources() {
         assert!(!page.contains(hidden) && !feed.contains(hidden), "{hidden}: {page} {feed}");
     }
     assert_eq!(visitor.send("HEAD", "/status/shop/logo", "", &[]).await.header("content-type"), "image/png");
+    let logo = page.split('"').find(|part| part.starts_with("/status/shop/logo")).unwrap();
+    for (path, expected) in [
+        (SHOP, ["no-store", "60; url=/status/shop"]),
+        ("/status/shop?reload=no", ["no-store", ""]),
+        ("/status/style.css", ["public, max-age=600", ""]),
+        (logo, ["public, max-age=600", ""]),
+        ("/status/shop/logo?another", ["no-store", ""]),
+    ] {
+        let response = visitor.send("HEAD", path, "", &[("host", "status.example.org")]).await;
+        assert_eq!(
+            (response.status, ["cache-control", "refresh"].map(|name| response.header(name))),
+            (200, expected),
+            "{path}"
+        );
+    }
     ok(&world, "PATCH", "status-pages/shop", json!({ "downtimes": false })).await;
     ok(&world, "DELETE", "status-pages/shop/updates/1", Value::Null).await;
     assert!(!visitor.wait_for(SHOP, HEALTHY).await.contains("Planned maintenance"));
 
     let rename_and_fail = "UPDATE tagent_module m JOIN tmodule_state s USING (id_agent_module) SET m.name='zqx', s.status=1 WHERE m.id_agent_module=1";
     world.db.reconfigure(rename_and_fail).await.unwrap();
-    assert!(!visitor.wait_for(SHOP, "Partial outage").await.contains("zqx"));
+    let outage = visitor.wait_for(SHOP, "Partial outage").await;
+    assert!(!outage.contains("zqx"));
+    assert_eq!([&page, &outage].map(|text| text.matches(r#"<i data-level="critical""#).count()), [1, 2]);
     let first = async || ok(&world, "GET", "status-pages/shop", Value::Null).await["components"][0].clone();
     assert_eq!(first().await, json!({ "name": "Website", "source": "web-1/zqx", "status": "Outage" }));
     ok(&world, "DELETE", "agents/web-1", Value::Null).await;
@@ -121,6 +143,11 @@ async fn input_is_validated_and_nobody_publishes_another_groups_data() {
     world.db.execute(fill).await.unwrap();
     post(&world, "b", "resolved", "").await;
     assert_eq!(world.db.rows("SELECT MIN(id_update) FROM tstatus_page_update").await.unwrap(), ["2"]);
+
+    post(&world, "Slow checkout", "identified", "").await;
+    let typo = json!({ "title": "Slow chekout", "state": "resolved" });
+    assert_refused(&world, "POST status-pages/shop/updates", typo, 400, "Slow checkout").await;
+    post(&world, "slow checkout", "resolved", "").await;
 
     let user = json!({ "name": "kim", "password": "correct-horse-battery-7", "role": "administrator", "group": "Databases" });
     world.password().await;
@@ -193,10 +220,7 @@ async fn a_console_without_visitors_has_the_last_state_after_a_restart_without_a
     let mut restarted = WebClient::open_at(address, &dir.path().join("console.crt")).await;
     let mut other = WebClient::open(&world).await;
     for page in [restarted.get(SHOP).await.text, other.wait_for(SHOP, "Current status unavailable").await] {
-        assert_contains(
-            &page,
-            &["last known state, as of <time", "Last known: Operational", "95.23% uptime"],
-        );
+        assert_contains(&page, &["last known state, as of <time", "Last known: Operational", "95.2% uptime"]);
         assert!(!page.contains(HEALTHY) && !page.contains(r#"sp-state" data-level="normal""#), "{page}");
     }
     *world.lease.lock().unwrap() = true;
@@ -225,7 +249,10 @@ async fn the_command_line_publishes_a_page_on_a_listener_that_serves_nothing_els
     wait_until("the listener is open", async || TcpStream::connect(address).await.is_ok()).await;
     let mut visitor = WebClient::open_at(address, &console.trusted).await;
     visitor.wait_for("/status/open", "Sorry").await;
-    assert_contains(&run("show open"), &["Ongoing incident", "web-1/=load<b>", "Operational"]);
+    assert_contains(
+        &run("show open"),
+        &["Ongoing incident", "web-1/=load<b>", "Operational", "listener: yes"],
+    );
     assert_contains(&(run("list") + &run("updates open")), &["/status/shop", "investigating"]);
     assert_eq!(visitor.get("/").await.header("location"), "/status/open");
     assert_contains(

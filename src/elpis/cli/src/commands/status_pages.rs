@@ -10,6 +10,7 @@ use crate::output;
 use anyhow::{Result, ensure};
 use elpis_api::status_pages::{StatusPage, StatusPageLogo};
 use elpis_api::url_encode;
+use elpis_monitor::setting::format_bool;
 use elpis_node_api::Method;
 use elpis_store::status_pages::MAX_LOGO_BYTES;
 use serde_json::{Value, json};
@@ -66,9 +67,17 @@ pub(super) async fn run(
                 output::print_json(&response);
                 return Ok(());
             }
-            let StatusPage { title, path, status, listener, .. } = parse(&response)?;
-            let port = if listener { ", also on the status listener" } else { "" };
-            output::print_line(&output::sanitize(&format!("{title} ({path}{port}): {status}")));
+            let page: StatusPage = parse(&response)?;
+            let group = if page.group.is_empty() { "all" } else { page.group.as_str() };
+            let [listener, downtimes, logo] = [page.listener, page.downtimes, page.has_logo].map(format_bool);
+            let lines = [
+                format!("{} ({}): {}", page.title, page.path, page.status),
+                page.description,
+                format!("group: {group}, listener: {listener}, downtimes: {downtimes}, logo: {logo}"),
+            ];
+            for line in lines.iter().filter(|line| !line.is_empty()) {
+                output::print_line(&output::sanitize(line));
+            }
             print_list(scope, &response["components"], &["name", "source", "status"], "no components");
         }
     }

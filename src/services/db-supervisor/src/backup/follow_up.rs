@@ -14,9 +14,10 @@ const OWNED_ACTIVITIES: [(&str, &str); 4] = [
     ("discovery", "tdiscovery_task"),
 ];
 /// What can be revoked: its name, its table, the rows that are not revoked, and the command that lists them.
-const REVOCABLE: [(&str, &str, &str, &str); 4] = [
+const REVOCABLE: [(&str, &str, &str, &str); 5] = [
     ("API tokens", "tapi_token", "TRUE", "token list"),
     ("Share links", "tshare_link", "TRUE", "share list"),
+    ("Status pages", "tstatus_page", "TRUE", "status-page list"),
     ("Enrollment tokens", "tenrollment_token", "revoked=0", "agent token list"),
     ("Agent identities", "tagent_identity", "revoked=0", "agent identity list"),
 ];

@@ -207,6 +207,8 @@ impl Store {
     pub async fn suggest_components(&self, search: &str) -> Result<Vec<Component>, StoreError> {
         let types: String = ModuleType::all()
             .filter(|(one, ..)| one.check_type().is_some() && one.kind() == ValueKind::Boolean)
+            // The ports of one switch would fill the list.
+            .filter(|(one, ..)| ModuleType::from_name("remote_snmp_proc") != Some(*one))
             .map(|(one, ..)| one.id().to_string())
             .collect::<Vec<_>>()
             .join(",");
@@ -224,7 +226,9 @@ impl Store {
             let hosts: Vec<HostColumns> = query.fetch_all(&mut *c).await?;
             let mut all: Vec<Component> = modules.into_iter().map(Component::of_module).collect();
             for one in &mut all {
-                if let Some(address) = one.name.strip_prefix("https://") {
+                if let Some(address) =
+                    one.name.strip_prefix("https://").or_else(|| one.name.strip_prefix("http://"))
+                {
                     one.name = address.trim_end_matches('/').to_owned();
                 }
             }

@@ -4,7 +4,7 @@ use super::MAX_TITLE_CHARS;
 use super::commands::lock;
 use crate::admin::news::parse_text;
 use crate::db::command::{GroupTargets, setting};
-use crate::db::named_object::{Audited, parse_label};
+use crate::db::named_object::{Audited, invalid, parse_label};
 use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::scoped::{BindScope, in_scope};
@@ -12,10 +12,11 @@ use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::{Applied, AuditAction, AuditChange, Command, Scope, Store, StoreError, boxed};
 use async_trait::async_trait;
-use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes};
+use elpis_monitor::{SettingValues, normalize_name};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
+use std::collections::HashSet;
 
 /// A page keeps this many updates. A further one replaces the oldest.
 const MAX_UPDATES: usize = 100;
@@ -112,6 +113,18 @@ impl Store {
     }
 }
 
+/// Refuses to resolve an unknown title while an incident is open, because a typo would leave that one open.
+fn check_resolution(update: &IncidentUpdate, stored: &[IncidentUpdate]) -> Result<(), StoreError> {
+    let mut titles = HashSet::new();
+    let latest = stored.iter().filter(|one| titles.insert(normalize_name(&one.title)));
+    let open: Vec<String> =
+        latest.filter(|one| one.state != RESOLVED).map(|one| format!("{:?}", one.title)).collect();
+    if update.state != RESOLVED || open.is_empty() || titles.contains(&normalize_name(&update.title)) {
+        return Ok(());
+    }
+    Err(invalid("title", &format!("no incident has this title; resolve {}", open.join(" or "))))
+}
+
 /// Posts an update, given as values of [`UPDATE_SETTINGS`], on the page with this name.
 #[derive(Clone, Debug)]
 pub struct PostUpdate(pub String, pub SettingValues);
@@ -133,6 +146,7 @@ impl Command for PostUpdate {
             return Err(StoreError::field("title", "enter the incident's title").into());
         }
         let stored = read_updates(c, &Scope::All, Some(page.id)).await?;
+        check_resolution(&update, &stored)?;
         // A retry or a double click must not publish the update twice.
         let is_repeated =
             |last: &&IncidentUpdate| last.title == update.title && last.settings() == update.settings();
