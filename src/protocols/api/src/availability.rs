@@ -247,7 +247,8 @@ pub fn is_low_coverage(coverage_percent: Option<f64>) -> bool {
     coverage_percent.is_some_and(|coverage| coverage < LOW_COVERAGE)
 }
 
-/// Formats an availability or a coverage with three significant digits, rounded down. It is `n/a` if nothing was measured.
+/// Formats an availability or a coverage with three significant digits, rounded down. From 99% it has two decimals, or as
+/// many as show a digit other than nine. It is `n/a` if nothing was measured.
 pub fn format_percent(percent: Option<f64>) -> String {
     format_for_target(percent, None)
 }
@@ -256,8 +257,10 @@ pub fn format_percent(percent: Option<f64>) -> String {
 pub fn format_for_target(percent: Option<f64>, target: Option<f64>) -> String {
     let to_ppm = |percent: f64| (percent * 10_000.0).round() as i64;
     let Some(ppm) = percent.map(to_ppm) else { return "n/a".to_owned() };
-    let is_fine_enough =
-        |step: &i64| ppm >= step * 100 && target.is_none_or(|target| to_ppm(target) % step == 0);
+    let is_fine_enough = |step: &i64| {
+        let shows_shortfall = ppm < 990_000 || (*step <= 100 && ppm + step < 1_000_000);
+        ppm >= step * 100 && shows_shortfall && target.is_none_or(|target| to_ppm(target) % step == 0)
+    };
     let step = [1000, 100, 10].into_iter().find(is_fine_enough).unwrap_or(1);
     format!("{}%", (ppm - ppm % step) as f64 / 10_000.0)
 }

@@ -88,7 +88,8 @@ pub struct SaveReportScheduleRequest {
     /// The name, of up to 100 characters. A new schedule needs one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The report: its name, its ID, `monthly-availability` or `weekly-summary`. A new schedule needs one.
+    /// The report: its name, its ID, `monthly-availability` or `weekly-summary`. Append `:uptime` to these two for hosts,
+    /// URLs and services instead of the average of all modules. A new schedule needs one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<String>,
     /// Up to 50 email addresses. A new schedule needs one.

@@ -11,7 +11,7 @@ mod write;
 
 pub(crate) use disabled::{read_agent_periods, record_disabled};
 pub use outlines::{ModuleOutline, Origin};
-pub use read::{AvailabilityData, RecordedHistory};
+pub use read::{AvailabilityData, MAX_FAILOVER_S, RecordedHistory};
 pub use selection::{ModuleSelection, SelectedModules};
 pub use write::StatusHistoryChanges;
 pub(crate) use write::{record_monitoring_outage, save_downtime_version};

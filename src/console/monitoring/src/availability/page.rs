@@ -7,7 +7,7 @@ use super::request::DEFAULT_PERIOD;
 use super::{chart, service, tables};
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use elpis_api::availability::{
     AvailabilityMetrics, AvailabilityQuery, AvailabilityReport, ModuleAvailability, format_for_target,
     format_seconds,
@@ -44,17 +44,18 @@ pub(super) async fn show(
     let is_submitted = !form.values().is_empty();
     let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { DEFAULT_PERIOD });
-    // Only a report of modules can have these rules, as in a bookmark.
-    let has_range = !form.get("min").is_empty() || !form.get("max").is_empty();
-    let is_combined = has_range || !form.get("combination").is_empty();
-    form.set_default("measure", if is_combined { "modules" } else { "uptime" });
+    // A bookmark without a measure has the same result as the API and the download.
+    let is_uptime = !is_submitted || !form.get("status_page").is_empty();
+    form.set_default("measure", if is_uptime { "uptime" } else { "modules" });
     if !is_submitted {
         form.set("target", DEFAULT_TARGET);
     }
     let clock = ClusterClock::read(&store, view.now).await?;
     let query = to_query(&form);
     let result = Box::pin(service::build_report(&store, &query, view.now)).await;
-    let download = result.is_ok().then(|| format!("/availability/download/pdf?{}", encode(&query)));
+    if result.is_ok() && list_query.get("download") == "pdf" {
+        return Ok(Redirect::to(&format!("/availability/download/pdf?{}", encode(&query))).into_response());
+    }
     let (status, content) = match result {
         Err(error) if error.status.is_server_error() => return Err(error.into()),
         Err(error) if !is_submitted && error.status == StatusCode::NOT_FOUND => (
@@ -110,7 +111,6 @@ pub(super) async fn show(
     let body = html! {
         div.head {
             h1 { "Availability" } span.sub { "uptime and SLA" }
-            @if let Some(url) = download { div.tools.end { a.button href=(url) download { "Download PDF" } } }
         }
         (render_form(&form))
         (content)
@@ -170,7 +170,7 @@ fn render_form(form: &FormState) -> Markup {
             // Rules that are in use must be visible, because they change the metrics.
             @if has_rules { div.fields { (rules) } }
             @else { (advanced("Business hours and rules", &rules)) }
-            div.tools { button.button.main { "Show report" } }
+            div.tools { button.button.main { "Show report" } button.button name="download" value="pdf" { "Download PDF" } }
         } }
     }
 }

@@ -46,14 +46,14 @@ pub(crate) async fn for_agent(
     if modules.is_empty() {
         return html! {};
     }
-    let url = format!("/availability?agent=id:{}", agent.id);
+    let url = format!("/availability?agent=id:{}&measure=uptime", agent.id);
     let rows = Box::pin(Rows::of_agents(store, [(agent.id, agent.clone())].into()));
     render(&url, load(app, store, key(&url, modules), rows, now).await)
 }
 
 /// Renders the panel for one module.
 pub(crate) async fn for_module(app: &App, store: &ScopedStore, module: ModuleId, now: i64) -> Markup {
-    let url = format!("/availability?module=id:{module}");
+    let url = format!("/availability?module=id:{module}&measure=uptime");
     let selection = ModuleSelection { modules: format!("id:{module}"), ..ModuleSelection::default() };
     let content = match store.select_modules(&selection, now).await {
         Ok(selected) => {

@@ -7,7 +7,7 @@ use elpis_api::availability::{
     format_seconds,
 };
 use elpis_api::reports::{ReportInterval, ReportMetric, ReportSection, ReportTable, ReportValue};
-use elpis_availability::{Availability, BusinessHours, Definition};
+use elpis_availability::{Availability, BusinessHours, Definition, Totals};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::report_table::{
     column, count, duration, export_only, metric, number, numeric, status, table, text, time,
@@ -21,7 +21,6 @@ use elpis_reports::labels::format_in_zone;
 use elpis_store::ScopedStore;
 use elpis_store::availability::SelectedModules;
 use jiff::tz::TimeZone;
-use std::ops::Range;
 
 const TIMELINE_SLICES: i64 = 120;
 
@@ -108,12 +107,17 @@ fn headline_metrics(report: &AvailabilityReport) -> Vec<ReportMetric> {
     cards
 }
 
-fn timeline(availability: &Availability, period: &Range<i64>) -> Vec<ReportInterval> {
+/// The report's rows must be in the order of the timelines. Time before a row was monitored is excluded, as in its metrics.
+fn timeline(report: &AvailabilityReport, availability: &Availability) -> Vec<ReportInterval> {
+    let period = report.from..report.to;
     let slices = TIMELINE_SLICES.min(period.end - period.start);
     let boundary = |index: i64| period.start + (period.end - period.start) * index / slices;
     let mut intervals: Vec<ReportInterval> = Vec::new();
     for (from, to) in (0..slices).map(|index| (boundary(index), boundary(index + 1))) {
-        let (_, state, _) = style(&availability.totals(&(from..to)));
+        let rows = report.modules.iter().zip(availability.overall());
+        let spans = rows
+            .flat_map(|(row, one)| one.spans_in(&(row.monitored_since.unwrap_or(from).clamp(from, to)..to)));
+        let (_, state, _) = style(&Totals::sum(spans));
         match intervals.last_mut().filter(|last| last.status == state) {
             Some(last) => last.to = to,
             None => intervals.push(ReportInterval { from, to, status: state.to_owned() }),
@@ -219,6 +223,7 @@ pub async fn load(
     let definition = request.definition.clone();
     let (mut report, availability) = Box::pin(calculate_report(store, request, selected, now)).await?;
     run_blocking(move || {
+        let timeline = timeline(&report, &availability);
         sort_by_availability(&mut report.modules);
         let mut tables = vec![breakdown(&report)];
         match (report.measure, report.modules.len()) {
@@ -230,7 +235,7 @@ pub async fn load(
         Ok(ReportSection {
             text: format!("{}. {}", describe_subject(&report), describe_rules(&definition, &report)),
             metrics: headline_metrics(&report),
-            timeline: timeline(&availability, &definition.period),
+            timeline,
             tables,
             notes: report.notes,
             ..ReportSection::default()

@@ -26,8 +26,15 @@ const FREQUENCIES: [(&str, &str); 3] = [
 
 async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Result<Response, ErrorPage> {
     let reports = generate::list(app, &view.caller).await?;
-    let mut reports: Vec<(String, String)> =
-        reports.into_iter().map(|(key, name)| (key.to_string(), name)).collect();
+    let mut reports: Vec<(String, String)> = reports
+        .into_iter()
+        .map(|(key, name)| {
+            (
+                key.to_string(),
+                if key.is_module_average() { format!("{name} (average of all modules)") } else { name },
+            )
+        })
+        .collect();
     let selected = form.get("report");
     if !selected.is_empty() && reports.iter().all(|(key, _)| key != selected) {
         reports.push((selected.to_owned(), "Deleted or hidden report".to_owned()));
@@ -35,11 +42,9 @@ async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Re
     let zones = zone_options(form.get("timezone"), "").into_iter().filter(|(name, _)| !name.is_empty());
     let recipients_hint = "Up to 50 email addresses, separated by commas. They receive everything in the report that the \
         owner may view.";
-    let report_hint = "A scheduled built-in report averages all modules. To send the availability of hosts, URLs and \
-        services, copy the report and schedule the copy.";
     let inputs = html! {
         (form.field("name", "Name").required().text())
-        (form.field("report", "Report").hint(report_hint).select(reports))
+        (form.field("report", "Report").select(reports))
         (form.field("format", "Format").select(FORMATS.map(|format| (format, format.to_uppercase()))))
         (form.field("recipients", "Recipients").hint(recipients_hint).required().text())
         (form.field("frequency", "Frequency").select(FREQUENCIES))
@@ -100,7 +105,7 @@ pub(super) async fn new(
     Query(Preselection { report }): Query<Preselection>,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::default();
-    let is_weekly = report == generate::ReportRef::WeeklySummary.to_string();
+    let is_weekly = report.starts_with(&generate::ReportRef::WeeklySummary.to_string());
     form.set("frequency", if is_weekly { "weekly" } else { "monthly" });
     form.set("report", report);
     form.set("timezone", view.zone.iana_name().unwrap_or("UTC"));

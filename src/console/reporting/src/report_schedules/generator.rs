@@ -1,6 +1,6 @@
 //! Generates the reports that are due. Every console takes part, and generates one at a time.
 
-use crate::reports::generate::{self, ReportFormat, ReportRef};
+use crate::reports::generate::{self, ReportFormat, ScheduledReport};
 use axum::http::StatusCode;
 use elpis_access::Permission;
 use elpis_console_core::app::App;
@@ -94,7 +94,7 @@ async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, Str
     let timezone = &schedule.recurrence.timezone;
     let zone = TimeZone::get(timezone).map_err(|_| unknown(&format!("the time zone {timezone}")))?;
     let format = ReportFormat::parse(&schedule.format).ok_or_else(|| unknown("the schedule's format"))?;
-    let report: ReportRef = schedule.report.parse()?;
+    let report: ScheduledReport = schedule.report.parse()?;
     let Some((_, title)) = generate::list(app, &caller).await?.into_iter().find(|(one, _)| *one == report)
     else {
         if run.is_limited {

@@ -1,6 +1,7 @@
 //! The list of report schedules.
 
 use super::{ADD, PAGE, page_url, service};
+use crate::reports::generate::ScheduledReport;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::report_schedules::ReportSchedule;
@@ -25,9 +26,10 @@ pub(super) fn status_badge(status: &str) -> Markup {
 }
 
 pub(super) fn report_link(schedule: &ReportSchedule) -> Markup {
+    let url = schedule.report.parse().ok().map(ScheduledReport::page_url);
     html! {
         @match &schedule.report_name {
-            Some(name) => a href={"/reports/" (schedule.report)} { (name) },
+            Some(name) => a href=[url] { (name) },
             None => span.muted { "Deleted or hidden report" },
         }
         " (" (schedule.format.to_uppercase()) ")"

@@ -1,6 +1,6 @@
 //! Logic for report schedules that the API, the pages and configuration files share.
 
-use crate::reports::generate::{self, ReportRef};
+use crate::reports::generate::{self, ReportRef, ScheduledReport};
 use elpis_api::report_schedules::{ReportRun, ReportSchedule, ReportScheduleDetail};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -19,10 +19,10 @@ pub(super) fn parse_id(id: &str) -> Result<u32, ApiError> {
 }
 
 pub(super) fn built_in_reports() -> Vec<String> {
-    ReportRef::BUILT_IN.iter().map(ToString::to_string).collect()
+    ReportRef::BUILT_IN.into_iter().flat_map(ScheduledReport::all_of).map(|one| one.to_string()).collect()
 }
 
-fn describe(app: &App, status: ScheduleStatus, reports: &[(ReportRef, String)]) -> ReportSchedule {
+fn describe(app: &App, status: ScheduleStatus, reports: &[(ScheduledReport, String)]) -> ReportSchedule {
     let ScheduleStatus { schedule, has_owner, is_limited, last_state } = status;
     let (recurrence, is_paused) = (&schedule.recurrence, schedule.cluster != app.link.welcome().cluster);
     let status = match last_state.as_deref() {

@@ -1,6 +1,7 @@
 //! Report files, and their generation for schedules.
 
 use super::{load, output, service};
+use elpis_api::availability::Measure;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
@@ -43,6 +44,47 @@ impl FromStr for ReportRef {
     }
 }
 
+/// What a schedule sends. Its key is the report's, followed by `:uptime` for that measure of a built-in report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ScheduledReport {
+    pub(crate) report: ReportRef,
+    pub(crate) is_uptime: bool,
+}
+
+impl ScheduledReport {
+    const UPTIME_SUFFIX: &str = ":uptime";
+
+    /// Returns the ways to send a report, the recommended one first.
+    pub(crate) fn all_of(report: ReportRef) -> impl Iterator<Item = ScheduledReport> {
+        let uptime = ReportRef::BUILT_IN.contains(&report).then_some(true);
+        uptime.into_iter().chain([false]).map(move |is_uptime| ScheduledReport { report, is_uptime })
+    }
+
+    pub(crate) fn is_module_average(self) -> bool {
+        !self.is_uptime && ReportRef::BUILT_IN.contains(&self.report)
+    }
+
+    /// Returns the page that shows the same calculation.
+    pub(crate) fn page_url(self) -> String {
+        format!("/reports/{}{}", self.report, if self.is_module_average() { "?measure=modules" } else { "" })
+    }
+}
+
+impl fmt::Display for ScheduledReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.report, if self.is_uptime { Self::UPTIME_SUFFIX } else { "" })
+    }
+}
+
+impl FromStr for ScheduledReport {
+    type Err = ApiError;
+
+    fn from_str(key: &str) -> Result<Self, ApiError> {
+        let stripped = key.strip_suffix(Self::UPTIME_SUFFIX);
+        Ok(ScheduledReport { report: stripped.unwrap_or(key).parse()?, is_uptime: stripped.is_some() })
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReportFormat {
     Pdf,
@@ -79,9 +121,12 @@ pub(crate) struct ReportFile {
 }
 
 /// Lists the reports that the caller may view with their titles, the built-in ones first.
-pub(crate) async fn list(app: &App, caller: &Caller) -> Result<Vec<(ReportRef, String)>, ApiError> {
+pub(crate) async fn list(app: &App, caller: &Caller) -> Result<Vec<(ScheduledReport, String)>, ApiError> {
     let entries = service::list(&caller.store(app)?).await?;
-    Ok(entries.into_iter().map(|entry| (entry.reference, entry.summary.name)).collect())
+    let titled = entries.into_iter().flat_map(|entry| {
+        ScheduledReport::all_of(entry.reference).map(move |one| (one, entry.summary.name.clone()))
+    });
+    Ok(titled.collect())
 }
 
 /// Generates a report for `span` (Unix seconds, without its end) with the data that the caller may view. Times are shown in
@@ -92,13 +137,16 @@ pub(crate) async fn list(app: &App, caller: &Caller) -> Result<Vec<(ReportRef, S
 pub(crate) async fn generate(
     app: &App,
     caller: &Caller,
-    report: &ReportRef,
+    scheduled: &ScheduledReport,
     span: (i64, i64),
     zone: &TimeZone,
     format: ReportFormat,
 ) -> Result<ReportFile, ApiError> {
     let store = caller.store(app)?;
-    let report = service::find(&store, *report).await?;
+    let report = match service::built_in(scheduled.report, Measure::Uptime) {
+        Some(report) if scheduled.is_uptime => report,
+        _ => service::find(&store, scheduled.report).await?,
+    };
     let loaded =
         Box::pin(load::load(app, &store, &report, span.0..span.1, zone, load::BACKGROUND_TIMEOUT)).await?;
     output::to_file(loaded, format).await

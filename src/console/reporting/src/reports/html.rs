@@ -4,7 +4,9 @@ use super::load::LoadedReport;
 use elpis_api::reports::ReportSection;
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{assets, labelled_badge};
+use elpis_console_monitoring::graphs::chart::{Chart, Size};
 use elpis_console_monitoring::graphs::export::swatch;
+use elpis_console_monitoring::graphs::range::TimeRange;
 use elpis_pdf::{Align, Axis, Block, LineChart, Metric, Table, Timeline, Tone};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -119,12 +121,32 @@ fn block(block: &Block) -> Markup {
 /// Renders everything below a report's title. `tools` receives each section and its position, counted from 1.
 pub(super) fn render(loaded: &LoadedReport, tools: impl Fn(&ReportSection, usize) -> Markup) -> Markup {
     let report = &loaded.report;
+    let range = TimeRange::fixed((report.from, report.to), report.generated_at, &loaded.zone);
+    sections(loaded, tools, |section| {
+        // The interactive graphs replace the static ones, which exist for the charts that have data.
+        let mut charts =
+            section.charts.iter().filter(|chart| chart.series.iter().any(|one| !one.points.is_empty()));
+        html! { @for one in &loaded.blocks(section) {
+            @match matches!(one, Block::LineChart(_)).then(|| charts.next()).flatten() {
+                Some(chart) => { figure { (Chart::of_report(chart, &range).render(Size::Large)) } }
+                None => { (block(one)) }
+            }
+        } }
+    })
+}
+
+fn sections(
+    loaded: &LoadedReport,
+    tools: impl Fn(&ReportSection, usize) -> Markup,
+    content: impl Fn(&ReportSection) -> Markup,
+) -> Markup {
+    let report = &loaded.report;
     html! { div.report {
         p.report-period { strong { (loaded.period_line()) } @if !report.description.is_empty() { br; (report.description) } }
         @for (position, section) in (1..).zip(&report.sections) {
             section.panel id={"item-" (section.id)} {
                 header { h2 { (section.title) } (tools(section, position)) }
-                @for one in &loaded.blocks(section) { (block(one)) }
+                (content(section))
             }
         }
         @if report.sections.is_empty() { section.panel { div.empty { strong { "No items" } "This report is empty." } } }
@@ -134,6 +156,7 @@ pub(super) fn render(loaded: &LoadedReport, tools: impl Fn(&ReportSection, usize
 
 /// Renders a document that needs no other files.
 pub(super) fn to_file(loaded: &LoadedReport) -> String {
+    let content = |section: &ReportSection| html! { @for one in &loaded.blocks(section) { (block(one)) } };
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -144,7 +167,7 @@ pub(super) fn to_file(loaded: &LoadedReport) -> String {
                 title { (loaded.report.name) }
                 style { (PreEscaped(assets::concatenate(assets::REPORT_FILE_STYLES))) }
             }
-            body { main.report-file { div.head { h1 { (loaded.report.name) } } (render(loaded, |_, _| html! {})) } }
+            body { main.report-file { div.head { h1 { (loaded.report.name) } } (sections(loaded, |_, _| html! {}, content)) } }
         }
     };
     document.into_string()

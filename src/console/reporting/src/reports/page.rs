@@ -1,6 +1,6 @@
 //! The list of reports, the page that shows one, and downloads.
 
-use super::generate::{ReportFile, ReportFormat, ReportRef};
+use super::generate::{ReportFile, ReportFormat, ReportRef, ScheduledReport};
 use super::service::{self, Entry};
 use super::{PAGE, api, html as report_html, load};
 use axum::extract::{Path, State};
@@ -137,9 +137,11 @@ pub(super) async fn show(
         .filter(|name| !input.get(name).is_empty());
     let mut form = FormState::new(names.map(|name| (name.to_owned(), input.get(name).to_owned())).collect());
     let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
+    // A bookmark with a period but no measure has the same result as the API and the download.
+    let measure = if form.values().is_empty() { "uptime" } else { "modules" };
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { &report.summary.period });
     if entry.is_built_in() {
-        form.set_default("measure", "uptime");
+        form.set_default("measure", measure);
     }
     let report = service::apply_measure((entry.clone(), report), &to_query(&form))?;
     let mut result = generate(&app, &store, &report, &to_query(&form)).await;
@@ -152,6 +154,7 @@ pub(super) async fn show(
         result = generate(&app, &store, &report, &to_query(&form)).await;
     }
     let query = to_query(&form);
+    let scheduled = ScheduledReport { report: entry.reference, is_uptime: form.get("measure") == "uptime" };
     let (status, content) = match result {
         Ok(loaded) => (StatusCode::OK, report_html::render(&loaded, |_, _| html! {})),
         Err(error) if error.status.is_server_error() => return Err(error.into()),
@@ -171,7 +174,7 @@ pub(super) async fn show(
             div.tools.end {
                 (edit_links(&view, &entry))
                 @if view.may_open("/reports/schedules/new") {
-                    a.button href={"/reports/schedules/new?report=" (entry.reference)} { "Schedule" }
+                    a.button href={"/reports/schedules/new?report=" (scheduled)} { "Schedule" }
                 }
                 @if status.is_success() { @for format in ReportFormat::ALL {
                     a.button href={(url) "/download/" (format.name()) "?" (encode(&query))} {

@@ -51,16 +51,22 @@ impl Evidence<'_> {
     }
 }
 
-/// Chooses up to four modules whose samples show contact, so that the cost of a host does not grow with its modules.
+/// Chooses up to five modules whose samples show contact, so that the cost of a host does not grow with its modules.
 fn contacts(agent: &Agent, mut modules: Vec<&ModuleOutline>) -> Members {
     modules.retain(|one| one.is_regular && !agent.ignore_unknown && !one.module_type.is_async());
+    // A module that stopped while others continued says nothing about the host since.
+    let last_contact = modules.iter().map(|one| one.sampled_at).max().unwrap_or(0);
+    let is_current = |one: &&ModuleOutline| one.has_data_until > last_contact;
     // The sample of a daily module would hide two days of silence.
-    let shortest = modules.iter().filter(|one| one.has_data_until > 0).map(|one| one.interval_s).min();
+    let shortest = modules.iter().copied().filter(is_current).map(|one| one.interval_s).min();
     modules.retain(|one| shortest.is_none_or(|shortest| one.interval_s <= shortest.max(agent.interval_s)));
     modules.sort_by_key(|one| (Reverse(one.has_data_until), one.id));
-    // Neighbours tend to come from one plugin, and fail together. The oldest covers the time before the others.
-    let spread = (0..3).filter_map(|third| modules.get(modules.len() * third / 3)).map(|one| one.id);
-    let mut chosen = Vec::from_iter(spread.chain(modules.iter().map(|one| one.id).min()));
+    let (current, stopped) = modules.split_at(modules.partition_point(is_current));
+    // Neighbours tend to come from one plugin, and fail together.
+    let spread = (0..3).filter_map(|third| current.get(current.len() * third / 3));
+    // The last one that stopped and the oldest cover the time before the current ones.
+    let earlier = stopped.first().into_iter().chain(modules.iter().min_by_key(|one| one.id));
+    let mut chosen = Vec::from_iter(spread.chain(earlier).map(|one| one.id));
     chosen.sort_unstable();
     chosen.dedup();
     chosen.into_iter().map(|id| (id, Signal::Contact)).collect()

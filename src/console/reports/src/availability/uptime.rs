@@ -3,7 +3,7 @@
 use crate::availability::components::Component;
 use crate::availability::input::{CalculationError, Input};
 use crate::availability::report::{self, Target};
-use elpis_api::availability::{AvailabilityReport, Measure, ModuleAvailability, RowKind};
+use elpis_api::availability::{AvailabilityReport, Measure, ModuleAvailability, RowKind, format_seconds};
 use elpis_availability::{Availability, Definition, Outage, Percent, State, Timeline, Totals};
 use elpis_monitor::SERVICES_AGENT_PREFIX;
 use elpis_store::ModuleRow;
@@ -38,6 +38,19 @@ fn describe(component: &Component, first: Option<&ModuleRow>) -> ModuleAvailabil
         row.agent.clear();
     }
     ModuleAvailability { kind: component.kind, ..row }
+}
+
+/// Says that some results describe only the end of the period.
+fn late_start_note(report: &AvailabilityReport) -> Option<String> {
+    let starts = Vec::from_iter(report.modules.iter().filter_map(|row| row.monitored_since));
+    let shortest = format_seconds(report.to - starts.iter().max()?);
+    Some(match report.modules.len() {
+        1 => format!("Monitored for only {shortest} of this period; earlier time does not count."),
+        total => format!(
+            "Monitored for only part of this period: {} of {total}, the newest for {shortest}. Earlier time does not count.",
+            starts.len()
+        ),
+    })
 }
 
 /// Returns the report, and the timeline of each of its rows. `end` is the requested end of the period.
@@ -82,6 +95,7 @@ pub fn build(
     let mut report = report::assemble(definition, target_percent, input, &availability, rows, overall);
     report.measure = Measure::Uptime;
     report.combination = "sum".to_owned();
+    report.notes.extend(late_start_note(&report));
     report.notes.extend((omitted > 0).then(|| {
         format!(
             "Not included: {omitted} of {} hosts, URLs and services, with no monitored time in this period.",

@@ -181,7 +181,7 @@ async fn pages_and_the_command_line_show_the_metrics() {
     let world = World::start().await;
     let day = setup(&world).await;
     let mut web = WebClient::signed_in(&world).await;
-    let url = format!("/availability?measure=modules&agent=web-1&target=99&from={day}&to={}", day + DAY);
+    let url = format!("/availability?agent=web-1&target=99&from={day}&to={}", day + DAY);
     let page = web.get(&url).await.text;
     for part in ["90.4%", "87.5% coverage", "Missed", "1 h 47 min over", "=load&lt;b&gt;", "Coverage is low"]
     {

@@ -364,3 +364,27 @@ async fn an_edit_limits_a_schedule_to_the_editors_groups() {
     kim.call("POST reports/1/items", json!({ "type": "events" }), 409).await;
     assert_eq!(limited().await, [false, false]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_built_in_report_is_sent_with_the_chosen_measure() {
+    let world = World::start().await;
+    let smtp = SmtpServer::start(None, json!({}));
+    fill(&world, 1).await;
+    set_smtp_server(&world, smtp.port).await;
+    add_schedule(&world).await;
+    let _worker = start_jobs(&world, &[REPORTS_JOB]);
+    let mut web = WebClient::signed_in(&world).await;
+    for (suffix, states, text, query) in
+        [("", "sent", "of every module", "?measure=modules"), (":uptime", "sent sent", "of every host", "")]
+    {
+        let settings = json!({ "report": format!("monthly-availability{suffix}"), "format": "html" });
+        ok(&world, "PATCH", "report-schedules/1", settings).await;
+        ok(&world, "POST", "report-schedules/1/send", Value::Null).await;
+        wait_for_states(&world, states).await;
+        assert_contains(&smtp.emails().last().unwrap()["attachments"].to_string(), &[text]);
+        let link = format!("href=\"/reports/monthly-availability{query}\"");
+        assert_contains(&web.get("/reports/schedules").await.text, &[link.as_str()]);
+        let export = ok(&world, "GET", "config", Value::Null).await;
+        assert_eq!(ok(&world, "POST", "config", export).await["objects"], json!([]));
+    }
+}

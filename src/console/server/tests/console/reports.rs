@@ -106,7 +106,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
     assert_eq!(earlier[3]["notes"], json!(["Events older than 7 days may have been deleted."]));
 
     let mut admin = WebClient::signed_in(&world).await;
-    for path in ["/reports/1", "/reports/1/download/html"] {
+    for (path, graph) in [("/reports/1", "<elpis-graph"), ("/reports/1/download/html", "<polyline")] {
         let page = admin.get(&format!("{path}?{period}")).await.text;
         assert_contains(
             &page,
@@ -114,11 +114,12 @@ async fn every_item_has_the_same_contents_in_every_format() {
                 "90.4%",
                 "&lt;i&gt;second",
                 "&lt;script&gt;alert(1)&lt;/script&gt; 🙂",
-                "<polyline",
+                graph,
                 "No module that",
             ],
         );
-        assert!(!page.contains("<b>") && !page.contains(" style="), "{page}");
+        // Only the numbers in a graph's legend are bold.
+assert!(!page.replace("</i> <b>", "").contains("<b>") && !page.contains(" style="), "{page}");
     }
     let csv = admin.get(&format!("/reports/1/download/csv?{period}")).await;
     assert_contains(
@@ -132,9 +133,9 @@ async fn every_item_has_the_same_contents_in_every_format() {
         ],
     );
     assert!(csv.header("content-disposition").starts_with("attachment; filename=\"shop-b-20"));
-    assert_contains(
-        &admin.get("/availability?agent=web-1").await.text,
-        &["/availability/download/pdf?agent=web-1&amp;measure=uptime&amp;period=30d"],
+    assert_eq!(
+        admin.get("/availability?agent=web-1&download=pdf").await.header("location"),
+        "/availability/download/pdf?agent=web-1&measure=modules&period=30d",
     );
     assert_eq!(admin.get("/reports/1?from=tomorrow").await.status, 400);
 

@@ -9,6 +9,7 @@ use crate::support::node::World;
 use crate::support::web::WebClient;
 use elpis_api::availability::format_for_target;
 use elpis_monitor::plugin::METRIC_DESCRIPTION;
+use elpis_store::SELF_MONITORING_JOB;
 use serde_json::{Value, json};
 
 const DAY: i64 = 86_400;
@@ -88,9 +89,11 @@ fn percentages_never_round_up_or_across_the_target() {
         (36.3636, None, "36.3%"),
         (4.5678, None, "4.56%"),
         (0.0012, None, "0.0012%"),
-        (99.9999, None, "99.9%"),
+        (99.9999, None, "99.9999%"),
+        (99.9986, Some(99.9), "99.998%"),
+        (99.7654, None, "99.76%"),
         (100.0, Some(99.999), "100%"),
-        (99.8999, Some(99.9), "99.8%"),
+        (99.8999, Some(99.9), "99.89%"),
         (99.9612, Some(99.95), "99.96%"),
         (99.9499, Some(99.95), "99.94%"),
     ] {
@@ -123,7 +126,10 @@ async fn a_silent_host_misses_its_target_and_a_full_disk_does_not() {
         json!([all["met_count"], all["target_met"], all["modules"][2]["monitored_since"]]),
         json!([5, false, day + DAY / 2])
     );
-    assert_contains(&all["notes"].to_string(), &["Inconclusive means", "(traps)"]);
+    assert_contains(
+        &all["notes"].to_string(),
+        &["Inconclusive means", "(traps)", "1 of 9, the newest for 12 h"],
+    );
     assert!(report(&world, day, "measure=uptime&agent=shop").await["target_met"].is_null());
     assert_contains(
         &report(&world, day - DAY, "measure=uptime").await["notes"].to_string(),
@@ -221,10 +227,24 @@ async fn reports_and_widgets_show_the_same_verdicts() {
     ok(&world, "POST", "dashboards", json!({ "name": "SLA", "group": "Servers", "widgets": widgets })).await;
     assert_contains(&web.get(&format!("/dashboards/1?{}", period(day))).await.text, &["too little data"]);
 
+    ok(&world, "PATCH", "reports/sla/items/everything", json!({ "agent": "new" })).await;
+    let data = ok(&world, "GET", &format!("reports/1/data?{}", period(day)), Value::Null).await;
+    let noon = day + DAY / 2;
+    assert_eq!(
+        data["sections"][0]["timeline"],
+        json!([{ "from": day, "to": noon, "status": "held" }, { "from": noon, "to": day + DAY, "status": "normal" }])
+    );
+
     let built_in = ok(&world, "GET", "reports/monthly-availability/data", Value::Null).await;
     assert_contains(&built_in.to_string(), &["Average of 16 modules"]);
     let page = web.get("/reports/monthly-availability").await.text;
     assert!(page.contains("2 URLs, 1 service") && !page.contains("current month"), "{page}");
+    assert_contains(&page, &["/reports/schedules/new?report=monthly-availability:uptime"]);
+    for bookmark in
+        ["/reports/monthly-availability?period=7d", "/availability?period=7d", "/availability/download/html"]
+    {
+        assert_contains(&web.get(bookmark).await.text, &["Average of 16 modules"]);
+    }
     world.db.execute("DELETE FROM tstatus_change").await.unwrap();
     world
         .db
@@ -242,7 +262,9 @@ async fn the_page_the_command_and_the_pdf_count_the_rows_that_met_the_target() {
     driver.goto(&format!("https://{}/availability", world.listen)).await;
     driver.sign_in(&world.password().await).await;
     driver.wait_text("9 of 9 met the target").await;
-    driver.goto(&format!("https://{}/availability?period=7d&target=99.95", world.listen)).await;
+    driver
+        .goto(&format!("https://{}/availability?measure=uptime&period=7d&target=99.95", world.listen))
+        .await;
     driver.wait_text("5 of 9 met the target").await;
     take_screenshots(&driver, "availability").await;
     driver.goto(&format!("https://{}/reports/monthly-availability", world.listen)).await;
@@ -255,7 +277,7 @@ async fn the_page_the_command_and_the_pdf_count_the_rows_that_met_the_target() {
         command.args(line.split_whitespace()).args(options).env("ELPIS_DEV_DIR", console.dir.path());
         let output = tokio::task::block_in_place(|| command.output()).unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     assert_contains(&run(&["--measure", "uptime"]), &["5 of 9 met the target", "6 hosts, 2 URLs, 1 service"]);
     assert_contains(&run(&["--agent", "backup-2"]), &["99.9%, inconclusive", "--measure uptime"]);
@@ -286,4 +308,43 @@ async fn reports_on_ten_thousand_hosts() {
     }
     let page = WebClient::signed_in(&world).await.get("/availability").await.text;
     assert_contains(&page, &["9999 of 10000 met the target"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_is_not_blamed_for_retired_modules_or_an_ongoing_outage_of_elpis() {
+    let world = World::start().await;
+    let now = world.now();
+    let (last, start) = (now - 7200, now - 10 * DAY);
+    // Module 9 replaced module 8, which replaced all others. It runs less often than they did.
+    let lives = (1..8).map(|id| (id, 60, start, start + DAY));
+    let lives = lives.chain([(8, 60, start + DAY, start + 5 * DAY), (9, 600, start + 5 * DAY, last)]);
+    let mut statements = vec![
+        "INSERT INTO tagent (id_agent, name, alias, shard, id_group, `interval`) VALUES (1, 'h', 'h', 0, 2, 300)".to_owned(),
+    ];
+    for (id, interval_s, from, to) in lives {
+        statements.extend([
+            format!(
+                "INSERT INTO tagent_module (id_agent_module, id_agent, position, name, module_interval) \
+                 VALUES ({id}, 1, {id}, 'm{id}', {interval_s})"
+            ),
+            format!(
+                "INSERT INTO tmodule_state (id_agent_module, id_agent, status, utimestamp, sample_utimestamp, \
+                 last_status_change) VALUES ({id}, 1, {UNKNOWN}, {to}, {to}, {to}+2*{interval_s})"
+            ),
+            format!("INSERT INTO tstatus_change VALUES ({id}, {from}, 0)"),
+        ]);
+    }
+    for sql in statements {
+        world.db.execute(&sql).await.unwrap();
+    }
+    // The host has been silent for 6000 s. In the second case, Elpis has stored nothing since its last report.
+    for (stored_at, expected) in [(now - 5, [6000, 0]), (last, [0, 6000])] {
+        let state = json!({ "started_at": start, "stored_at": stored_at });
+        let sql =
+            format!("REPLACE INTO tjob_memory (name, value) VALUES ('{SELF_MONITORING_JOB}', '{state}')");
+        world.db.execute(&sql).await.unwrap();
+        let path = format!("availability?measure=uptime&from={start}&to={now}");
+        let report = ok(&world, "GET", &path, Value::Null).await;
+        assert_eq!(json!([report["down_s"], report["monitoring_outage_s"]]), json!(expected), "{report}");
+    }
 }

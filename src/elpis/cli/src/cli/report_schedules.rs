@@ -11,7 +11,7 @@ pub(crate) enum ReportScheduleCommand {
     },
     /// Send a report by email every day, week or month
     ///
-    /// Example: `elpis report schedule add SLA --report monthly-availability --frequency monthly --recipients kim@example.org
+    /// Example: `elpis report schedule add SLA --report monthly-availability:uptime --frequency monthly --recipients kim@example.org
     /// --owner admin`
     #[command(mut_arg("report", |arg| arg.required(true)), mut_arg("recipients", |arg| arg.required(true)))]
     #[command(mut_arg("frequency", |arg| arg.required(true)))]
@@ -38,7 +38,8 @@ pub(crate) enum ReportScheduleCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct ReportScheduleOptions {
-    /// The report: its name, its ID, monthly-availability or weekly-summary
+    /// The report: its name, its ID, monthly-availability or weekly-summary. Append :uptime to these two for hosts, URLs
+    /// and services instead of the average of all modules
     #[arg(long, value_name = "REPORT")]
     pub(crate) report: Option<String>,
     /// Up to 50 email addresses, separated by commas

@@ -71,8 +71,8 @@ async fn sla(cluster: &ClusterClient, scope: &GlobalOptions, options: SlaOptions
         false => print_report(&parse(&response)?),
     }
     if is_implicit && !scope.json {
-        output::print_line(
-            "\nThis counts all modules. For the uptime of hosts, URLs and services, add --measure uptime.",
+        output::print_error(
+            "This counts all modules. For the uptime of hosts, URLs and services, add --measure uptime.",
         );
     }
     Ok(())
@@ -103,17 +103,6 @@ fn print_report(report: &AvailabilityReport) {
         output::print_line(&format!("{:<24}{value}", format!("{label}:")));
     }
     report.notes.iter().for_each(|note| output::print_line(&output::sanitize(note)));
-    let starts = Vec::from_iter(report.modules.iter().filter_map(|row| row.monitored_since));
-    match (starts.as_slice(), report.modules.len()) {
-        ([], _) => {}
-        ([since], 1) => {
-            output::print_line(&format!("Monitored since {}; earlier time does not count.", time(*since)))
-        }
-        (_, total) => output::print_line(&format!(
-            "{} of {total} were first monitored within the period; their earlier time does not count.",
-            starts.len()
-        )),
-    }
     if report.modules.len() > 1 {
         print_modules(report);
     }
@@ -122,10 +111,11 @@ fn print_report(report: &AvailabilityReport) {
     }
     let subject = if report.measure == Measure::Uptime { "NAME" } else { "MODULES" };
     let rows = report.outages.iter().take(MAX_OUTAGES).map(|outage| {
-        let modules =
-            outage.modules.iter().zip(&outage.names).filter_map(|(id, name)| {
-                report.modules.iter().find(|row| row.id == *id && row.name == *name)
-            });
+        // The console of an earlier version sends no names.
+        let modules = outage.modules.iter().enumerate().filter_map(|(index, id)| {
+            let name = outage.names.get(index);
+            report.modules.iter().find(|row| row.id == *id && name.is_none_or(|name| row.name == *name))
+        });
         let end = if outage.recovered { time(outage.to) } else { "no recovery".to_owned() };
         vec![
             time(outage.from),
@@ -146,6 +136,7 @@ fn print_report(report: &AvailabilityReport) {
 fn summary(report: &AvailabilityReport) -> Vec<(&'static str, String)> {
     let metrics = &report.metrics;
     let modules = match report.modules.as_slice() {
+        [] => return vec![("Measured", report.describe_rows())],
         [only] if only.kind == RowKind::Module => ("Module", module_name(only)),
         [only] => ("Measured", format!("{} {}", only.kind.noun(), module_name(only))),
         _ if report.measure == Measure::Uptime => {
@@ -179,7 +170,11 @@ fn print_modules(report: &AvailabilityReport) {
     let subject = if report.measure == Measure::Uptime { "NAME" } else { "MODULE" };
     let mut headings = vec![subject, "AVAILABILITY", "COVERAGE", "DOWN", "OUTAGES"];
     headings.extend(report.target_percent.map(|_| "TARGET"));
-    let rows = report.modules.iter().map(|module| {
+    let mut modules = Vec::from_iter(&report.modules);
+    if report.measure == Measure::Uptime {
+        modules.sort_by_key(|row| (row.metrics.target_met == Some(true), -row.metrics.down_s));
+    }
+    let rows = modules.into_iter().map(|module| {
         let metrics = &module.metrics;
         let mut row = vec![
             module_name(module),

@@ -16,7 +16,7 @@ const AGENTS_PER_QUERY: usize = 1000;
 /// Leaves out the modules that a check feeds: a plugin also has results while its host is down.
 pub(super) const OUTLINES: &str = concat!(
     "SELECT m.id_agent, m.id_agent_module, m.id_type_module, m.id_module, m.prediction_module, m.ip_target, \
-     m.module_interval, m.cron_interval, m.ignore_unknown, m.disabled, s.status, s.last_status_change \
+     m.module_interval, m.cron_interval, m.ignore_unknown, m.disabled, s.status, s.last_status_change, s.utimestamp \
      FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tagent a ON a.id_agent=v.id \
      STRAIGHT_JOIN tagent_module m ON m.id_agent=a.id_agent \
      STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module \
@@ -50,9 +50,11 @@ pub struct ModuleOutline {
     pub is_regular: bool,
     /// When it became unknown; `i64::MAX` = it has data, 0 = it is disabled or never had any.
     pub has_data_until: i64,
+    /// When a recent sample arrived. Samples that changed nothing may be newer.
+    pub sampled_at: i64,
 }
 
-type Row = (u32, u32, u16, u16, u8, String, u32, String, bool, bool, u8, i64);
+type Row = (u32, u32, u16, u16, u8, String, u32, String, bool, bool, u8, i64, i64);
 
 /// Returns `None` for predictions, synthetic modules, and types of a later version.
 fn outline(row: Row) -> Option<ModuleOutline> {
@@ -69,6 +71,7 @@ fn outline(row: Row) -> Option<ModuleOutline> {
         is_disabled,
         status,
         since,
+        sampled_at,
     ) = row;
     let origin = match derived {
         0 if server == u16::from(ServerKind::Network.number()) => Origin::Check(target),
@@ -81,6 +84,7 @@ fn outline(row: Row) -> Option<ModuleOutline> {
         module_type: ModuleType::from_id(module_type)?,
         origin,
         interval_s,
+        sampled_at,
         is_regular: !ignores_unknown && cron.chars().all(|c| c == '*' || c == ' '),
         has_data_until: match Status::from_number(status).filter(|_| !is_disabled) {
             None | Some(Status::NotInit) => 0,

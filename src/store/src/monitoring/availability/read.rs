@@ -16,6 +16,8 @@ use std::ops::Range;
 const MODULES_PER_QUERY: usize = 200;
 /// Seconds before the period in which a late sample or an outage can still affect it.
 const LOOKBACK_S: i64 = 31 * 86_400;
+/// A longer gap in self-monitoring is an outage of the cluster, and not a failover.
+pub const MAX_FAILOVER_S: i64 = 45;
 
 /// Each downtime's versions in the order in which they applied. The current one is never replaced.
 pub(super) const DOWNTIMES: &str = "SELECT id_downtime, replaced_at, modules, agents, id_group, date_from, date_to, cron, \
@@ -145,6 +147,9 @@ impl Store {
     ) -> Result<AvailabilityData, StoreError> {
         let (settings, retention, downsampling) =
             (self.settings().await?, self.retention().await?, self.compaction().await?);
+        // An outage is recorded only when it ends. Reading this first misses none that ends in between.
+        let stored_at = self.self_monitoring().await?.map_or(0, |state| state.stored_at);
+        let ongoing = (1..period.end - MAX_FAILOVER_S).contains(&stored_at).then_some(stored_at..period.end);
         let mut conn = self.acquire().await?;
         let downtimes = run!(conn, "reading downtimes", |c| Ok(read_downtimes(c, period.start).await?))?;
         let downtimes = downtimes.ok_or_else(|| {
@@ -176,7 +181,7 @@ impl Store {
                 )));
             }
         }
-        let monitoring_outages = outages.into_iter().map(|(from, to)| from..to).collect();
+        let monitoring_outages = outages.into_iter().map(|(from, to)| from..to).chain(ongoing).collect();
         Ok(AvailabilityData { histories, downtimes, monitoring_outages, settings, retention, downsampling })
     }
 }

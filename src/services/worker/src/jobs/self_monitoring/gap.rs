@@ -4,11 +4,10 @@ use super::status::{ClusterStatus, Node};
 use crate::jobs::events::event;
 use elpis_monitor::{Event, Severity};
 use elpis_node_api::Role;
+use elpis_store::availability::MAX_FAILOVER_S;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// Upper bound on the duration of a failover, in seconds.
-const MAX_FAILOVER_S: i64 = 45;
 /// Upper bound on the duration of an election, in seconds.
 const MAX_ELECTION_S: i64 = 10;
 
