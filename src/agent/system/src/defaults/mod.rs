@@ -139,7 +139,7 @@ impl DefaultMetrics {
             all.add(group, counters.map(|(earlier, now)| rates(labels, earlier, now, seconds)));
         }
         #[cfg(unix)]
-        io_delays::add(&mut all, &earlier, &now);
+        io_delays::add(&mut all, &earlier, &now, seconds);
         top_processes::add(&mut all, &earlier.processes, &now.processes, seconds);
         platform::add_services(&mut all);
         self.previous = Some(now);

@@ -39,19 +39,24 @@ pub(crate) fn decimal(text: &str, index: usize) -> Option<f64> {
 
 /// Parses `/proc/diskstats`, whose sectors are always 512 bytes.
 pub(crate) fn disk_counters(text: &str) -> Option<ByteCounters> {
-    disk_statistics(text, |[_, _, read, _, _, _, written, _]| {
+    disk_statistics(text, |[_, _, read, _, _, _, written, ..]| {
         [read.saturating_mul(512), written.saturating_mul(512)]
     })
 }
 
 /// The completed reads and writes in `/proc/diskstats`, and the milliseconds that they took.
 pub(crate) fn disk_requests(text: &str) -> Option<ByteCounters> {
-    disk_statistics(text, |[reads, _, _, read_ms, writes, _, _, write_ms]| {
+    disk_statistics(text, |[reads, _, _, read_ms, writes, _, _, write_ms, _]| {
         [reads.saturating_add(writes), read_ms.saturating_add(write_ms)]
     })
 }
 
-fn disk_statistics(text: &str, select: fn([u64; 8]) -> [u64; 2]) -> Option<ByteCounters> {
+/// The requests in progress in `/proc/diskstats`, as the first number of each disk.
+pub(crate) fn disk_queues(text: &str) -> Option<ByteCounters> {
+    disk_statistics(text, |[.., in_progress]| [in_progress, 0])
+}
+
+fn disk_statistics(text: &str, select: fn([u64; 9]) -> [u64; 2]) -> Option<ByteCounters> {
     text.lines()
         .map(|line| {
             let mut fields = line.split_ascii_whitespace().skip(2);
