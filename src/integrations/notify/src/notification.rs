@@ -3,7 +3,7 @@
 use crate::Sparkline;
 use elpis_monitor::Status;
 use elpis_monitor::alert::AlertPayload;
-use elpis_monitor::format::{ellipsize, reformat_value};
+use elpis_monitor::format::ellipsize;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::{HashMap, HashSet};
@@ -168,7 +168,6 @@ impl Item {
 
     fn detail(&self) -> String {
         let AlertPayload { value, threshold: limit, condition, reason, resolution, forced, .. } = &self.alert;
-        let value = &reformat_value(&self.alert.data, value);
         let state = self.state();
         let parts = match state {
             State::Test => return "This channel is working.".to_owned(),
@@ -384,6 +383,13 @@ pub(crate) mod tests {
         let mut one = item(cause, "db-2", "disk /", status);
         change(&mut one.alert);
         notification(vec![one]).title()
+    }
+
+    #[test]
+    fn a_value_keeps_the_unit_of_its_threshold() {
+        let mut one = item(Cause::Fired, "shop", "time", Status::Critical);
+        (one.alert.data, one.alert.value) = ("0.05320".into(), "0.0532\u{a0}s".into());
+        assert!(notification(vec![one]).title().contains("(0.0532"));
     }
 
     #[test]

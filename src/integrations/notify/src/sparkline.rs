@@ -3,7 +3,7 @@
 
 use elpis_monitor::Status;
 use elpis_monitor::alert::AlertPayload;
-use elpis_monitor::format::format_quantity;
+use elpis_monitor::format::plain_number;
 use elpis_monitor::graph::{Graph, Window};
 
 /// Time span of a sparkline, in hours.
@@ -78,19 +78,17 @@ impl Sparkline {
                 *slot = Some(bar(value));
             }
         }
-        let unit = payload.extra_macros.get("_dataunit_").map_or("", String::as_str);
+        let unit = payload.extra_macros.get("_dataunit_").filter(|unit| !unit.is_empty());
+        let unit = unit.map_or_else(String::new, |unit| format!("\u{a0}{unit}"));
         let (min, max) = buckets
             .iter()
             .fold((f64::MAX, f64::MIN), |(min, max), item| (min.min(item.min), max.max(item.max)));
-        let [min, max] = [min, max].map(|value| format_quantity(value, unit));
-        let range = match (min.split_once('\u{a0}'), max.split_once('\u{a0}')) {
-            _ if min == max => max.clone(),
-            (Some((number, unit)), Some((_, same))) if unit == same && !unit.contains('\u{a0}') => {
-                format!("{number} to {max}")
-            }
-            _ => format!("{min} to {max}"),
+        let range = if min == max {
+            plain_number(min)
+        } else {
+            format!("{} to {}", plain_number(min), plain_number(max))
         };
-        let caption = format!("last {WINDOW_HOURS} h: {range}");
+        let caption = format!("last {WINDOW_HOURS} h: {range}{unit}");
         Some(Sparkline { bars, thresholds: thresholds.iter().copied().map(line_level).collect(), caption })
     }
 

@@ -181,7 +181,8 @@ fn backup_list(view: &View) -> List<'_, BackupInfo> {
         Column::new("until", "Restorable until", move |backup| time(until(backup))).class("nowrap").markup(move |backup| {
             html! { (time(until(backup))) @if backup.gap { " " (labelled_badge("warning", "followed by a gap")) } }
         }),
-        Column::new("size", "Size", |backup: &BackupInfo| format_size(backup.bytes as f64))
+        Column::new("size", "Size", |backup: &BackupInfo| csv_size(backup.bytes))
+            .markup(|backup| html! { (format_size(backup.bytes as f64)) })
             .rank(|backup| i64::try_from(backup.bytes).unwrap_or(i64::MAX)).numeric().class("nowrap"),
         Column::new("history", "Archived data", |backup: &BackupInfo| backup.history.label().to_owned()).markup(|backup| {
             match backup.history {
@@ -282,10 +283,26 @@ async fn render_test(view: &View, app: &App) -> Result<Response, ErrorPage> {
     render_feedback(view, app, Feedback { test: Some(result), ..Feedback::default() }).await
 }
 
+/// Formats a size for the CSV export, whose rounding is part of its released format.
+fn csv_size(bytes: u64) -> String {
+    let power = (bytes.max(1).ilog2() / 10).min(4);
+    let amount = bytes as f64 / 1024_u64.pow(power) as f64;
+    let decimals = usize::from(power > 0 && amount < 10.0);
+    format!("{amount:.decimals$} {}", ["B", "KiB", "MiB", "GiB", "TiB"][power as usize])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use elpis_store::{BackupSettings, JobRow};
+
+    #[test]
+    fn exported_sizes_keep_their_rounding() {
+        assert_eq!(
+            [0, 1024, 50_000, 3_200_000].map(super::csv_size),
+            ["0 B", "1.0 KiB", "49 KiB", "3.1 MiB"]
+        );
+    }
 
     #[test]
     fn shows_when_next_backup_runs() {

@@ -115,7 +115,7 @@ fn varbinds(notification: &Notification, entry: &Entry) -> Vec<VarBind> {
     let notes: String = entry.notes.iter().map(|note| format!("; {note}")).collect();
     // Without the MIB, managers show a string in hex if it has a non-ASCII character.
     let detail = format!("{}: {}{notes}", entry.state.label(), entry.detail);
-    let detail = detail.replace('≥', ">=").replace('µ', "u").replace('\u{a0}', " ");
+    let detail = detail.replace('≥', ">=").replace('\u{a0}', " ");
     vec![
         // Managers pair a falling trap with its rising one by this name.
         string(1, &entry.subject),
