@@ -90,10 +90,13 @@
     navigator.locks.request("elpis-editor", async () => {
       const { width, height } = sizeOf(widget), all = widgets(), sent = layout();
       if (sent === savedLayout) return;
-      const body = new URLSearchParams({ csrf: String(new FormData(form).get("csrf")), layout: sent });
+      // Unchanged sizes are omitted, because somebody else may have changed them.
+      const entries = sent.split(" ").map((entry) => (savedLayout.split(" ").includes(entry) ? entry.split(":")[0] : entry));
+      const body = new URLSearchParams({ csrf: String(new FormData(form).get("csrf")), layout: entries.join(" ") });
       const request = fetch(form.action, { method: "POST", body, headers: { "x-live": "1" }, signal: AbortSignal.timeout(30_000) });
       const isSaved = await request.then((response) => response.status === 204, () => false);
       if (isSaved) savedLayout = sent;
+      else document.dispatchEvent(new Event("editor-failed"));
       status.classList.toggle("stale", !isSaved);
       status.textContent = isSaved
         ? `Saved ${widget.querySelector("h2")?.textContent}: position ${all.indexOf(widget) + 1} of ${all.length}, ${width} columns, ${height} rows.`

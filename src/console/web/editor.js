@@ -11,20 +11,44 @@
   const showStatus = (text, isError = false) => { status.textContent = text; status.classList.toggle("stale", isError); };
 
   let hasUnsavedInput = false;
-  panel.addEventListener("input", () => { hasUnsavedInput = true; });
+  panel.addEventListener("input", (e) => { hasUnsavedInput ||= e.target instanceof Element && !e.target.matches("[name=type]"); });
+  const mayReplacePanel = () => !hasUnsavedInput || confirm("Discard the unsaved changes in the side panel?");
   addEventListener("beforeunload", (e) => { if (hasUnsavedInput) e.preventDefault(); });
+
+  /** @param {Document} page */
+  const tokenOf = (page) => page.querySelector("input[name=csrf]")?.getAttribute("value") ?? "";
+  /** After a failure, offers a sign-in in another tab, or adopts the session from there. Both keep the unsaved input. */
+  const checkSession = () => navigator.locks.request("elpis-editor", async () => {
+    if (!status.matches(".stale")) return;
+    try {
+      const response = await fetch("/keys", { redirect: "manual", signal: AbortSignal.timeout(5000) });
+      const token = tokenOf(new DOMParser().parseFromString(await response.text(), "text/html"));
+      if (response.type === "opaqueredirect") {
+        const link = Object.assign(document.createElement("a"), { href: "/", target: "_blank", textContent: "Sign in in a new tab" });
+        status.replaceChildren("Your session has ended. ", link, ", and then try again here.");
+      } else if (token && token !== tokenOf(document)) {
+        for (const input of document.querySelectorAll("input[name=csrf]")) input.setAttribute("value", token);
+        showStatus("You are signed in again. Repeat your last action.", true);
+      }
+    } catch { /* The status already reports the failure. */ }
+    status.scrollIntoView({ block: "center" });
+  });
+  document.addEventListener("editor-failed", checkSession);
+  addEventListener("focus", checkSession);
 
   /** Shows the editor's state at `url`, after posting `body` if there is one. @param {string} url @param {URLSearchParams} [body] */
   const load = (url, body) => navigator.locks.request("elpis-editor", async () => {
     panel.setAttribute("aria-busy", "true");
+    body?.set("csrf", tokenOf(document));
     try {
       const response = await fetch(url, { method: body ? "POST" : "GET", body: body ?? null, signal: AbortSignal.timeout(TIMEOUT_MS) });
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       const newCanvas = page.getElementById(canvas.id), newPanel = page.getElementById(panel.id);
       if (!newCanvas || !newPanel) {
-        throw new Error(response.ok ? "your session has ended" : page.querySelector(".error-text")?.textContent ?? `status ${response.status}`);
+        throw new Error(response.ok ? "your session has ended" : page.querySelector(".error-text p")?.textContent ?? `status ${response.status}`);
       }
-      if (body && response.ok) canvas.replaceChildren(...newCanvas.childNodes);
+      // After a conflict, the canvas shows the other change.
+      if (body && (response.ok || response.status === 409)) canvas.replaceChildren(...newCanvas.childNodes);
       panel.replaceChildren(...newPanel.childNodes);
       hasUnsavedInput = !response.ok;
       showStatus(body && response.ok ? "Saved." : "");
@@ -37,7 +61,7 @@
       if (first instanceof HTMLElement) first.focus();
     } catch (error) {
       showStatus(`${body ? "Not saved" : "Not loaded"} (${error instanceof Error ? error.message : error}). Try again, or reload the page.`, true);
-      status.scrollIntoView({ block: "nearest" });
+      checkSession();
     }
     panel.removeAttribute("aria-busy");
   });
@@ -47,19 +71,19 @@
     if (!link || !url || e.defaultPrevented || e.ctrlKey || e.metaKey) return;
     e.preventDefault();
     if (link.id === "editor-done") navigator.locks.request("elpis-editor", () => location.assign(url));
-    else load(url);
+    else if (panel.contains(link) || mayReplacePanel()) load(url);
   });
   let isSubmitting = false;
   addEventListener("submit", async (e) => {
     const form = e.target;
     if (!(form instanceof HTMLFormElement) || !form.matches('#editor-panel form, dialog form[action$="/delete"]')) return;
     e.preventDefault();
-    if (isSubmitting) return;
+    if (isSubmitting || !(panel.contains(form) || mayReplacePanel())) return;
     isSubmitting = true;
     const body = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
     form.closest("dialog")?.close();
     await load(e.submitter?.getAttribute("formaction") ?? form.action, body);
     isSubmitting = false;
   });
-  document.addEventListener("editor-post", (e) => { if (e instanceof CustomEvent) load(e.detail.url, e.detail.body); });
+  document.addEventListener("editor-post", (e) => { if (e instanceof CustomEvent && mayReplacePanel()) load(e.detail.url, e.detail.body); });
 })();

@@ -4,7 +4,7 @@
   const editor = document.querySelector("[data-map-editor]"), saveState = document.getElementById("editor-status");
   if (!(editor instanceof HTMLElement) || !saveState) return;
   const canvas = () => /** @type {SVGSVGElement} */ (editor.querySelector("[data-canvas]"));
-  const token = document.querySelector("input[name=csrf]")?.getAttribute("value") ?? "";
+  const token = () => document.querySelector("input[name=csrf]")?.getAttribute("value") ?? "";
 
   /** @typedef {{ x: number, y: number }} Point */
   const GRID = 10, MAX_COORDINATE = 4000;
@@ -72,15 +72,20 @@
       try {
         const response = await fetch(`/api/v1/maps/${editor.dataset.mapEditor}/items/${item}`, {
           method: "PATCH",
-          headers: { "content-type": "application/json", "x-csrf-token": token },
+          headers: { "content-type": "application/json", "x-csrf-token": token() },
           body: JSON.stringify({ [`x${suffix}`]: x, [`y${suffix}`]: y }),
           signal: AbortSignal.timeout(30_000),
         });
+        if (response.status === 404) {
+          showState("Not saved: somebody else has removed this item. Reload the page.", true);
+          continue;
+        }
         if (!response.ok) throw new Error((await response.json()).error ?? `status ${response.status}`);
         if (!unsaved.size) showState(`Saved at ${x}, ${y}`);
       } catch (error) {
         unsaved.add(handle);
         showState(`Not saved: ${error instanceof Error ? error.message : error}. Move an item to retry, or reload the page.`, true);
+        document.dispatchEvent(new Event("editor-failed"));
         break;
       }
     }
@@ -106,7 +111,7 @@
     linkStart = undefined;
     draft.remove();
     if (!from || !to || from === to) return showState("No link was added.");
-    const detail = { url: `/maps/${editor.dataset.mapEditor}/edit`, body: new URLSearchParams({ csrf: token, type: "link", from, to }) };
+    const detail = { url: `/maps/${editor.dataset.mapEditor}/edit`, body: new URLSearchParams({ csrf: token(), type: "link", from, to }) };
     document.dispatchEvent(new CustomEvent("editor-post", { detail }));
   };
 

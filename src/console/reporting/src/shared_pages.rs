@@ -28,8 +28,8 @@ pub(super) static FEATURE: Feature =
     Feature { public_routes: || Router::new().route("/share/{*path}", get(serve)), ..Feature::EMPTY };
 
 /// The start of the query string that requests a map's background image. A URL that consists of only a query keeps the
-/// token out of the page.
-const BACKGROUND_QUERY: &str = "background=";
+/// token out of the page. On a dashboard, the map's ID and a hyphen follow.
+pub(crate) const BACKGROUND_QUERY: &str = "background=";
 /// Timeout for a request, including the time that it waits for others.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval at which a page that is temporarily unavailable is requested again, in seconds.
@@ -128,8 +128,9 @@ async fn respond(app: &Arc<App>, request: &Parts) -> Result<Response, ApiError> 
     let path = request.uri.path().strip_prefix(PATH_PREFIX).unwrap_or_default();
     let token = path.trim_end_matches('/');
     let visitor = Visitor::authorize(app, token, &request.extensions).await?;
-    if request.uri.query().is_some_and(|query| query.starts_with(BACKGROUND_QUERY)) {
-        let (media_type, image) = visitor.background().await?;
+    if let Some(key) = request.uri.query().and_then(|query| query.strip_prefix(BACKGROUND_QUERY)) {
+        let embedded = key.split_once('-').and_then(|(map, _)| map.parse().ok());
+        let (media_type, image) = visitor.background(embedded).await?;
         return Ok(([(CONTENT_TYPE, media_type)], image).into_response());
     }
     let content = visitor.content(|app, store, link| Box::pin(render_content(app, store, link))).await?;

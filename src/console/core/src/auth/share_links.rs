@@ -199,12 +199,21 @@ impl Visitor {
         Ok(ScopedStore::new(self.app.db.store()?, self.link.scope.clone(), Scope::of([])))
     }
 
-    /// Returns the media type and the content of the background image of the link's map.
-    pub async fn background(&self) -> Result<(String, Vec<u8>), ApiError> {
-        let SharedObject::Map(map) = self.link.object else { return Err(invalid_link()) };
+    /// Returns the media type and the content of the background image of the link's map, or of the map `embedded` if the
+    /// link's dashboard shows it.
+    pub async fn background(&self, embedded: Option<u32>) -> Result<(String, Vec<u8>), ApiError> {
         throttle(&self.app.share_links.images, &self.link.id.to_string())?;
         let _turn = self.app.share_links.image_lane.lock().await;
-        self.store()?.map_background(map).await?.ok_or_else(invalid_link)
+        let store = self.store()?;
+        let map = match self.link.object {
+            SharedObject::Map(map) => map,
+            SharedObject::Dashboard(id) => {
+                let dashboard = store.dashboards(Some(id)).await?.pop().ok_or_else(invalid_link)?;
+                let is_shown = dashboard.widgets.iter().any(|widget| widget.source.map_id == embedded);
+                embedded.filter(|_| is_shown).ok_or_else(invalid_link)?
+            }
+        };
+        store.map_background(map).await?.ok_or_else(invalid_link)
     }
 
     async fn render(&mut self, renderer: Renderer) -> Result<SharedContent, ApiError> {

@@ -3,7 +3,7 @@
 use super::{page, service};
 use crate::maps;
 use crate::widgets::html::{RenderContext, render};
-use crate::widgets::load::{WidgetRequest, describe_failure, load_with_variables};
+use crate::widgets::load::{SeriesChoice, WidgetRequest, describe_failure, load_with_variables};
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::error_page::without_driver_text;
@@ -98,7 +98,7 @@ impl<'a> Board<'a> {
         }
         let ids: Vec<u32> = widgets.iter().filter_map(map_of).collect();
         let drawn =
-            Box::pin(maps::render_embedded(self.app, self.store, &ids, self.mode != Mode::Shared)).await;
+            Box::pin(maps::render_embedded(self.app, self.store, &ids, self.mode == Mode::Shared)).await;
         for widget in widgets {
             match (map_of(widget), &drawn) {
                 (Some(id), Ok(maps)) => {
@@ -144,6 +144,7 @@ impl<'a> Board<'a> {
             context.now,
             context.cluster,
             variables,
+            SeriesChoice::ByValue,
         ))
         .await?;
         let maps = self.draw_maps(&mut loaded).await;

@@ -81,11 +81,15 @@ pub(super) async fn render_editor(
     Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
 }
 
-/// Parses entries of the form `ID:WIDTH:HEIGHT`, which are separated by spaces.
+/// Parses entries of the form `ID:WIDTH:HEIGHT`, which are separated by spaces. A bare `ID` keeps its size.
 fn parse_layout(text: &str) -> Option<Vec<WidgetInput>> {
     let parse = |entry: &str| {
         let numbers: Vec<u32> = entry.split(':').map(|number| number.parse().ok()).collect::<Option<_>>()?;
-        let [id, width, height] = <[u32; 3]>::try_from(numbers).ok()?.map(Some);
+        let [id, width, height] = match numbers[..] {
+            [id] => [Some(id), None, None],
+            [id, width, height] => [id, width, height].map(Some),
+            _ => return None,
+        };
         Some(WidgetInput { id, width, height, ..WidgetInput::default() })
     };
     text.split_whitespace().map(parse).collect()

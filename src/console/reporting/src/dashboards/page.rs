@@ -49,10 +49,10 @@ pub(super) fn breadcrumbs(parent: Option<&DashboardSummary>) -> Markup {
 /// Returns the dashboard that exists without any set-up.
 fn built_in_overview() -> Dashboard {
     let layout = [
-        (Kind::StatusSummary, 6, 3),
-        (Kind::StatusGrid { tiles: Tiles::Groups }, 6, 3),
-        (Kind::Problems { limit: 20 }, 6, 8),
-        (Kind::StatusGrid { tiles: Tiles::Agents }, 6, 8),
+        (Kind::StatusSummary, 6, 4),
+        (Kind::StatusGrid { tiles: Tiles::Groups }, 6, 4),
+        (Kind::Problems { limit: 20 }, 6, 7),
+        (Kind::StatusGrid { tiles: Tiles::Agents }, 6, 7),
     ];
     let widget = |(id, (kind, width, height))| {
         let options = json!(Definition { kind, ..Definition::default() });

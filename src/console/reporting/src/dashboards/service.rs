@@ -60,6 +60,7 @@ pub(super) fn put_widget(
     values: &SettingValues,
 ) -> Result<SaveDashboard, ApiError> {
     let (mut input, position) = (parse_widget(widget, values)?, parse_whole_number(values, "position")?);
+    input.base = dashboard.widgets.iter().find(|one| Some(one.id) == widget).cloned().map(Box::new);
     if let (Some(content), None, None) = (&mut input.content, input.width, position) {
         let sizes = dashboard.widgets.iter().map(|one| (one.width, one.height));
         content.default_size = layout::fit(sizes, content.default_size);

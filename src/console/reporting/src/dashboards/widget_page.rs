@@ -6,7 +6,7 @@ use super::page::path;
 use super::service;
 use crate::widgets::form as widget_form;
 use axum::extract::{Path, State};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
@@ -35,12 +35,19 @@ fn is_restricted(widget: Option<&Widget>) -> bool {
     widget.is_some_and(|widget| service::settings(widget).is_none())
 }
 
+/// Returns a text that changes with the settings of a widget, but not with its place or size.
+fn version(widget: &Widget) -> String {
+    json!(service::settings(widget)).to_string()
+}
+
 /// Returns the settings in a form that apply to its type.
 fn settings_of(form: &FormState) -> SettingValues {
     let mut values = widget_form::applicable(form.values().clone());
     // A saved graph replaces the group, which the form has preselected.
     let has_graph = values.get("graph").is_some_and(|graph| !graph.is_empty());
-    values.retain(|key, _| !(key == "csrf" || key == ACTION_FIELD || has_graph && key == "group"));
+    values.retain(|key, _| {
+        !(key == "csrf" || key.starts_with("was.") || key == ACTION_FIELD || has_graph && key == "group")
+    });
     values
 }
 
@@ -101,6 +108,7 @@ async fn render(
         @if let Some(preview) = &preview { (preview) }
         form.pad method="post" action=(widget_path(dashboard, widget)) data-live-preview[preview.is_some()] {
             (view.csrf())
+            (form.version_field())
             (form.with_summary(&inputs))
             div.tools {
                 button.button.main disabled[!view.writable] { "Save widget" }
@@ -118,7 +126,7 @@ async fn submit(
     dashboard: &Dashboard,
     widget: Option<&Widget>,
     headers: &HeaderMap,
-    form: FormState,
+    mut form: FormState,
 ) -> Result<Response, ErrorPage> {
     if form.is_preview() {
         // A script needs only the preview, so the other widgets are not loaded at every keystroke.
@@ -128,6 +136,15 @@ async fn submit(
         return Box::pin(render(view, app, dashboard, widget, form)).await;
     }
     let id = dashboard.summary.id;
+    let changed =
+        widget.map(version).filter(|current| form.version().is_some_and(|opened| opened != *current));
+    if let Some(current) = changed {
+        let text = "Somebody else has changed this widget. Cancel to keep their settings, or save again to replace them.";
+        form.set_version(current);
+        let form = form.with_errors(&ApiError::new(StatusCode::CONFLICT, text));
+        return Ok((StatusCode::CONFLICT, Box::pin(render(view, app, dashboard, widget, form)).await?)
+            .into_response());
+    }
     let result = match service::put_widget(dashboard, widget.map(|one| one.id), &settings_of(&form)) {
         Ok(command) => view.caller.execute(app, &command).await,
         Err(error) => Err(error),
@@ -188,6 +205,7 @@ pub(super) async fn edit(
     let mut form = FormState::new(service::values_of(widget));
     let position = dashboard.widgets.iter().take_while(|one| one.id != widget.id).count() + 1;
     form.set("position", position.to_string());
+    form.set_version(version(widget));
     render(&view, &app, &dashboard, Some(widget), form).await
 }
 

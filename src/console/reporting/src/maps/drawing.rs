@@ -2,6 +2,7 @@
 
 use super::status::{MapStatus, Statuses};
 use super::{page_url, service};
+use crate::shared_pages::BACKGROUND_QUERY;
 use elpis_console_core::ui::format::status_shape;
 use elpis_console_core::ui::{ellipsize, labelled_badge};
 use elpis_reports::labels::group_label;
@@ -214,9 +215,10 @@ fn image_prefix(map: &Map) -> String {
 }
 
 /// Draws a map in a widget. `web/maps.js` inserts the background, and keeps it across live updates.
-pub(super) fn embedded(map: &Map, statuses: &Statuses, has_background: bool) -> Markup {
+pub(super) fn embedded(map: &Map, statuses: &Statuses, is_shared: bool) -> Markup {
+    let prefix = if is_shared { format!("?{BACKGROUND_QUERY}{}-", map.id) } else { image_prefix(map) };
     html! { div.map-scroll.map-embedded { div.map-layers {
-        @if has_background && !map.background.is_empty() { template { (background(map, false, &image_prefix(map))) } }
+        @if !map.background.is_empty() { template { (background(map, false, &prefix)) } }
         svg viewBox=(view_box(map)) data-canvas { (render_items(map, statuses, false)) }
     } } }
 }

@@ -52,7 +52,7 @@ pub(super) fn choices(map: &Map, line: &Item, names: &ModuleNames) -> Vec<(Strin
         for (id, name) in names.of_agent(AgentId(icon.object)) {
             match interface::of_module(name).and_then(|(name, _)| interfaces.get_key_value(name)) {
                 Some((name, modules)) if modules[0].1 == id => {
-                    choices.push((false, id, format!("{agent}: interface {name}")))
+                    choices.push((false, id, format!("{agent}: interface {name}")));
                 }
                 Some(_) => {}
                 None => choices.push((true, id, format!("{agent}: {name}"))),

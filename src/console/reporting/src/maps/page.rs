@@ -125,12 +125,12 @@ pub(crate) struct EmbeddedMap {
     pub(crate) note: Option<String>,
 }
 
-/// Draws those of the maps that `store` may read, in a fixed number of queries. Backgrounds need a sign-in.
+/// Draws those of the maps that `store` may read, in a fixed number of queries.
 pub(crate) async fn render_embedded(
     app: &App,
     store: &ScopedStore,
     ids: &[u32],
-    has_backgrounds: bool,
+    is_shared: bool,
 ) -> Result<Vec<EmbeddedMap>, ApiError> {
     if ids.is_empty() {
         return Ok(Vec::new());
@@ -140,7 +140,7 @@ pub(crate) async fn render_embedded(
     let draw = |map: &Map| EmbeddedMap {
         id: map.id,
         name: map.name.clone(),
-        drawing: drawing::embedded(map, &statuses, has_backgrounds),
+        drawing: drawing::embedded(map, &statuses, is_shared),
         note: describe_hidden_items(map),
     };
     Ok(maps.iter().filter(|map| ids.contains(&map.id)).map(draw).collect())

@@ -51,7 +51,24 @@ pub(crate) async fn editor_notice(view: &View, app: &App, object: SharedObject) 
         SharedObject::Dashboard(_) => "add a widget, or change what one shows or the time range",
         SharedObject::Map(_) => "add a nested map",
     };
-    Ok(html! { @if count > 0 { p.note.info {
+    let is_shared = |id: u32| {
+        links.iter().any(|link| link.object == SharedObject::Dashboard(id) && link.state.is_usable())
+    };
+    let mut showing = Vec::new();
+    if matches!(object, SharedObject::Map(_)) && !links.is_empty() {
+        showing = view.caller.store(app)?.dashboards(None).await?;
+        showing.retain(|one| {
+            is_shared(one.summary.id)
+                && one.widgets.iter().any(|widget| widget.source.map_id == Some(object.id()))
+        });
+    }
+    Ok(html! { @if !showing.is_empty() { p.note.info {
+        "This map is on " (count_of(showing.len(), "shared dashboard")) ", so your changes can be visible without a sign-in: "
+        @for (index, one) in showing.iter().enumerate() {
+            @if index > 0 { ", " }
+            a href=(share_path(SharedObject::Dashboard(one.summary.id))) { (one.summary.name) }
+        }
+    } } @if count > 0 { p.note.info {
         "This " (object.kind()) " has " a href=(share_path(object)) { (count_of(count, "share link")) }
         ", so your changes are visible without a sign-in."
         @if !view.caller.access().has_everywhere(Permission::View) {

@@ -46,7 +46,7 @@ pub(crate) fn render(
 ) -> Markup {
     let content = match &widget.content {
         Err(why) => no_data(why),
-        Ok(Content::Graph { series, .. }) => {
+        Ok(Content::Graph { series }) => {
             Chart::of_modules(series.iter().map(|(row, history)| (row, history)), range).render(Size::Fill)
         }
         Ok(Content::Map(id)) => maps
@@ -203,7 +203,7 @@ fn uptime(rows: &[UptimeRow], target: Option<f64>, context: &RenderContext<'_>) 
     html! { ul.widget-top.widget-uptime { @for row in rows { li {
         span title=(row.name) { (row.name) }
         (bars(&row.slices))
-        span.num { (format_for_target(row.availability, target)) }
+        span.num { (format_for_target(row.availability, target)) @if row.is_partial { "*" } }
         @if target.is_some() { @match row.is_met {
             Some(false) => (labelled_badge("critical", "missed")),
             Some(true) if context.is_monitoring => (labelled_badge("normal", "met")),

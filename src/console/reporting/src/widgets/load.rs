@@ -14,7 +14,7 @@ use elpis_reports::widgets::series::Budget;
 use elpis_reports::widgets::summarize::Details;
 use elpis_reports::widgets::variables::Variables;
 use elpis_store::widgets::WidgetSource;
-use elpis_store::{ModuleRow, ProblemFilter, ScopedStore};
+use elpis_store::{ModuleRow, ProblemFilter, ScopedStore, saved_graphs};
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -73,14 +73,19 @@ async fn read_inventory(
     let has_tags = widgets.iter().any(|one| needs_module_tags(one.source));
     let tagged_modules = read_if(has_tags, Box::pin(store.tagged_modules(has_tags))).await;
     let has_services = widgets.iter().any(|one| one.definition.kind == Kind::Services);
-    let services = read_if(has_services, Box::pin(store.service_module_ids())).await;
+    let services = read_if(has_services || has_problems, Box::pin(store.service_module_ids())).await;
     Ok(Inventory { groups, agents: agents?, module_names, tagged_modules, saved_graphs, problems, services })
 }
 
-/// Loads the widgets for the time range `span`, in the same order. Each shows only what `store` may read.
-///
-/// Fails only if the console is busy, or the agents or groups cannot be read. Any other error is reported in the widgets
-/// that it affects.
+/// How a graph chooses among more modules than it can show.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SeriesChoice {
+    /// The result does not depend on when the graph is loaded.
+    ByName,
+    ByValue,
+}
+
+/// Loads the widgets of a report.
 pub(crate) async fn load(
     store: &ScopedStore,
     widgets: &[WidgetRequest<'_>],
@@ -88,10 +93,23 @@ pub(crate) async fn load(
     now: i64,
     cluster: Option<&Status>,
 ) -> Result<Vec<LoadedWidget>, ApiError> {
-    Box::pin(load_with_variables(store, widgets, span, now, cluster, &mut Variables::default())).await
+    Box::pin(load_with_variables(
+        store,
+        widgets,
+        span,
+        now,
+        cluster,
+        &mut Variables::default(),
+        SeriesChoice::ByName,
+    ))
+    .await
 }
 
-/// Like [`load`], with the values that the viewer has chosen. Adds the other choices to `variables`.
+/// Loads the widgets for the time range `span`, in the same order, and adds the choices that they offer to `variables`.
+/// Each shows only what `store` may read.
+///
+/// Fails only if the console is busy, or the agents or groups cannot be read. Any other error is reported in the widgets
+/// that it affects.
 pub(crate) async fn load_with_variables(
     store: &ScopedStore,
     widgets: &[WidgetRequest<'_>],
@@ -99,6 +117,7 @@ pub(crate) async fn load_with_variables(
     now: i64,
     cluster: Option<&Status>,
     variables: &mut Variables,
+    series: SeriesChoice,
 ) -> Result<Vec<LoadedWidget>, ApiError> {
     let Ok(Ok(_permit)) = tokio::time::timeout(QUEUE_TIMEOUT, LOAD_PERMITS.acquire()).await else {
         return Err(ApiError::unavailable("too many dashboards are being loaded; try again in a moment"));
@@ -113,7 +132,12 @@ pub(crate) async fn load_with_variables(
     let (mut reads, mut selections) = (Reads::default(), Vec::new());
     for WidgetRequest { definition, source, is_restricted } in widgets {
         let selection = inventory.select(definition, source, *is_restricted, variables);
-        selections.push(selection.and_then(|one| reads.add(&definition.kind, &one.modules).map(|()| one)));
+        selections.push(selection.and_then(|mut one| {
+            if definition.kind == Kind::Graph && series == SeriesChoice::ByName {
+                inventory.truncate_modules(&mut one, saved_graphs::MAX_MODULES)?;
+            }
+            reads.add(&definition.kind, &one.modules).map(|()| one)
+        }));
         // Matching takes milliseconds in a large system, so let other requests run.
         tokio::task::yield_now().await;
     }
@@ -172,6 +196,7 @@ pub(crate) async fn load_with_variables(
         rows.values().filter(|row| is_delayed(row, cluster, now)).map(|row| row.module.id).collect();
     let details = Details {
         groups: &inventory.groups,
+        services: inventory.services.as_ref().ok(),
         disabled_agents,
         delayed,
         rows,

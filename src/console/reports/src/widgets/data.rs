@@ -24,7 +24,6 @@ pub struct LoadedWidget {
 pub enum Content {
     Graph {
         series: Vec<(ModuleRow, ModuleHistory)>,
-        span: (i64, i64),
     },
     Value(Reading),
     Gauge {

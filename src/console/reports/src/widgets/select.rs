@@ -4,7 +4,7 @@ use super::definition::{Definition, Kind, Tiles};
 use super::variables::{Variable, Variables};
 use elpis_monitor::alert::name_list::{self, Entry};
 use elpis_monitor::alert::{ModuleMatcher, Scope};
-use elpis_monitor::format::count_of;
+use elpis_monitor::format::{count_of, natural_cmp};
 use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::{AgentId, GroupId, ModuleId};
 use elpis_store::saved_graphs::{self, SavedGraph};
@@ -183,6 +183,30 @@ impl Inventory {
             }
         }
         Ok(selection)
+    }
+
+    /// Reduces more than `max` modules to the first ones by agent and name, and adds a note.
+    pub fn truncate_modules(&self, selection: &mut Selection<'_>, max: usize) -> Result<(), String> {
+        if selection.modules.len() <= max {
+            return Ok(());
+        }
+        let names = self.module_names.as_ref()?;
+        let matched: HashSet<ModuleId> = selection.modules.iter().copied().collect();
+        let mut agents = selection.agents.clone();
+        agents.sort_by(|a, b| {
+            natural_cmp(&a.agent.alias, &b.agent.alias).then(a.agent.id.0.cmp(&b.agent.id.0))
+        });
+        let sorted = agents.iter().flat_map(|row| {
+            let mut modules: Vec<_> =
+                names.of_agent(row.agent.id).filter(|(id, _)| matched.contains(id)).collect();
+            modules.sort_by(|a, b| natural_cmp(a.1, b.1).then(a.0.cmp(&b.0)));
+            modules
+        });
+        selection.modules = sorted.take(max).map(|(id, _)| id).collect();
+        selection
+            .notes
+            .push(format!("Showing {max} of {} modules: the first by agent and name.", matched.len()));
+        Ok(())
     }
 
     /// Returns a hint if a name that matches no module is part of the name of one.

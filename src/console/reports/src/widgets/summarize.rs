@@ -10,13 +10,15 @@ use crate::labels::{group_label, module_label};
 use elpis_monitor::format::{count_of, ellipsize, natural_cmp};
 use elpis_monitor::{AgentId, GroupId, ModuleId, RollupStatus, Status, StatusCounts};
 use elpis_store::{AgentSummary, Group, ModuleHistory, ModuleRow};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 const MAX_TILES: usize = 200;
 
 /// The data that was read for all widgets.
 pub struct Details<'a> {
     pub groups: &'a [Group],
+    /// The modules that are services; `None` = they could not be read.
+    pub services: Option<&'a BTreeSet<ModuleId>>,
     pub disabled_agents: HashSet<AgentId>,
     pub delayed: HashSet<ModuleId>,
     pub rows: HashMap<ModuleId, ModuleRow>,
@@ -328,12 +330,16 @@ impl Details<'_> {
         for problem in &selection.problems {
             let agent = selection.agents.iter().find(|row| row.agent.id == problem.agent);
             let alias = agent.map_or("", |row| row.agent.alias.as_str());
-            let row = self.rows.get(&problem.id()).filter(|_| problem.status != Status::Unknown);
+            // The value of a service means nothing without its rule.
+            let is_service = self.services.is_some_and(|all| all.contains(&problem.id()));
+            let row =
+                self.rows.get(&problem.id()).filter(|_| problem.status != Status::Unknown && !is_service);
             let (label, path) = match problem.module.as_str() {
                 "" => (
                     format!("No data from {}", ellipsize(alias, 60)),
                     format!("/agents/id:{}", problem.agent),
                 ),
+                module if is_service => (module.to_owned(), format!("/services/{}", problem.id())),
                 module => (module_label(module, alias), format!("/modules/{}", problem.id())),
             };
             rows.push(ProblemRow {
@@ -376,6 +382,6 @@ impl Details<'_> {
         if series.iter().any(|(_, history)| history.history_unavailable) {
             notes.push("Older values are missing: the history database is unreachable.".to_owned());
         }
-        Ok(Content::Graph { series, span: self.span })
+        Ok(Content::Graph { series })
     }
 }

@@ -4,6 +4,7 @@ use crate::availability::components::Component;
 use crate::availability::input::{CalculationError, Input};
 use crate::availability::summary::style;
 use crate::availability::uptime;
+use elpis_api::availability::is_low_coverage;
 use elpis_availability::{Definition, Percent, Totals};
 use elpis_monitor::format::natural_cmp;
 use std::ops::Range;
@@ -18,6 +19,8 @@ pub struct UptimeRow {
     pub availability: Option<f64>,
     /// `None` = there is no target, or too little data.
     pub is_met: Option<bool>,
+    /// Whether much of the period was not measured.
+    pub is_partial: bool,
     /// For each of the period's equal intervals: the name of a state, and the height of its bar in percent.
     pub slices: Vec<(&'static str, u8)>,
 }
@@ -47,20 +50,28 @@ pub fn summarize(
             (class, height)
         };
         let slices = (0..SLICES).map(slice).collect();
+        // The row's coverage would ignore the time before its monitoring began.
+        let known_s = row.metrics.up_s + row.metrics.down_s + row.metrics.downtime_s;
         rows.push(UptimeRow {
             name: row.name,
             availability: row.metrics.availability_percent,
             is_met: row.metrics.target_met,
+            is_partial: is_low_coverage(Some(100.0 * known_s as f64 / (period.end - period.start) as f64)),
             slices,
         });
     }
     rows.sort_by(|a, b| {
-        let [first, second] = [a, b].map(|row| (row.is_met == Some(true), row.availability.unwrap_or(0.0)));
+        let [first, second] =
+            [a, b].map(|row| ((row.is_met != Some(false), row.is_met), row.availability.unwrap_or(0.0)));
         first.0.cmp(&second.0).then(first.1.total_cmp(&second.1)).then_with(|| natural_cmp(&a.name, &b.name))
     });
     let (met, total) = (rows.iter().filter(|row| row.is_met == Some(true)).count(), rows.len());
     let notes = [
         target.map(|target| format!("{met} of {total} met the {target}% target.")),
+        rows.iter()
+            .take(MAX_ROWS)
+            .any(|row| row.is_partial)
+            .then(|| "* Measured for only part of the time range.".to_owned()),
         (total > MAX_ROWS).then(|| format!("Showing the worst {MAX_ROWS} of {total}.")),
         (total < components.len())
             .then(|| format!("Not monitored in this time range: {}.", components.len() - total)),

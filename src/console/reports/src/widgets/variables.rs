@@ -3,7 +3,7 @@
 use elpis_monitor::format::natural_cmp;
 use elpis_store::{AgentSummary, Group, Scope};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// The choice that a widget follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,14 @@ impl Variables {
         if let Some((name, _)) = by_name.or_else(|| self.agents.iter().find(|one| one.1 == self.agent)) {
             self.agent.clone_from(name);
         }
-        let used: HashSet<u32> = of(Variable::Group).map(|row| row.agent.group.0).collect();
+        let parents: HashMap<u32, u32> = groups.iter().map(|one| (one.id.0, one.parent.0)).collect();
+        let mut used = HashSet::new();
+        for row in of(Variable::Group) {
+            let mut id = row.agent.group.0;
+            while used.insert(id) {
+                id = parents.get(&id).copied().unwrap_or(id);
+            }
+        }
         self.groups =
             groups.iter().filter(|one| used.contains(&one.id.0)).map(|one| one.name.clone()).collect();
     }

@@ -5,7 +5,7 @@ use crate::api_tokens::{create_token, with_token};
 use crate::dashboards::{assert_widgets, layout, start};
 use crate::downtimes::{input_value, ok};
 use crate::graph_layers::take_screenshots;
-use crate::maps::add_map;
+use crate::maps::{add_map, png};
 use crate::news_and_links::{assert_contains, assert_refused};
 use crate::share_links::{add_user, path_of, share, states};
 use crate::support::driver::Driver;
@@ -44,6 +44,9 @@ async fn a_silent_host_misses_its_target_and_one_with_a_full_disk_meets_it() {
     assert_widgets(&page, &[(1, "3 of 4 met the 99% target"), (2, ">100%<")]);
     let worst = page.split_once("widget-uptime").unwrap().1.split_once("</li>").unwrap().0;
     assert_contains(worst, &["app-002", "missed"]);
+    assert!(!page.contains("only part"), "{page}");
+    let page = WebClient::signed_in(&world).await.get("/dashboards/1?span=7d").await.text;
+    assert_widgets(&page, &[(2, ">100%*<"), (2, "only part")]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -153,6 +156,15 @@ async fn a_graph_is_added_from_its_module_and_keeps_the_highest_series() {
     }
     ok(&world, "PATCH", "dashboards/1/widgets/1", json!({ "module": "*" })).await;
     assert_widgets(&admin.get("/dashboards/1").await.text, &[(1, "zz"), (1, "Showing 9 of 20")]);
+
+    // The report for a past period must not depend on the current values.
+    let items = json!([{ "type": "graph", "agent": "db-001", "module": "*" }]);
+    ok(&world, "POST", "reports", json!({ "name": "Shop", "group": "Web", "items": items })).await;
+    let report = ok(&world, "GET", "reports/1/data?period=24h", Value::Null).await.to_string();
+    assert!(
+        report.contains("9 of 20 modules: the first by agent and name") && !report.contains("zz"),
+        "{report}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -242,4 +254,94 @@ async fn a_dashboard_is_built_with_previews_on_one_page() {
     driver.wait_in("#widget-9", "Availability").await;
     take_screenshots(&driver, "shared").await;
     assert_eq!(driver.console_errors().await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parent_groups_can_be_chosen_and_services_have_no_value() {
+    let world = start().await;
+    ok(
+        &world,
+        "POST",
+        "services",
+        json!({ "name": "Checkout", "group": "Databases", "members": ["db-001"] }),
+    )
+    .await;
+    for sql in [
+        "UPDATE tagent SET id_group=8",
+        "UPDATE tgroup SET parent=13 WHERE id_group=8",
+        "UPDATE tmodule_state s JOIN tagent_module m USING (id_agent_module) SET s.status=1, s.data='3' WHERE m.name='Checkout'",
+    ] {
+        world.db.execute(sql).await.unwrap();
+    }
+    add(&world, json!([{ "type": "problems", "variable": "group", "limit": 50 }])).await;
+    let page = WebClient::signed_in(&world).await.get("/dashboards/1").await.text;
+    assert_contains(&page, &["<option value=\"Web\"", ">Checkout</a></span><span class=\"over\"></span>"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_dashboard_serves_only_the_backgrounds_that_it_shows() {
+    let world = start().await;
+    for (id, name, group) in [(1, "Shown", "Databases"), (2, "Foreign", "Web"), (3, "Absent", "Databases")] {
+        ok(&world, "POST", "maps", json!({ "name": name, "group": group })).await;
+        ok(&world, "PUT", &format!("maps/{id}/background"), png(16)).await;
+    }
+    add(&world, json!([{ "type": "map", "map": "Shown" }, { "type": "map", "map": "Foreign" }])).await;
+    add_user(&world, "wall", "viewer").await;
+    let link = share(&world, "dashboard", "wall").await;
+    let (mut admin, mut visitor) = (WebClient::signed_in(&world).await, WebClient::open(&world).await);
+    assert_widgets(&visitor.get(&link).await.text, &[(1, "<image href=\"?background=1-")]);
+    for (map, status) in [(1, 200), (2, 404), (3, 404)] {
+        assert_eq!(visitor.get(&format!("{link}?background={map}-a")).await.status, status, "{map}");
+    }
+    assert_contains(&admin.get("/maps/1/edit").await.text, &["1 shared dashboard"]);
+    assert!(!admin.get("/maps/3/edit").await.text.contains("shared dashboard"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edits_survive_another_editor_and_the_end_of_the_session() {
+    let driver = Driver::start("dashboard-conflicts").await;
+    let world = start().await;
+    add_map(&world).await;
+    let pixel =
+        "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==";
+    ok(&world, "PUT", "maps/1/background", json!({ "content": pixel })).await;
+    add(&world, json!([{ "type": "text", "text": "a\nb" }, { "type": "map", "map": "id:1" }])).await;
+    let password = world.password().await;
+    driver.set_viewport(1440, 900).await;
+    driver.goto(&format!("https://{}/dashboards/1/edit", world.listen)).await;
+    driver.sign_in(&password).await;
+    driver.wait_text("Values over time").await;
+    ok(&world, "PATCH", "dashboards/1/widgets/2", json!({ "width": 8 })).await;
+    driver.run("document.querySelector('#widget-1 .widget-resize').focus()").await;
+    driver.press("", "\u{e014}").await;
+    driver.wait_in("#editor-status", "4 columns").await;
+    assert_eq!(layout(&world).await, ["1:4:3", "2:8:6"]);
+
+    driver.click("#widget-1 [title=Edit]").await;
+    driver.wait_text("Edit widget").await;
+    driver.fill("#f-title", "Mine").await;
+    driver.run("window.confirm = () => { window.wasAsked = true; return false; }").await;
+    driver.click("#widget-2 [title=Edit]").await;
+    assert_eq!(driver.run("return window.wasAsked").await, true);
+    ok(&world, "PATCH", "dashboards/1/widgets/1", json!({ "title": "Theirs" })).await;
+    let save = async || driver.click("#editor-panel button.main").await;
+    save().await;
+    driver.wait_in("#editor-panel", "Somebody else").await;
+    driver.wait_in("#widget-1", "Theirs").await;
+
+    driver.devtools("Network.clearBrowserCookies", json!({})).await;
+    save().await;
+    driver.wait_in("#editor-status", "Sign in in a new tab").await;
+    let fields = json!({ "name": "admin", "password": password });
+    let sign_in = format!("fetch('/sign-in', {{ method: 'POST', body: new URLSearchParams({fields}) }})");
+    driver.run(&format!("{sign_in}.then(() => dispatchEvent(new Event('focus')))")).await;
+    driver.wait_in("#editor-status", "signed in again").await;
+    save().await;
+    driver.wait_in("#widget-1", "Mine").await;
+
+    driver.goto(&format!("https://{}{}", world.listen, share(&world, "dashboard", "admin").await)).await;
+    let is_aligned = "const image = document.querySelector('#widget-2 image'), items = document.querySelector('[data-canvas]'); \
+        return image.decode().then(() => [...'adef'].every((key) => image.getScreenCTM()[key] == items.getScreenCTM()[key]))";
+    assert_eq!(driver.run(is_aligned).await, true);
+    driver.screenshot("background").await;
 }

@@ -111,6 +111,16 @@ async fn hosts_are_added_and_linked_on_one_page() {
     assert_eq!(lines(&world).await, ["52|600|300|250|60"]);
     assert_eq!(driver.run("return window.isSamePage").await, true);
 
+    // An item that somebody else has removed must not keep others from being saved.
+    ok(&world, "DELETE", "maps/1/items/2", Value::Null).await;
+    for (item, status) in [(2, "removed this item"), (1, "Saved at 610, 300")] {
+        driver.run(&format!("document.querySelector('[data-item=\"{item}\"]').focus()")).await;
+        driver.press("", "\u{e014}").await;
+        driver.wait_in("#editor-status", status).await;
+    }
+    let errors = driver.console_errors().await;
+    assert!(errors.iter().all(|error| error.contains("maps/1/items/2")), "{errors:?}");
+
     driver.click("#editor-done").await;
     driver.wait_text("Share").await;
     take_screenshots(&driver, "map").await;

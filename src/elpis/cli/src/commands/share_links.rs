@@ -31,8 +31,13 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, command:
                 let hint =
                     if url.0.starts_with('/') { " Put the console's URL in front of this path." } else { "" };
                 output::print_error(&format!("elpis: store link {id} now; it cannot be shown again.{hint}"));
-                let groups = output::sanitize(&groups.join(", "));
-                output::print_error(&format!("elpis: it can show these groups without a sign-in: {groups}"));
+                // A console of 0.3.0 does not report them.
+                if !groups.is_empty() {
+                    let groups = output::sanitize(&groups.join(", "));
+                    output::print_error(&format!(
+                        "elpis: it can show these groups without a sign-in: {groups}"
+                    ));
+                }
             }
         }
         ShareCommand::List(page) => {
