@@ -12,6 +12,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View, error_banner};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
+use elpis_monitor::format::group_label;
 use elpis_store::access::{Catalog, Role};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -31,8 +32,9 @@ pub(super) fn grant_fields(view: &View, catalog: &Catalog, form: &FormState) -> 
         |role: &&Role| role.permissions.iter().all(|one| one.is_cluster_wide() || access.has(*one));
     let roles = catalog.roles.iter().filter(is_grantable).map(|role| (&role.name, &role.name));
     let all_groups = scope.is_all().then_some(("", "All groups"));
-    let groups =
-        all_groups.into_iter().chain(catalog.group_names(&scope).into_iter().map(|name| (name, name)));
+    let groups = all_groups
+        .into_iter()
+        .chain(catalog.group_names(&scope).into_iter().map(|name| (name, group_label(name))));
     html! {
         (form.field("role", "Role").default(Preset::Viewer.name()).select(roles))
         (form.field("group", "Group").hint("The role also applies in the group's subgroups.").select(groups))
@@ -71,7 +73,7 @@ fn roles_panel(view: &View, access: &UserAccess, may_revoke: bool, is_emergency_
                     thead { tr { th { "Role" } th { "Group" } th { "Granted" } @if may_revoke { th { span.vh { "Actions" } } } } }
                     tbody { @for grant in &access.grants { tr {
                         td { a href={"/settings/roles/" (url_encode(&grant.role))} { (grant.role) } }
-                        td { (grant.group.as_deref().unwrap_or("All groups")) }
+                        td { (grant.group.as_deref().map_or("All groups", group_label)) }
                         td { @if grant.from_provider { "By " (access.provider) } @else { "Manually" } }
                         @if may_revoke { td {
                             @if is_protected(grant) { (page::emergency_account_label()) }

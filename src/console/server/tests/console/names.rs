@@ -91,9 +91,11 @@ async fn commands_accept_the_names_of_all_types_of_objects() {
     ] {
         assert_has(&run(&console, line), &[expected]);
     }
-    for (line, code, expected) in
-        [("module show app-002/Uptime", 1, "not found"), ("module show Uptime", 2, "AGENT/MODULE")]
-    {
+    for (line, code, expected) in [
+        ("module show app-002/Uptime", 1, "not found"),
+        ("module show Uptime", 2, "AGENT/MODULE"),
+        ("agent set db-001 --group Ungrouped", 1, "write Unknown"),
+    ] {
         let output = block_in_place(|| command(&console, line).output()).unwrap();
         assert_eq!(output.status.code(), Some(code), "{line}");
         assert_has(&String::from_utf8_lossy(&output.stderr), &[expected]);
@@ -223,7 +225,10 @@ async fn tables_are_readable_and_fit_the_terminal_while_json_stays_exact() {
     }
     let console = ConsoleProcess::start(&world, &[]).await;
     let piped = run(&console, "agent show db-001");
-    assert_has(&piped, &["group Ungrouped", "53.2 ms", "2.46 Mbit/s", " up ", "Generic boolean", &long_name]);
+    assert_has(
+        &piped,
+        &["group Ungrouped", " s, mode ", "53.2 ms", "2.46 Mbit/s", " up ", "Generic boolean", &long_name],
+    );
     assert_has(
         &run(&console, "agent show db-001 --json"),
         &["\"Unknown\"", "\"2456867.02000\"", "generic_proc"],

@@ -131,7 +131,10 @@ fn show_agent(scope: &GlobalOptions, response: &Value, modules: &Value) -> Resul
         .filter(|(name, value)| {
             !matches!(name.as_str(), "alias" | "group") && !matches!(value.as_str(), "" | "no")
         })
-        .map(|(name, value)| format!("{} {value}", current_name(name).replace('_', "-")))
+        .map(|(name, value)| match name.as_str() {
+            "interval" => format!("interval {value} s"),
+            _ => format!("{} {value}", current_name(name).replace('_', "-")),
+        })
         .collect();
     print_line(&settings.join(", "));
     print_line("");

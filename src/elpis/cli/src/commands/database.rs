@@ -138,7 +138,7 @@ pub(super) async fn purge(cluster: &ClusterClient, scope: &GlobalOptions, purge:
     super::edit::print_notice(scope, counted.notice.as_deref());
     if !purge.dry_run && !is_empty {
         if !purge.yes {
-            let rows = counted.numbers + counted.texts + counted.events + counted.archived;
+            let rows = counted.numbers + counted.texts + counted.events + counted.problems + counted.archived;
             let input = recover::prompt_line(&format!("type {rows} to delete them: "), "--yes")?;
             ensure!(input == rows.to_string(), "nothing was deleted: the confirmation did not match {rows}");
         }

@@ -7,9 +7,11 @@ use crate::locate::ClusterClient;
 use crate::output;
 use anyhow::{Result, ensure};
 use clap::Args;
+use elpis_api::common::id_digits;
 use elpis_api::derived::{DerivedModule, SavePredictionRequest, SaveServiceRequest, SaveSyntheticRequest};
 use elpis_api::time::TimeInput;
 use elpis_monitor::format::format_quantity;
+use elpis_monitor::normalize_name;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 
@@ -89,8 +91,26 @@ impl DefinitionOptions for PredictionOptions {
 }
 
 /// Returns the path of the module with this ID or name.
-fn path_of<O: DefinitionOptions>(key: &str) -> String {
-    format!("{}/{}", O::PATH, elpis_api::url_encode(key))
+async fn locate<O: DefinitionOptions>(cluster: &ClusterClient, key: &str) -> Result<String> {
+    ensure!(!key.is_empty(), "specify the name or ID of a {}", O::NOUN);
+    let segment = match id_digits(key) {
+        Some(digits) => digits.to_owned(),
+        None => {
+            let all: Vec<DerivedModule> =
+                serde_json::from_value(cluster.call_api(Method::GET, O::PATH, None).await?)?;
+            path_segment(&all, key)
+        }
+    };
+    Ok(format!("{}/{segment}", O::PATH))
+}
+
+/// Consoles of earlier releases take only IDs, so a name is sent only if it is not that of exactly one module.
+fn path_segment(all: &[DerivedModule], name: &str) -> String {
+    let mut named = all.iter().filter(|module| normalize_name(&module.name) == normalize_name(name));
+    match (named.next(), named.next()) {
+        (Some(module), None) => module.id.to_string(),
+        _ => elpis_api::url_encode(name),
+    }
 }
 
 fn table_row(module: &DerivedModule) -> Value {
@@ -141,7 +161,7 @@ pub(super) async fn run<O: DefinitionOptions>(
             print_list(scope, &list, &COLUMNS, page.empty_message(&if_empty));
         }
         DerivedCommand::Show { name } => {
-            let response = cluster.call_api(Method::GET, &path_of::<O>(&name), None).await?;
+            let response = cluster.call_api(Method::GET, &locate::<O>(cluster, &name).await?, None).await?;
             match scope.json {
                 true => output::print_json(&response),
                 false => print_module(scope, &serde_json::from_value(response)?),
@@ -157,13 +177,31 @@ pub(super) async fn run<O: DefinitionOptions>(
         DerivedCommand::Set { name, new_name, options } => {
             let body = request(options, [("name", new_name)]);
             ensure!(body != json!({}), "nothing to change: specify at least one option; --help lists them");
-            let path = path_of::<O>(&name);
+            let path = locate::<O>(cluster, &name).await?;
             print_changes(scope, &cluster.call_api(Method::PATCH, &path, Some(&body)).await?, false)?;
         }
         DerivedCommand::Delete { name } => {
-            let deleted = cluster.call_api(Method::DELETE, &path_of::<O>(&name), None).await?;
+            let deleted = cluster.call_api(Method::DELETE, &locate::<O>(cluster, &name).await?, None).await?;
             print_outcome(scope, &deleted, &format!("{} {name} deleted", O::NOUN));
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unique_name_is_sent_as_an_id() {
+        let all = [(1, "Shop"), (2, "Mail"), (3, "Mail")].map(|(id, name)| DerivedModule {
+            id,
+            name: name.to_owned(),
+            ..DerivedModule::default()
+        });
+        assert_eq!(
+            ["shop", "Mail", "a/Mail"].map(|name| path_segment(&all, name)),
+            ["1", "Mail", "a%2FMail"]
+        );
+    }
 }

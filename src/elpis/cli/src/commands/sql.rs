@@ -78,7 +78,11 @@ async fn run_statement(cluster: &ClusterClient, statement: &str, format: SqlForm
     let mut result: SqlQueryResponse =
         parse(&cluster.call_api(Method::POST, "/api/v1/sql/query", Some(&request)).await?)?;
     match format {
-        SqlFormat::Table => output::print(&to_table(result)),
+        SqlFormat::Table => {
+            // The statement has chosen the columns.
+            output::set_wide(true);
+            output::print(&to_table(result));
+        }
         SqlFormat::Csv => {
             output::print_data(&to_csv(&result));
             if text_cells(&mut result).any(|text| escape_formulas(text) != *text) {

@@ -61,7 +61,7 @@ fn format_field(row: &Value, field: &str) -> String {
             Value::Number(n),
             "last_contact" | "last_fetch" | "last_sign_in" | "last_activity" | "timestamp" | "started"
             | "next_run" | "next_run_at" | "from" | "to" | "expires_at" | "last_check_in" | "saved_at"
-            | "uploaded_at",
+            | "uploaded_at" | "posted_at",
         ) => time::format_utc(n.as_i64().unwrap_or(0)),
         (Value::String(value), "value") if row["type"].is_string() => {
             display_value(&cell(row, "type"), row["unit"].as_str().unwrap_or_default(), value)
@@ -122,6 +122,7 @@ mod tests {
     fn tables_show_plain_numbers_and_the_severity() {
         let value = |kind: &str| format_field(&json!({ "type": kind, "value": "94.30000" }), "value");
         assert_eq!([value("generic_data"), value("generic_data_string")], ["94.3", "94.30000"]);
+        assert_eq!(format_field(&json!({ "posted_at": 86_400 }), "posted_at"), "1970-01-02 00:00:00 UTC");
         let agent = json!({ "status": "alert_fired", "severity": "unknown" });
         assert_eq!(format_field(&agent, "status"), "unknown, alert fired");
         assert_eq!(

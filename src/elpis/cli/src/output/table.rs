@@ -4,15 +4,51 @@ use super::sanitize;
 use ratatui::text::Span;
 
 const GAP: &str = "  ";
-/// Columns are omitted before any becomes narrower than this.
-const READABLE_WIDTH: usize = 20;
+const ZONE: &str = " UTC";
+/// The length of a time with its zone, in seconds and in milliseconds.
+const TIME_LENGTHS: [usize; 2] = [23, 27];
 /// The narrowest that a column becomes when no more can be omitted.
 const MIN_WIDTH: usize = 6;
-/// The headings of the columns that are never omitted, like the first one.
-const ESSENTIAL: &[&str] = &[
-    "AGENT", "CAUSE", "ERROR", "EVENT", "MODULE", "NAME", "PROBLEM", "RESULT", "STATE", "STATUS", "SUMMARY",
-    "VALUE",
-];
+
+/// The order in which columns get room.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// Never omitted.
+    Essential,
+    Important,
+    Normal,
+    Detail,
+}
+
+impl Rank {
+    fn of(index: usize, heading: &str) -> Rank {
+        match heading {
+            _ if index == 0 => Rank::Essential,
+            "AGENT" | "CAUSE" | "ERROR" | "EVENT" | "MODULE" | "NAME" | "PROBLEM" | "RESULT" | "STATE"
+            | "STATUS" | "SUMMARY" | "VALUE" => Rank::Essential,
+            "CHANNEL" | "DATABASE" | "DISABLED" | "DISK" | "DURATION" | "NOTE" | "REASON" | "RECORD"
+            | "REJECTED" | "SERVICES" | "TARGET" => Rank::Important,
+            "ALIAS"
+            | "BROWSER"
+            | "CHECK SHARDS"
+            | "CONSECUTIVE SAMPLES"
+            | "LEASE"
+            | "SESSION"
+            | "SHARDS"
+            | "TYPE" => Rank::Detail,
+            _ => Rank::Normal,
+        }
+    }
+
+    /// The width to which other columns may be shortened to make room for one of this rank.
+    fn shortens_to(self) -> usize {
+        match self {
+            Rank::Essential | Rank::Important => 14,
+            Rank::Normal => 20,
+            Rank::Detail => 32,
+        }
+    }
+}
 
 struct Column {
     heading: String,
@@ -20,14 +56,22 @@ struct Column {
     width: usize,
     /// Whether a part of a cell would be useless, as with an ID or a time.
     is_rigid: bool,
+    has_times: bool,
 }
 
 impl Column {
     fn new(heading: &str, cells: Vec<String>) -> Column {
         let heading = heading.to_uppercase();
         let width = cells.iter().map(|cell| width_of(cell)).fold(width_of(&heading), usize::max);
-        let has_times = cells.iter().any(|cell| cell.len() == width && cell.ends_with(" UTC") && width < 30);
-        Column { is_rigid: heading == "ID" || has_times, heading, cells, width }
+        let has_times = TIME_LENGTHS.contains(&width)
+            && cells.iter().any(|cell| cell.len() == width && cell.ends_with(ZONE));
+        let is_rigid = has_times || matches!(heading.as_str(), "ID" | "RECORD" | "SHA256");
+        Column { heading, cells, width, is_rigid, has_times }
+    }
+
+    fn omit_zone(&mut self) {
+        let cells = self.cells.iter().map(|cell| cell.trim_end_matches(ZONE).to_owned());
+        *self = Column { is_rigid: true, has_times: true, ..Column::new(&self.heading, cells.collect()) };
     }
 
     fn width_within(&self, limit: usize) -> usize {
@@ -56,28 +100,46 @@ pub(super) fn format(header: &[&str], rows: &[Vec<String>], max_width: Option<us
 
 /// Omits and narrows columns. Returns a hint if that hides anything.
 fn fit(columns: &mut Vec<Column>, max_width: usize) -> Option<String> {
-    let fits = |columns: &[Column], limit: usize| {
-        columns.iter().map(|column| column.width_within(limit) + GAP.len()).sum::<usize>()
-            <= max_width + GAP.len()
-    };
-    if fits(columns, usize::MAX) {
+    if total_width(columns.iter(), usize::MAX) <= max_width {
         return None;
     }
-    let count = columns.len();
-    columns.retain(|column| !column.is_blank());
-    while !fits(columns, READABLE_WIDTH) {
-        let last_optional = columns.iter().rposition(|column| !ESSENTIAL.contains(&column.heading.as_str()));
-        let Some(index) = last_optional.filter(|index| *index > 0) else { break };
-        columns.remove(index);
-    }
-    let limit = (MIN_WIDTH..max_width).rev().find(|limit| fits(columns, *limit)).unwrap_or(MIN_WIDTH);
+    columns.iter_mut().filter(|column| column.has_times).for_each(Column::omit_zone);
+    let shown = select(columns, max_width);
+    let omitted = columns.len() - shown.len();
+    let all = std::mem::take(columns).into_iter().enumerate();
+    columns.extend(all.filter(|(index, _)| shown.contains(index)).map(|(_, column)| column));
+    let fits = |limit: &usize| total_width(columns.iter(), *limit) <= max_width;
+    let limit = (MIN_WIDTH..max_width).rev().find(fits).unwrap_or(MIN_WIDTH);
     for column in columns.iter_mut() {
         column.width = column.width_within(limit);
     }
-    Some(match count - columns.len() {
-        0 => "(--wide shows the full text)".to_owned(),
-        omitted => format!("(--wide shows {})", elpis_monitor::format::count_of(omitted, "more column")),
+    let zone = if columns.iter().any(|column| column.has_times) { "times in UTC; " } else { "" };
+    Some(match omitted {
+        0 => format!("({zone}--wide shows the full text)"),
+        _ => format!("({zone}--wide shows {})", elpis_monitor::format::count_of(omitted, "more column")),
     })
+}
+
+/// Returns the indexes of the columns that have room: by rank, and then from the left.
+fn select(columns: &[Column], max_width: usize) -> Vec<usize> {
+    let filled = columns.iter().enumerate().filter(|(_, column)| !column.is_blank());
+    let mut ranked: Vec<(Rank, usize)> =
+        filled.map(|(index, column)| (Rank::of(index, &column.heading), index)).collect();
+    ranked.sort_unstable();
+    let mut shown: Vec<usize> = Vec::new();
+    for (rank, index) in ranked {
+        shown.push(index);
+        let width = total_width(shown.iter().map(|index| &columns[*index]), rank.shortens_to());
+        if rank != Rank::Essential && width > max_width {
+            shown.pop();
+        }
+    }
+    shown
+}
+
+/// Returns the width of a table whose cells are shortened to `limit`.
+fn total_width<'a>(columns: impl Iterator<Item = &'a Column>, limit: usize) -> usize {
+    columns.map(|column| column.width_within(limit) + GAP.len()).sum::<usize>().saturating_sub(GAP.len())
 }
 
 fn line<'a>(columns: &'a [Column], cell: impl Fn(&'a Column) -> &'a String) -> String {
@@ -117,15 +179,35 @@ mod tests {
             let text = table(Some(width));
             assert!(text.lines().all(|line| width_of(line) <= width), "{width}:\n{text}");
             assert!(text.contains("\n12  東京") && text.contains("critical"), "{text}");
-            assert_eq!(text.contains("2026"), text.contains(":00 UTC"), "{text}");
+            assert_eq!(text.contains("2026"), text.contains("22:00:00") && text.contains("UTC"), "{text}");
             assert_eq!(text.contains("--wide"), text != table(None), "{text}");
         }
     }
 
     #[test]
     fn omits_blank_columns_and_then_those_on_the_right() {
-        let text = table(Some(60));
+        let text = table(Some(56));
         assert_eq!(text.split_whitespace().take(4).collect::<Vec<_>>(), ["ID", "NAME", "TIME", "STATUS"]);
-        assert!(text.ends_with("(--wide shows 2 more columns)\n"), "{text}");
+        assert!(text.ends_with("(times in UTC; --wide shows 2 more columns)\n"), "{text}");
+    }
+
+    #[test]
+    fn details_give_way_to_the_health_of_a_node() {
+        let header = ["name", "session", "check shards", "address", "voter", "database", "services"];
+        let row =
+            ["n1", "1", "4096", "192.168.100.101:7946", "yes", "primary", "worker down"].map(str::to_owned);
+        let text = format(&header, &[row.to_vec()], Some(40));
+        assert!(
+            text.starts_with("NAME  VOTER  DATABASE  SERVICES\n") && text.contains("worker down"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_series_of_data_rates_keeps_its_maximum_in_80_columns() {
+        let (time, rate) = ("2026-12-26 22:00:00 UTC", "24.4 Mbit/s");
+        let row = [time, time, rate, rate, rate].map(str::to_owned);
+        let text = format(&["from", "to", "min", "mean", "max"], &[row.to_vec()], Some(80));
+        assert_eq!(text.matches(rate).count(), 3, "{text}");
     }
 }

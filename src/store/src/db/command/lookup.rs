@@ -8,6 +8,7 @@ use crate::db::reference::parse_id_reference;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
+use elpis_monitor::format::group_label;
 use elpis_monitor::{AgentId, GroupId, SettingValues, normalize_name};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
@@ -104,6 +105,12 @@ pub(crate) fn find_group(groups: &[(u32, String)], name: &str) -> Result<GroupId
     let found = found.or_else(|| visible().find(|(id, _)| Some(*id) == parse_id_reference(name)));
     if let Some((id, _)) = found {
         return Ok(GroupId(*id));
+    }
+    // A label is no alias, because a configuration file may add a group of that name.
+    if let Some((_, actual)) = visible().find(|(_, one)| normalize_name(group_label(one)) == normalized) {
+        return Err(StoreError::NotFound(format!(
+            "group {name:?}; write {actual}, which is the default group's name"
+        )));
     }
     let names: Vec<&str> = visible().take(50).map(|(_, name)| name.as_str()).collect();
     let text = format!(

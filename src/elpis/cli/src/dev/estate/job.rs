@@ -60,7 +60,7 @@ pub(super) async fn run(layout: &Layout) -> Result<()> {
             match response.and_then(reqwest::Response::error_for_status) {
                 Ok(_) => break,
                 Err(error) => {
-                    tracing::warn!(node = %node.name, error = %error.without_url(), "the demo job cannot report")
+                    tracing::warn!(node = %node.name, error = %error.without_url(), "the demo job cannot report");
                 }
             }
         }
