@@ -68,6 +68,18 @@ fn discovered_hosts_are_monitored_and_a_service_follows_them() {
     dev.run(&["discovery", "run", "office", "--wait"]);
     assert_eq!(summary("state"), json!(["accepted", "accepted"]));
 
+    // Adding a discovered host again creates neither an agent nor a policy.
+    let count = || ["agent", "policy"].map(|noun| rows(&dev.json(&[noun, "list"])).len());
+    let (before, target) = (count(), switch.address.to_string());
+    let found = dev.run(&["discovery", "probe", &target, "--community-file", &community]);
+    assert!(found.contains("core-1") && found.contains("Uptime"), "{found}");
+    dev.run(&["discovery", "monitor", &target, "--snmp-credential", "office"]);
+    dev.run(&["discovery", "monitor", SERVER, "--ports", &port.to_string()]);
+    assert_eq!(count(), before);
+    dev.run(&["template", "from-agent", SERVER, "Ports", "--modules", "Port *"]);
+    dev.run(&["template", "apply", "Ports", SERVER]);
+    assert_eq!(dev.json(&["policy", "show", "Ports"])["agents"][0]["name"], SERVER);
+
     dev.run(&["template", "add", &write_file(&dev, "shop.yaml", TEMPLATE)]);
     dev.run(&[
         "policy",

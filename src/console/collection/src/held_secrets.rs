@@ -13,7 +13,12 @@ static SECRETS: Recent<String> = Recent::new(256);
 /// Replaces the secrets in these fields with tokens.
 pub(crate) fn hold(form: &mut FormState, names: &[&str], user: &str) -> Result<(), ApiError> {
     for name in names {
-        if let Some(secret) = form.values().get(*name).filter(|value| may_contain_secret(value)).cloned() {
+        // A live preview leaves the inputs as they are, and new tokens would displace those in use.
+        if form.is_preview() {
+            form.set(name, "");
+        } else if let Some(secret) =
+            form.values().get(*name).filter(|value| may_contain_secret(value)).cloned()
+        {
             form.set(name, format!("{TOKEN_PREFIX}{}", SECRETS.insert(user, Arc::new(secret))?));
         }
     }

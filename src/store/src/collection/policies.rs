@@ -27,7 +27,7 @@ pub(crate) use assign::assign_templates;
 pub(crate) use catalog::Catalog;
 pub(crate) use commands::follow_template;
 pub use commands::{DeletePolicy, RefreshPolicy, SavePolicy};
-pub use conditional::{IfUnchanged, outdated};
+pub use conditional::{IfUnchanged, SavePolicies, outdated};
 pub use elpis_templates::{ItemState, Removal, Values};
 pub use health::PolicyHealth;
 pub use item_commands::{ResetOverrides, RestorePolicyItems};

@@ -72,7 +72,9 @@ pub(super) async fn show_tested(view: &View, app: &App, line: &str) -> Result<Re
         (placement::writable_groups(&view.caller, &store).await?, store.agents(view.now).await?);
     let known: Vec<_> = agents
         .iter()
-        .filter(|row| row.agent.address == host && view.may_in(&TEST, row.agent.group))
+        .filter(|row| {
+            placement::is_same_host(&row.agent.address, &host) && view.may_in(&TEST, row.agent.group)
+        })
         .collect();
     if let [row] = known[..] {
         form.set("agent", &row.agent.name);
@@ -104,7 +106,7 @@ pub(super) async fn submit(
     let mut outcome = Ok(html! {});
     match (action.as_str(), parsed) {
         (_, parsed) if is_type_changed => {
-            form = check_fields::change_type(&form, parsed.as_ref().ok().map(|(_, module)| module))
+            form = check_fields::change_type(&form, parsed.as_ref().ok().map(|(_, module)| module));
         }
         ("preview" | "reload", _) => {}
         ("text", _) => check_fields::edit_as_text(&mut form),
@@ -166,7 +168,7 @@ async fn read_checks(
                 || why.starts_with("script: ")
                 || why.starts_with("ca: ") =>
         {
-            form.add_errors(why.as_str())
+            form.add_errors(why.as_str());
         }
         Err(why) => form.add_error("check", why),
         Ok(_) => {}
@@ -192,7 +194,8 @@ async fn read_checks(
 }
 
 async fn add(view: &View, app: &App, form: &FormState, checks: &ParsedChecks) -> Result<Response, ApiError> {
-    if !form.get("agent").is_empty() && checks.1.keys().any(|name| name != form.get(ANNOUNCED_AGENT_FIELD)) {
+    if checks.1.iter().any(|(name, agent)| agent.may_be_mistyped() && name != form.get(ANNOUNCED_AGENT_FIELD))
+    {
         let why = "agent: no agent has this name; correct it, or select Add check again to create the agent";
         return Err(ApiError::new(StatusCode::CONFLICT, why));
     }

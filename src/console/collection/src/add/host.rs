@@ -1,9 +1,9 @@
 //! Proposes how to monitor a probed host, and adds it.
 
-use super::placement;
+use super::placement::{self, is_same_host};
 use super::probe::{ProbedHost, ProbedTemplate};
 use crate::checks::community::store_community;
-use crate::policies::membership::Policies;
+use crate::policies::membership::{Grant, Policies};
 use elpis_console_admin::credentials;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
@@ -11,9 +11,8 @@ use elpis_console_core::http::error::ApiError;
 use elpis_discovery::DeviceType;
 use elpis_monitor::check::definition;
 use elpis_monitor::setting::Invalid;
-use elpis_monitor::{Module, SettingValues, normalize_name};
+use elpis_monitor::{Agent, Module, SettingValues, normalize_name};
 use elpis_store::discovery::AddHost;
-use elpis_store::policies::Member;
 use elpis_store::{CommandResult, NewCheck};
 use std::net::IpAddr;
 
@@ -34,6 +33,16 @@ impl Choice<'_> {
     }
 }
 
+/// Returns whether an agent stands for the host. Devices behind NAT share an address, and differ in their SNMP port.
+fn is_agent_of(agent: &Agent, host: &ProbedHost, policies: &Policies) -> bool {
+    is_same_host(&agent.address, &host.address)
+        && host
+            .variables
+            .get("snmp_port")
+            .zip(policies.own_value(&agent.name, "snmp_port"))
+            .is_none_or(|(new, old)| new == old)
+}
+
 /// Returns the proposal, and the names of the agents that already have the host's address.
 pub(super) async fn propose<'a>(
     caller: &Caller,
@@ -46,8 +55,25 @@ pub(super) async fn propose<'a>(
     let has_name = |text: &str| text.parse::<IpAddr>().is_err();
     let is_own_name_better = !has_name(address) || (device.snmp.is_some() && has_name(&device.name));
     let mut agent = if is_own_name_better { &device.name } else { address }.clone();
-    if agents.iter().any(|row| row.agent.name == agent && row.agent.address != *address) {
-        agent = format!("{agent}-{}", device.address);
+    let policies = Policies::load(caller, &store).await?;
+    let known: Vec<String> = agents
+        .iter()
+        .filter(|row| is_agent_of(&row.agent, host, &policies))
+        .map(|row| row.agent.name.clone())
+        .collect();
+    let port = host.variables.get("snmp_port").filter(|port| *port != "161");
+    match &known[..] {
+        _ if known.contains(&agent) => {}
+        // Another port may be forwarded to another device.
+        [only] if port.is_none() || policies.own_value(only, "snmp_port") == port => agent.clone_from(only),
+        _ if agents.iter().any(|row| row.agent.name == agent) => {
+            agent = format!(
+                "{agent}-{}{}",
+                device.address,
+                port.map(|port| format!("-{port}")).unwrap_or_default()
+            );
+        }
+        _ => {}
     }
     let usual = match device.device_type {
         DeviceType::Router | DeviceType::Switch | DeviceType::AccessPoint => "Network",
@@ -59,8 +85,6 @@ pub(super) async fn propose<'a>(
         Some(row) => row.group.clone(),
         None => placement::propose(&groups, &agents, address, usual),
     };
-    let known =
-        agents.into_iter().filter(|row| row.agent.address == *address).map(|row| row.agent.name).collect();
     Ok((
         Choice {
             agent,
@@ -85,10 +109,11 @@ pub(super) async fn add(
     }
     let (store, name) = (caller.store(app)?, &choice.agent);
     let existing = store.agents_with_names(std::slice::from_ref(name)).await?.pop();
-    if existing.as_ref().is_some_and(|agent| agent.address != host.address) {
+    let (policies, templates) = (Policies::load(caller, &store).await?, store.templates().await?);
+    if existing.as_ref().is_some_and(|agent| !is_agent_of(agent, host, &policies)) {
         return Err(Invalid::field(
             "agent",
-            "an agent with another address has this name; choose another name",
+            "an agent with another address or SNMP port has this name; choose another name",
         )
         .into());
     }
@@ -99,7 +124,6 @@ pub(super) async fn add(
     });
     let group = group
         .ok_or_else(|| Invalid::field("group", "choose an existing group in which you may edit checks"))?;
-    let (policies, templates) = (Policies::load(caller, &store).await?, store.templates().await?);
     let mut selected = Vec::new();
     for probed in &choice.templates {
         let row = templates.iter().find(|row| row.name == probed.name);
@@ -116,20 +140,24 @@ pub(super) async fn add(
         variables.insert("snmp_community".to_owned(), stored);
         credential = command;
     }
-    let mut memberships = Vec::new();
+    let agent = existing.unwrap_or_else(|| Agent {
+        name: name.clone(),
+        alias: name.clone(),
+        group: group.id,
+        ..Agent::default()
+    });
+    let mut grants = Vec::new();
     for (probed, row, template) in selected {
-        let variables = if template.uses_snmp() { variables.clone() } else { SettingValues::new() };
+        let replaces_snmp = template.uses_snmp() && !variables.is_empty();
+        let variables = if replaces_snmp { variables.clone() } else { SettingValues::new() };
         let excluded = probed.excluded.iter().map(|(check, _)| check.clone()).collect();
-        memberships.push(policies.join(
-            row,
-            "",
-            group.id,
-            vec![Member { agent: name.clone(), variables, excluded }],
-        )?);
+        grants.push(Grant { template: row, agent: &agent, variables, replaces_snmp, excluded });
     }
+    let stored = store.checks_of_agents(std::slice::from_ref(name)).await?;
     let checks: Vec<NewCheck> = choice
         .port_checks()?
         .into_iter()
+        .filter(|module| stored.iter().all(|(_, old)| old.name != module.name))
         .map(|module| NewCheck { agent: Some(name.clone()), module })
         .collect();
     let version = host.device.snmp.as_ref().map(|snmp| snmp.sys_descr.clone()).unwrap_or_default();
@@ -140,7 +168,7 @@ pub(super) async fn add(
         system: Some((host.device.device_type.operating_system(), version)),
         credential,
         checks: &checks,
-        policies: memberships,
+        policies: policies.join(&grants, "")?,
     };
     Box::pin(caller.execute(app, &command)).await
 }

@@ -16,6 +16,7 @@ use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::reformat_value;
 use maud::{Markup, html};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 static HOSTS: Recent<ProbedHost> = Recent::new(32);
@@ -52,7 +53,7 @@ pub(super) async fn show(view: &View, app: &App, mut host: ProbedHost) -> Result
     if !known.is_empty() {
         let names = ellipsize(&known.join(", "), 200);
         host.warnings.push(format!(
-            "This address is already monitored as {names}. Use the same name to add to that agent."
+            "This address is already monitored as {names}. With the same name, the checks are added to that agent."
         ));
     }
     let host = Arc::new(host);
@@ -79,7 +80,11 @@ pub(super) async fn submit(
     Ok(match Box::pin(host::add(&view.caller, &app, &host, &choice)).await {
         Ok(_) => {
             let url = format!("/agents/{}", url_encode(&choice.agent));
-            flash::redirect_with_text(&view, &url, "The host was added. Its checks appear within a minute.")
+            flash::redirect_with_text(
+                &view,
+                &url,
+                "The host was added. Its checks appear within a minute; traffic and other rates need two runs.",
+            )
         }
         Err(error) => {
             (error.status, render(&view, &app, &form.with_errors(&error), &host).await?).into_response()
@@ -110,6 +115,10 @@ async fn render(view: &View, app: &App, form: &FormState, host: &ProbedHost) -> 
     modules.extend(choice.templates.iter().flat_map(|template| template.modules.iter().cloned()));
     let group = groups.iter().find(|group| group.name == choice.group);
     let notified = recipients::render(view, &store, (&choice.agent, group), &modules).await?;
+    let stored = store.checks_of_agents(std::slice::from_ref(&choice.agent)).await?;
+    let stored: HashSet<&String> = stored.iter().map(|(_, module)| &module.name).collect();
+    let new: HashSet<&String> =
+        modules.iter().map(|module| &module.name).filter(|name| !stored.contains(name)).collect();
     let fields = html! {
         @for warning in &host.warnings { p.note.sentence-case { (warning) } }
         div.stack {
@@ -118,7 +127,7 @@ async fn render(view: &View, app: &App, form: &FormState, host: &ProbedHost) -> 
                 div.cols.even { (form.field("agent", "Name").required().text()) (placement::field(form, &groups)) }
                 (preview_region("notified", &html! {
                     p.muted {
-                        (count_of(modules.len(), "check")) " will be added."
+                        (count_of(new.len(), "check")) " will be added."
                         @if host.community.is_some() { " The community is stored as a credential that is sent only to this host." }
                     }
                     (notified)

@@ -19,6 +19,12 @@ pub(crate) async fn writable_groups(caller: &Caller, store: &ScopedStore) -> Res
     Ok(groups)
 }
 
+/// Returns whether two texts are spellings of one host name or address.
+pub(crate) fn is_same_host(a: &str, b: &str) -> bool {
+    a.trim_end_matches('.').eq_ignore_ascii_case(b.trim_end_matches('.'))
+        || a.parse::<IpAddr>().is_ok_and(|address| b.parse::<IpAddr>() == Ok(address))
+}
+
 /// Returns what neighbouring hosts share: their /24 or /64 network, or their domain.
 fn neighbourhood(address: &str) -> Option<String> {
     match address.parse() {

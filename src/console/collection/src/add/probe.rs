@@ -1,5 +1,6 @@
 //! Probes one host with discovery's scanner. As with a test run, the console contacts the host itself.
 
+use super::target::parse_endpoint;
 use crate::checks::community::{UNSAVED, parse_community};
 use crate::checks::test_run::acquire_permit;
 use axum::http::StatusCode;
@@ -9,12 +10,11 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_discovery::{Device, Ports, ScanOptions, SnmpCredential, Targets, scan};
-use elpis_monitor::check::definition::parse_host_port;
 use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Check, Module, SettingValues};
-use elpis_probe::{Limits, ProbeRequest, Prober};
-use elpis_store::credentials::{Credential, CredentialSet};
+use elpis_probe::{Limits, ProbeRequest, Prober, credential_refusal};
+use elpis_store::credentials::{Credential, CredentialSet, is_only_references};
 use elpis_store::discovery::SnmpAccess;
 use elpis_templates::{Host, Table, Template};
 use std::net::IpAddr;
@@ -69,9 +69,13 @@ async fn resolve(host: &str) -> Result<IpAddr, ApiError> {
 
 /// Probes the host that `input` describes with the fields of [`super::api::probe_fields`].
 pub(super) async fn run(caller: &Caller, app: &App, input: &FormState) -> Result<ProbedHost, ApiError> {
-    let (address, port) = parse_host_port(input.get("target")).map_err(|why| invalid("target", why))?;
+    let (address, port) = parse_endpoint(input.get("target")).map_err(|why| invalid("target", why))?;
     let (access, community) = match (input.get("snmp_credential"), input.get("community")) {
         (stored, "") => (stored, None),
+        // Other forms take a reference in this field.
+        ("", text) if is_only_references(text) => {
+            (text.trim_start_matches("${credential:").trim_end_matches('}'), None)
+        }
         ("", secret) => {
             caller.for_operation(&credentials::ADD)?;
             (UNSAVED, Some(parse_community(secret, &address)?))
@@ -101,6 +105,11 @@ pub(super) async fn run(caller: &Caller, app: &App, input: &FormState) -> Result
         }
         (None, None) => (CredentialSet::default(), String::new()),
     };
+    if let Some((check, _)) = attempts.first()
+        && let Some(why) = credential_refusal(&secrets.resolve(check, &address))
+    {
+        return Err(invalid("snmp_credential", why));
+    }
     let templates: Vec<Template> =
         store.templates().await?.into_iter().filter_map(|row| row.template.ok()).collect();
     let _permit = acquire_permit(app)?;

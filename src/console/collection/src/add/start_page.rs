@@ -2,6 +2,7 @@
 
 use super::target::Target;
 use super::{PAGE, check_fields, check_page, host_page, probe};
+use crate::checks::line::endpoint;
 use crate::{discovery, held_secrets};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -76,7 +77,9 @@ async fn next_step(view: &View, app: &App, mut input: FormState) -> Result<Respo
     let (text, mut form) = (input.get("target"), FormState::default());
     match Target::parse(text).map_err(|why| Invalid::field("target", why))? {
         Target::Url(url) => check_page::show_tested(view, app, &url).await,
-        Target::Host(_, Some(_)) if !has_options => check_page::show_tested(view, app, text).await,
+        Target::Host(host, Some(port)) if !has_options => {
+            check_page::show_tested(view, app, &endpoint(&host, &port.to_string())).await
+        }
         Target::Host(..) => {
             host_page::show(view, app, Box::pin(probe::run(&view.caller, app, &input)).await?).await
         }

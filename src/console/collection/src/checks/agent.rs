@@ -86,6 +86,10 @@ pub(crate) struct MissingAgent {
 }
 
 impl MissingAgent {
+    pub(crate) fn may_be_mistyped(&self) -> bool {
+        self.similar.is_some()
+    }
+
     pub(crate) fn advance_notice(&self) -> String {
         self.describe("does not exist and will be created when you add the check")
     }

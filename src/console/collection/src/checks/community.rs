@@ -4,7 +4,9 @@ use elpis_console_core::http::error::ApiError;
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::setting::{Invalid, apply_changes, may_contain_secret};
-use elpis_store::credentials::{CREDENTIAL_SETTINGS, Credential, SaveCredential, find_credential};
+use elpis_store::credentials::{
+    AllowedTargets, CREDENTIAL_SETTINGS, Credential, SaveCredential, find_credential,
+};
 use elpis_store::{NewCheck, SaveMode, ScopedStore};
 
 /// The name of an entered community until it is stored.
@@ -71,10 +73,12 @@ pub(super) async fn extract(
     {
         return Ok(None);
     }
-    let entered = parse_community(
-        &first.community,
-        if first.target == "auto" { address } else { first.target.as_str() },
-    )?;
+    let host = if first.target == "auto" { address } else { first.target.as_str() };
+    // A credential cannot be limited to every host, such as one named 3com. The community then stays in the checks.
+    if !AllowedTargets::parse(host).is_ok_and(|targets| targets.allows(host)) {
+        return Ok(None);
+    }
+    let entered = parse_community(&first.community, host)?;
     let (name, command) = store_community(store, &entered, (agent, group)).await?;
     for check in checks.iter_mut().filter_map(|new| new.module.check.as_mut()) {
         check.community = format!("${{credential:{name}}}");

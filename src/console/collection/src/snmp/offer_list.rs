@@ -21,7 +21,8 @@ fn checkbox_name(number: usize, offer: &Offer) -> String {
 pub(super) fn preselect(form: &mut FormState, offers: &[Offer], limit: usize) -> bool {
     form.set("status", "yes");
     form.set("traffic", "yes");
-    let recommended: Vec<_> = offers.iter().enumerate().filter(|(_, offer)| offer.is_recommended).collect();
+    let recommended: Vec<_> =
+        offers.iter().enumerate().filter(|(_, offer)| offer.is_recommended && !offer.is_monitored).collect();
     for (count, (number, offer)) in recommended.iter().enumerate() {
         form.set(&checkbox_name(*number, offer), if count < limit { "on" } else { "" });
     }
@@ -54,7 +55,7 @@ fn row(form: &FormState, number: usize, offer: &Offer) -> Markup {
         (checkbox_name(number, offer), offer.interface.as_ref().map_or(&offer.name, |one| &one.label));
     html! { tr {
         td.mark { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (label)}; }
-        td.name { (label) small.phone-only { (offer.description) } }
+        td.name { (label) @if offer.is_monitored { " " span.muted.small { "· Monitored" } } small.phone-only { (offer.description) } }
         @if offer.interface.is_some() {
             td { (labelled_badge(if offer.value == "up" { "normal" } else { "unknown" }, &offer.value)) }
         } @else {

@@ -65,6 +65,8 @@ pub(super) struct Offer {
     /// The current value as a number, if it is one.
     number: Option<f64>,
     pub(super) is_recommended: bool,
+    /// Whether the proposed agent already has a check of this value.
+    pub(super) is_monitored: bool,
     pub(super) interface: Option<Interface>,
     module_type: &'static str,
     /// The module's settings besides its name, its description, and the device's address and credentials.
@@ -82,6 +84,7 @@ impl Offer {
             value,
             number: None,
             is_recommended: false,
+            is_monitored: false,
             interface: None,
             module_type: NUMERIC,
             settings: location,

@@ -61,7 +61,9 @@ pub(super) async fn show(
         values.retain(|name, value| !SECRET_FIELDS.contains(&name.as_str()) || !may_contain_secret(value));
         form = FormState::new(values);
         form.set("agent", name);
-        form.set("target", endpoint(&address, form.get("port")));
+        let host = Some(form.get("target")).filter(|host| !matches!(*host, "" | "auto"));
+        let target = endpoint(host.unwrap_or(&address), form.get("port"));
+        form.set("target", target);
     }
     Ok(render_form(&view, &form, ""))
 }
@@ -90,18 +92,22 @@ pub(super) async fn browse(
         Ok(device) => device,
         Err(error) => return Ok((error.status, render_form(&view, &form, &error.message)).into_response()),
     };
-    if !offer_list::preselect(&mut form, &device.offers, AddChecks::MAX_CHECKS) {
-        device.warnings.push(format!(
-            "only the first {} checks are preselected, the most that can be added at once",
-            AddChecks::MAX_CHECKS
-        ));
-    }
     let store = view.caller.store(&app)?;
     let (groups, agents) =
         (placement::writable_groups(&view.caller, &store).await?, store.agents(view.now).await?);
     form.set("group", placement::propose(&groups, &agents, device.host(), ""));
     if form.get("agent").is_empty() {
         form.set("agent", service::propose_agent(&store, &device).await?);
+    }
+    let monitored = service::monitored(&store, &device, form.get("agent")).await?;
+    for (offer, is_monitored) in device.offers.iter_mut().zip(monitored) {
+        offer.is_monitored = is_monitored;
+    }
+    if !offer_list::preselect(&mut form, &device.offers, AddChecks::MAX_CHECKS) {
+        device.warnings.push(format!(
+            "only the first {} checks are preselected, the most that can be added at once",
+            AddChecks::MAX_CHECKS
+        ));
     }
     let device = Arc::new(device);
     form.set("device", DEVICES.insert(view.caller.name(), device.clone())?);
@@ -125,7 +131,20 @@ pub(super) async fn add(
     if !form.is_valid() {
         return Ok((StatusCode::BAD_REQUEST, render_offers(&view, &groups, &form, &device)).into_response());
     }
-    let is_selected = offer_list::selection(&form, &device.offers);
+    let (mut is_selected, mut skipped) = (offer_list::selection(&form, &device.offers), 0);
+    let monitored = service::monitored(&view.caller.store(&app)?, &device, form.get("agent")).await?;
+    for (is_selected, is_monitored) in is_selected.iter_mut().zip(monitored) {
+        skipped += usize::from(*is_selected && is_monitored);
+        *is_selected &= !is_monitored;
+    }
+    if skipped > 0 && !is_selected.contains(&true) {
+        let url = format!("/agents/{}", url_encode(form.get("agent")));
+        return Ok(flash::redirect_with_text(
+            &view,
+            &url,
+            "Nothing changed: the selected values are already monitored.",
+        ));
+    }
     let agent = Some(form.get("agent").to_owned()).filter(|agent| !agent.is_empty());
     Ok(
         match service::add(
@@ -139,8 +158,8 @@ pub(super) async fn add(
         .await
         {
             Ok(added) => {
-                let existing = if added.unchanged > 0 {
-                    format!("; {} already existed", added.unchanged)
+                let existing = if added.unchanged + skipped > 0 {
+                    format!("; {} already existed", added.unchanged + skipped)
                 } else {
                     String::new()
                 };

@@ -13,6 +13,7 @@ use elpis_monitor::{Check, Module, SettingValues};
 use elpis_probe::{Limits, ProbeRequest, Prober};
 use elpis_store::credentials::referenced_names;
 use elpis_store::{AddChecks, NewCheck, ScopedStore};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,6 +110,30 @@ pub(super) async fn propose_agent(store: &ScopedStore, device: &Device) -> Resul
         None if agents.is_empty() => name,
         _ => host,
     })
+}
+
+/// Returns for each offer whether the agent has a check of the device with its name or its object, as a template's may be.
+pub(super) async fn monitored(
+    store: &ScopedStore,
+    device: &Device,
+    agent: &str,
+) -> Result<Vec<bool>, ApiError> {
+    let stored = store.checks_of_agents(&[agent.to_owned()]).await?;
+    let port = |check: &Check| if check.port == 0 { 161 } else { check.port };
+    let (mut names, mut objects) = (HashSet::new(), HashSet::new());
+    for (_, module) in stored.iter().filter(|(_, module)| !module.disabled) {
+        if let (Some(check), Some(own)) = (&module.check, &device.template.check)
+            && check.target == own.target
+            && port(check) == port(own)
+        {
+            names.insert(&module.name);
+            objects.insert([check.oid.clone(), check.parameter("row").to_owned()]);
+        }
+    }
+    let exists = |offer: &Offer| {
+        names.contains(&offer.name) || objects.contains(&[offer.setting("oid"), offer.setting("row")])
+    };
+    Ok(device.offers.iter().map(exists).collect())
 }
 
 /// Adds the offered checks for which `is_selected` is true, in one transaction.

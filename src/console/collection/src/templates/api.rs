@@ -70,7 +70,7 @@ pub(super) fn apply_fields() -> Vec<Field> {
         body(
             "policy",
             Text,
-            "An existing policy with this template; empty = the one that is named after the template",
+            "An existing policy with this template; empty = the one that applies it to the agent already, or else the one that is named after it",
         ),
     ];
     [name_in_path(), own].concat()

@@ -1,12 +1,12 @@
 //! Applies a template to single agents.
 
 use crate::checks::agent::AgentIndex;
-use crate::policies::membership::{Join, Policies};
+use crate::policies::membership::{Grant, Policies};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::Agent;
 use elpis_monitor::setting::Invalid;
 use elpis_store::ScopedStore;
-use elpis_store::policies::{Member, Values};
+use elpis_store::policies::{SavePolicies, Values};
 use elpis_store::templates::TemplateRow;
 
 /// Returns the agents in a comma-separated list of names, aliases and `id:ID`, each with `prefix` before it.
@@ -37,12 +37,16 @@ pub(super) fn command<'a>(
     (template, policy): (&TemplateRow, &str),
     agents: &[Agent],
     variables: &Values,
-) -> Result<Join<'a>, ApiError> {
-    let first = agents.first().ok_or_else(|| Invalid::field("agents", "enter at least one agent"))?;
-    let member = |agent: &Agent| Member {
-        agent: agent.name.clone(),
+) -> Result<SavePolicies<'a>, ApiError> {
+    if agents.is_empty() {
+        return Err(Invalid::field("agents", "enter at least one agent").into());
+    }
+    let grants = agents.iter().map(|agent| Grant {
+        template,
+        agent,
         variables: variables.clone(),
+        replaces_snmp: false,
         excluded: Vec::new(),
-    };
-    policies.join(template, policy, first.group, agents.iter().map(member).collect())
+    });
+    policies.join(&grants.collect::<Vec<_>>(), policy)
 }

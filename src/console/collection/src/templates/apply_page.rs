@@ -2,7 +2,7 @@
 
 use super::{APPLY_PAGE, apply};
 use crate::policies::form_page::{variable_field, variable_input};
-use crate::policies::membership::{Join, Policies};
+use crate::policies::membership::Policies;
 use crate::policies::{self, preview, template_links};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -16,6 +16,7 @@ use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Agent, SettingValues};
 use elpis_store::ScopedStore;
+use elpis_store::policies::{PolicySpec, SavePolicies};
 use elpis_store::templates::TemplateRow;
 use elpis_templates::{Template, Variable};
 use maud::{Markup, html};
@@ -23,6 +24,8 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 const TITLE: &str = "Apply a template";
+/// Maximum number of policies whose changes are listed. Each preview plans all of its policy's agents.
+const MAX_PREVIEWS: usize = 3;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -68,15 +71,21 @@ async fn save(view: &View, app: &App, form: &FormState) -> Result<Response, ApiE
     let (row, policies) =
         (store.template(form.get("template")).await?, Policies::load(&view.caller, &store).await?);
     let (agents, join) = read_command(&store, &policies, &row, form).await?;
-    let (result, policy) = (view.caller.execute(app, &join).await?, &join.command.spec.name);
-    let url = match &agents[..] {
-        [agent] => format!("/agents/id:{}", agent.id),
-        _ => policies::page_url(policy),
+    let result = view.caller.execute(app, &join).await?;
+    let names: Vec<&str> = join.0.iter().map(|one| one.command.spec.name.as_str()).collect();
+    let url = match (&agents[..], &names[..]) {
+        ([agent], _) => format!("/agents/id:{}", agent.id),
+        (_, [policy]) => policies::page_url(policy),
+        _ => template_links::page_url(&row.name),
+    };
+    let policy = match names[..] {
+        [name] => format!("the policy {name}"),
+        _ => format!("{} policies", names.len()),
     };
     let text = match result.affected.is_empty() {
-        true => format!("Nothing changed: the policy {policy} already applies."),
+        true => format!("Nothing changed: the template already applies through {policy}."),
         false => format!(
-            "Added {} to the policy {policy}. The checks appear within a minute.",
+            "Added {} to {policy}. The template takes effect within a minute.",
             count_of(agents.len(), "agent")
         ),
     };
@@ -93,7 +102,7 @@ async fn read_command<'a>(
     policies: &'a Policies,
     row: &TemplateRow,
     form: &FormState,
-) -> Result<(Vec<Agent>, Join<'a>), ApiError> {
+) -> Result<(Vec<Agent>, SavePolicies<'a>), ApiError> {
     let agents = match form.get("ids") {
         "" => apply::find_agents(store, form.get("agents"), "").await?,
         ids => apply::find_agents(store, ids, "id:").await?,
@@ -114,7 +123,17 @@ async fn effect(
     form: &FormState,
 ) -> Result<Markup, ApiError> {
     let (_, join) = read_command(store, policies, row, form).await?;
-    let spec = &join.command.spec;
+    let mut effects = Vec::new();
+    for one in join.0.iter().take(MAX_PREVIEWS) {
+        effects.push(policy_effect(store, &one.command.spec, one.base.is_some()).await?);
+    }
+    Ok(html! { div #config-preview {
+        @for effect in effects { (effect) }
+        @for one in join.0.iter().skip(MAX_PREVIEWS) { p { "This also adds to the policy " (one.command.spec.name) "." } }
+    } })
+}
+
+async fn policy_effect(store: &ScopedStore, spec: &PolicySpec, exists: bool) -> Result<Markup, ApiError> {
     let changes = preview::describe(store.preview_policy(spec, None).await?);
     let inherited: Vec<String> = spec
         .templates
@@ -122,14 +141,14 @@ async fn effect(
         .flat_map(|one| &one.variables)
         .map(|(name, value)| format!("{name} = {value}"))
         .collect();
-    Ok(html! { div #config-preview {
+    Ok(html! {
         p {
-            @if join.base.is_some() { "This adds to the existing policy " (policies::link(&spec.name)) "." }
+            @if exists { "This adds to the existing policy " (policies::link(&spec.name)) "." }
             @else { "This creates the policy " strong { (spec.name) } "." }
             @if !inherited.is_empty() { " Unless you enter other values, it sets " (inherited.join(", ")) "." }
         }
         (preview::changes(&changes))
-    } })
+    })
 }
 
 /// Renders the fields and the preview for the selected template.
@@ -156,10 +175,9 @@ async fn details(
         .partition(|one| one.default.is_none() || one.name == "snmp_community");
     let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, &row.name, variable, &credentials)) } };
     let others: Vec<&str> = policies.using(&row.name).into_iter().map(|spec| spec.name.as_str()).collect();
-    let choices =
-        [("", "The template's own policy")].into_iter().chain(others.iter().map(|name| (*name, *name)));
+    let choices = [("", "Automatic")].into_iter().chain(others.iter().map(|name| (*name, *name)));
     Ok(html! {
-        @if others.iter().any(|name| *name != row.name) { div data-reload { (form.field(&policy_field(row), "Policy").select(choices)) } }
+        @if policies.using(&row.name).iter().any(|spec| spec.name != row.name || spec.templates.len() > 1) { div data-reload { (form.field(&policy_field(row), "Policy").select(choices)) } }
         (inputs(&main))
         @if !optional.is_empty() { (advanced("Variables", &inputs(&optional))) }
         (effect)

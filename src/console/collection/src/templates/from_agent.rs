@@ -1,5 +1,6 @@
 //! Writes a template with an agent's checks, and with the thresholds of the modules that it reports.
 
+use crate::add::placement::is_same_host;
 use crate::checks::line::Kind;
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::snmp::V3_PARAMETERS;
@@ -25,6 +26,8 @@ pub(super) struct Candidate {
 #[derive(Default)]
 pub(super) struct Item {
     is_check: bool,
+    /// The host that the check contacts, if that is the same for every agent.
+    pub(super) fixed_target: Option<String>,
     /// The keys and values, starting with the name.
     pub(super) entries: Vec<(&'static str, String)>,
     /// The credential variables that replace its secrets.
@@ -34,8 +37,11 @@ pub(super) struct Item {
 pub(super) async fn candidates(store: &ScopedStore, agent: &Agent) -> Result<Vec<Candidate>, ApiError> {
     let checks = store.checks_of_agents(std::slice::from_ref(&agent.name)).await?;
     let rows = store.modules(&ModuleFilter { agent: Some(agent.id), ..ModuleFilter::default() }).await?;
-    let address = if agent.address.is_empty() { &agent.name } else { &agent.address };
-    let checks = checks.iter().map(|(_, module)| (module, check_item(module, address)));
+    // A template would enable disabled and retired checks.
+    let checks: Vec<&Module> =
+        checks.iter().map(|(_, module)| module).filter(|module| !module.disabled).collect();
+    let hosts = own_hosts(agent, &checks);
+    let checks = checks.into_iter().map(|module| (module, check_item(module, &hosts)));
     let reported = rows
         .iter()
         .map(|row| &row.module)
@@ -51,10 +57,30 @@ pub(super) async fn candidates(store: &ScopedStore, agent: &Agent) -> Result<Vec
     Ok(items.map(|(module, item)| Candidate { id: module.id, name: module.name.clone(), item }).collect())
 }
 
+/// Returns those targets of an agent's checks that stand for the agent itself.
+fn own_hosts<'a>(agent: &Agent, checks: &[&'a Module]) -> BTreeSet<&'a str> {
+    let mut hosts: BTreeSet<&str> = checks
+        .iter()
+        .copied()
+        .filter_map(|module| module.check.as_ref())
+        .filter(|check| {
+            check.parameter("resolver") != "system" && !matches!(check.target.as_str(), "" | "auto")
+        })
+        .map(|check| check.target.as_str())
+        .collect();
+    // Earlier releases gave a new agent its name as its address, whatever its checks contact.
+    let has_address = !agent.address.is_empty() && agent.address != agent.name;
+    if has_address || hosts.len() > 1 {
+        hosts.retain(|host| is_same_host(host, &agent.address) || is_same_host(host, &agent.name));
+    }
+    hosts
+}
+
 /// Returns a check with [`ADDRESS`] in place of its agent's address.
 fn generalize(module: &Module, address: &str) -> Module {
-    let is_boundary = |c: char| c.is_whitespace() || "/:".contains(c);
-    let words = module.name.split_inclusive(is_boundary);
+    let is_boundary = |c: char| c.is_whitespace() || c == '/' || (c == ':' && !address.contains(':'));
+    let name = module.name.replace(&format!("[{address}]"), ADDRESS);
+    let words = name.split_inclusive(is_boundary);
     let name = words.map(|word| {
         word.replacen(address, ADDRESS, usize::from(word.trim_end_matches(is_boundary) == address))
     });
@@ -68,13 +94,15 @@ fn generalize(module: &Module, address: &str) -> Module {
     module
 }
 
-fn check_item(module: &Module, address: &str) -> Result<Item, String> {
-    let module = generalize(module, address);
+fn check_item(module: &Module, own_hosts: &BTreeSet<&str>) -> Result<Item, String> {
+    let module = own_hosts.iter().fold(module.clone(), |module, host| generalize(&module, host));
+    let target = module.check.as_ref().map(|check| check.target.clone());
     let kind = Kind::of(&module).ok_or("its type is unknown")?;
     let line = kind.start(&kind.values_of(&module))?;
     let base = definition::parse(&line, Some(&module.name), 0)?;
     let mut item = Item {
         is_check: true,
+        fixed_target: target.filter(|host| !matches!(host.as_str(), "" | "auto" | ADDRESS)),
         entries: vec![("name", module.name.clone()), ("check", line)],
         variables: Vec::new(),
     };

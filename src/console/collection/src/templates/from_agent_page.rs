@@ -79,7 +79,12 @@ fn row(form: &FormState, candidate: &Candidate) -> Markup {
     };
     html! { tr {
         td.mark { @if candidate.item.is_ok() { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (candidate.name)}; } }
-        td.text { (candidate.name) span.under-line { (ellipsize(&details, 200)) } }
+        td.text {
+            (candidate.name) span.under-line { (ellipsize(&details, 200)) }
+            @if let Some(host) = candidate.item.as_ref().ok().and_then(|item| item.fixed_target.as_ref()) {
+                span.under-line { strong { "Checks " (host) " for every agent." } }
+            }
+        }
     } }
 }
 

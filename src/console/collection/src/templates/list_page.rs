@@ -63,7 +63,6 @@ pub(super) async fn show(
         div.head {
             h1 { "Templates" }
             div.tools.end {
-                a.button href=(policies::PAGE) { "Policies" }
                 @if view.may(&ADD) { a.button href=(FROM_AGENT_PAGE) { "Add a template" } }
             }
         }

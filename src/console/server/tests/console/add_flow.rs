@@ -1,5 +1,8 @@
 //! The flow that adds a URL, a host or a network, and the short ways to apply and make templates. Every probe names its
-//! port, so that it reaches only the test's own servers.
+//! port or runs in its own network namespace, so that it reaches only the test's own servers.
+
+mod hosts;
+mod templates;
 
 use crate::accessibility::{check_page, load_axe};
 use crate::api_tokens::{create_token, with_token};
@@ -119,7 +122,14 @@ async fn a_switch_needs_its_address_its_community_and_three_clicks() {
     // Browsing the switch later needs no input.
     driver.goto(&format!("https://{}/snmp/browse?agent=core-sw-1", world.listen)).await;
     driver.click("form[action='/snmp/browse'] .main").await;
-    driver.wait_text("Gi0/48").await;
+    driver.wait_in("tr:has([aria-label='Select Gi0/1']:not(:checked))", "Monitored").await;
+    driver.fill("[data-filter-rows]", "Gi0/1").await;
+    driver.click("[aria-label='Select Gi0/1']").await;
+    driver.click("[aria-label='Select Gi0/13']").await;
+    take_screenshots(&driver, "more-ports").await;
+    driver.click("#offers .main").await;
+    driver.wait_text("3 already existed").await;
+    wait_for_rows(&world, "SELECT COUNT(*) FROM tagent_module WHERE name LIKE 'Gi0/%'", "63").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use crate::admin::credentials::SaveCredential;
 use crate::collection::checks::{AddChecks, NewCheck};
-use crate::collection::policies::{IfUnchanged, PolicySpec, SavePolicy};
+use crate::collection::policies::SavePolicies;
 use crate::db::command::{CommandScope, agent_scope, denied, lookup};
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::commands::{AddAgent, default_agent};
@@ -29,7 +29,7 @@ pub struct AddHost<'a> {
     /// The checks outside any template.
     pub checks: &'a [NewCheck],
     /// The policies, with the agent among their members.
-    pub policies: Vec<IfUnchanged<'a, SavePolicy, PolicySpec>>,
+    pub policies: SavePolicies<'a>,
 }
 
 #[async_trait]
@@ -49,7 +49,7 @@ impl Command for AddHost<'_> {
             ));
         }
         AddAgent { name: self.name.clone(), values: SettingValues::new() }.check()?;
-        self.policies.iter().try_for_each(|policy| policy.check())?;
+        self.policies.check()?;
         AddChecks(self.checks).check()
     }
 
@@ -78,9 +78,7 @@ impl Command for AddHost<'_> {
             credential.values.insert("group".to_owned(), self.group.clone());
             affected.extend(credential.apply(c, now).await?.affected);
         }
-        for policy in &self.policies {
-            affected.extend(policy.apply(c, now).await?.affected);
-        }
+        affected.extend(self.policies.apply(c, now).await?.affected);
         if !self.checks.is_empty() {
             let added = AddChecks(self.checks).apply(c, now).await?;
             output = added.output;

@@ -28,7 +28,8 @@ statements! {
     SET_REVISION = "UPDATE tpolicy_revision SET revision=? WHERE id=1";
     POLICIES = "SELECT id, name, id_group, definition, rules, revision, applied_revision, applied, error FROM tpolicy \
         ORDER BY name";
-    MEMBERS = "SELECT id_policy, id_agent, settings FROM tpolicy_member";
+    // The worker removes the rows of deleted agents only later.
+    MEMBERS = "SELECT m.id_policy, m.id_agent, m.settings FROM tpolicy_member m JOIN tagent a ON a.id_agent=m.id_agent";
     GROUPS = "SELECT id_group, parent, name FROM tgroup";
     INSERT_POLICY = "INSERT INTO tpolicy (name, id_group, definition, revision, rules) VALUES (?,?,?,?,'{}')";
     UPDATE_POLICY = "UPDATE tpolicy SET name=?, id_group=?, definition=?, revision=? WHERE id=?";

@@ -1,15 +1,17 @@
 //! Commands that save a policy or a template only if nobody has changed it since it was read.
 
 use super::catalog::Catalog;
-use super::commands::{to_spec, writable_policy};
+use super::commands::{MAX_TEXT_CHARS, to_spec, writable_policy};
 use super::state::read_agents;
-use super::{PolicySpec, SavePolicy};
+use super::{Member, PolicySpec, SavePolicy};
 use crate::collection::templates::{SaveTemplate, TemplateRow};
 use crate::db::command::{CommandScope, GroupTargets};
 use crate::db::transaction::TxAbort;
 use crate::{Applied, Command, StoreError};
 use async_trait::async_trait;
+use elpis_monitor::format::ellipsize;
 use sqlx::mysql::MySqlConnection;
+use std::collections::HashMap;
 
 /// Returns the error for a change that is based on an outdated version of a policy or template.
 pub fn outdated(noun: &str) -> StoreError {
@@ -48,6 +50,56 @@ impl Command for IfUnchanged<'_, SavePolicy, PolicySpec> {
             }
         }
         self.command.apply(c, now).await
+    }
+}
+
+/// Lists the members that `other` lacks, or has with other values.
+fn differing_members(spec: &PolicySpec, other: &PolicySpec) -> String {
+    let others: HashMap<&String, &Member> = other.members.iter().map(|one| (&one.agent, one)).collect();
+    let describe = |member: &Member| {
+        let values = member.variables.iter().map(|(name, value)| format!("{name}={value}"));
+        let details: Vec<String> =
+            values.chain(member.excluded.iter().map(|name| format!("without {name}"))).collect();
+        if details.is_empty() {
+            member.agent.clone()
+        } else {
+            format!("{} ({})", member.agent, details.join("; "))
+        }
+    };
+    let differing = spec.members.iter().filter(|one| others.get(&one.agent) != Some(one));
+    ellipsize(&differing.map(describe).collect::<Vec<_>>().join(", "), MAX_TEXT_CHARS)
+}
+
+/// Saves several policies: all of them or none. The audit record lists only the members that have changed.
+#[derive(Debug, Default)]
+pub struct SavePolicies<'a>(pub Vec<IfUnchanged<'a, SavePolicy, PolicySpec>>);
+
+#[async_trait]
+impl Command for SavePolicies<'_> {
+    type Output = ();
+    const DESCRIPTION: &'static str = "saving policies";
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        self.0.iter().try_for_each(|policy| policy.check())
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let mut affected = Vec::new();
+        for policy in &self.0 {
+            let mut own = policy.apply(c, now).await?.affected;
+            let members =
+                own.first_mut().and_then(|first| first.changes.iter_mut().find(|one| one.0 == "members"));
+            if let (Some((_, old, new)), Some(base)) = (members, policy.base) {
+                *old = differing_members(base, &policy.command.spec);
+                *new = differing_members(&policy.command.spec, base);
+            }
+            affected.extend(own);
+        }
+        Ok(Applied { output: (), affected })
     }
 }
 

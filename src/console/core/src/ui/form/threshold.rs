@@ -35,8 +35,11 @@ fn split(range: &str) -> (&'static str, &str, &str) {
 
 /// The inverse of [`split`]. A range that was typed in place of the number overrides the comparison.
 fn join(comparison: &str, first: &str, second: &str) -> String {
+    let is_change = first.starts_with('+') && first.ends_with('%');
     let is_range =
-        first.contains("..") || first.starts_with(['<', '>', '≤', '≥', '!', '+']) || first == "none";
+        is_change || first.contains("..") || first.starts_with(['<', '>', '≤', '≥', '!']) || first == "none";
+    // A trailing point would run into the two that separate the bounds.
+    let first = first.strip_suffix('.').filter(|number| !is_range && !number.is_empty()).unwrap_or(first);
     let has_two = WITH_TWO_NUMBERS.contains(&comparison);
     match COMPARISONS.into_iter().find(|(name, ..)| *name == comparison && !is_range) {
         _ if first.is_empty() && (second.is_empty() || !has_two) => "none".to_owned(),
@@ -70,7 +73,7 @@ impl Field<'_> {
             input.short id=(field.id()) name=(field.name) value=(first) placeholder="none" maxlength="100" autocomplete="off"
                 aria-describedby=[field.described_by()] aria-invalid=[field.invalid()];
             span.joined data-when=(select) data-is=(WITH_TWO_NUMBERS.join("|")) {
-                "and"
+                "and <"
                 input.short name={(field.name) ".to"} value=(second) maxlength="100" autocomplete="off" aria-label={(field.label) ": upper bound"};
             }
             span { (unit) }
@@ -98,5 +101,6 @@ mod tests {
             assert_eq!(join(expected.0, expected.1, expected.2), range);
         }
         assert_eq!([join("at least", "..5", ""), join("at least", "5", "9")], ["..5", "5.."]);
+        assert_eq!([join("above", "+5", ""), join("between", "0.", "9")], [">+5", "0..9"]);
     }
 }
