@@ -8,7 +8,7 @@ mod report_schedules;
 mod reports;
 mod share_links;
 mod shared_pages;
-mod status_pages;
+pub mod status_pages;
 mod widgets;
 
 use elpis_console_core::feature::Feature;

@@ -17,6 +17,8 @@ mod publisher;
 mod refresh;
 mod snapshot;
 
+pub use config::omit_logos;
+
 use axum::extract::DefaultBodyLimit;
 use elpis_access::Permission::{EditChecks, View};
 use elpis_api::common::{Changes, Deleted, PageQuery};

@@ -46,7 +46,7 @@ custom_fields:
 saved_graphs:
   - {name: Load, group: Shop, range: 24h, modules: [{agent: web-1, module: Load}, {agent: switch, module: uplink}]}
 status_pages:
-  - {name: shop, title: Shop, downtimes: false, components: [Website = web-1/Load, switch]}
+  - {name: shop, title: Shop, downtimes: false, logo: iVBORw0KGgoAAAANSUhEUgAAAAEAAAABAAAAAElFTkQ=, components: [Website = web-1/Load, switch]}
 maps:
   - {name: Overview, group: Shop, items: [{map: Rack, x: 100, y: 100}, {group: Shop, x: 300, y: 100}, {x: 100, y: 100, x2: 300, y2: 100}]}
   - {name: Rack, group: Shop, width: 800, background: iVBORw0KGgoAAAANSUhEUgAAAAEAAAABAAAAAElFTkQ=, items: [{agent: web-1, icon: cloud}, {agent: web-1, module: Load}, {label: Front}]}

@@ -107,11 +107,16 @@ async fn a_page_shows_only_what_was_chosen_and_follows_its_sources() {
     visitor.wait_for(SHOP, "Status partly unknown").await;
     assert_eq!(first().await, json!({ "name": "Website", "source": "(missing)", "status": "Unknown" }));
     let pages = ok(&world, "GET", "config", Value::Null).await["status_pages"].clone();
+    assert_eq!(pages[0]["logo"], png(16)["content"]);
     assert_eq!(pages[0]["components"], json!(["Website = (missing)", "API <v2> = web-2/http"]));
     assert_eq!(
         ok(&world, "POST", "config", json!({ "version": 1, "status_pages": pages })).await["objects"],
         json!([])
     );
+
+    ok(&world, "POST", "config", json!({ "version": 1, "status_pages": [{ "name": "shop", "logo": "" }] }))
+        .await;
+    assert_eq!(ok(&world, "GET", "status-pages/shop", Value::Null).await["has_logo"], false);
 
     ok(&world, "DELETE", "status-pages/shop", Value::Null).await;
     for path in [SHOP, "/status/shop/feed.atom", "/status/shop/logo"] {
@@ -119,7 +124,7 @@ async fn a_page_shows_only_what_was_chosen_and_follows_its_sources() {
             .await;
     }
     let audited = world.db.rows("SELECT COUNT(*) FROM taudit WHERE detail LIKE '%\"status page\"%'").await;
-    assert_eq!(audited.unwrap(), ["4"]);
+    assert_eq!(audited.unwrap(), ["5"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
