@@ -119,7 +119,7 @@ async fn every_item_has_the_same_contents_in_every_format() {
             ],
         );
         // Only the numbers in a graph's legend are bold.
-assert!(!page.replace("</i> <b>", "").contains("<b>") && !page.contains(" style="), "{page}");
+        assert!(!page.replace("</i> <b>", "").contains("<b>") && !page.contains(" style="), "{page}");
     }
     let csv = admin.get(&format!("/reports/1/download/csv?{period}")).await;
     assert_contains(
