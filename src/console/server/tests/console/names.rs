@@ -119,6 +119,7 @@ async fn names_in_paths_are_resolved_within_the_scope_and_never_guessed() {
     for (name, group) in [("Shop", "Web"), ("Shop", "Databases"), ("Secret", "Web"), ("1", "Web")] {
         ok(&world, "POST", "dashboards", json!({ "name": name, "group": group })).await;
     }
+    world.password().await;
     let all = create_token(&world, json!({ "name": "all", "user": "admin" })).await;
     let limited =
         create_token(&world, json!({ "name": "db", "user": "admin", "groups": ["Databases"] })).await;
@@ -182,6 +183,7 @@ async fn every_route_with_the_id_of_a_named_object_looks_up_names() {
         "updates",
     ];
     let world = World::start().await;
+    world.password().await;
     let token = create_token(&world, json!({ "name": "all", "user": "admin" })).await;
     let (mut client, mut browser) = (WebClient::open(&world).await, WebClient::signed_in(&world).await);
     let pages = elpis_console::routes().into_iter().map(|(method, path, ..)| (method, path));
