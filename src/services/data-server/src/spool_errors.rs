@@ -21,7 +21,9 @@ impl SpoolErrors {
 
     /// Runs until it is dropped, and sleeps while there is no error.
     pub(crate) async fn report(&self, tasks: &Tasks) {
-        let (mut task, mut errors) = (tasks.start("read the spool", INTERVAL), self.0.subscribe());
+        // Waiting for an error is not a hung step.
+        let mut task = tasks.start("read the spool", INTERVAL).with_step_limit(None);
+        let mut errors = self.0.subscribe();
         loop {
             let error = errors
                 .borrow_and_update()
