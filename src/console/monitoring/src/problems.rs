@@ -51,7 +51,7 @@ operations! {
          notifications")
         .query::<ProblemListQuery>().response::<Vec<Problem>>();
     RESOLVED = op!("problem list resolved", GET "/api/v1/problems/resolved", View, resolved::list, NO_PARAMS,
-        "List resolved problems with their causes, latest end first")
+        "List resolved problems with their causes, latest end first. X-Total-Count is absent if more than 10,000 follow the offset")
         .query::<ResolvedQuery>().response::<Vec<ProblemRecord>>();
     SHOW = op!("problem show", GET "/api/v1/problems/{record}", View, record::show, || vec![path("record", RECORD_HELP)],
         "Show an open or resolved problem with its timeline and what else changed")

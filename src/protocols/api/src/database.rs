@@ -218,6 +218,8 @@ pub struct PurgeSummary {
     pub texts: u64,
     /// Number of events.
     pub events: u64,
+    /// Number of resolved problems.
+    pub problems: u64,
     /// Number of samples and events in the history database.
     pub archived: u64,
     /// A warning that archived data remains, or could not be counted.

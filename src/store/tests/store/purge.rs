@@ -74,6 +74,20 @@ async fn a_table_that_cannot_be_purged_holds_up_no_other() {
 }
 
 #[tokio::test]
+async fn a_purge_does_not_wait_for_a_batch_that_ends_a_problem() {
+    let (db, store, _, job) = setup().await;
+    // Expiry locks the oldest resolved record, so the batch's must not be the only one.
+    let records = format!(
+        "INSERT INTO tproblem_record (id_agent, id_agent_module, began, ended, opened_at, cause_at, status) \
+         SELECT 1, 1, seq, IF(seq=100, 0, {NOW}), seq, seq, 1 FROM seq_1_to_100"
+    );
+    db.execute(&records).await.unwrap();
+    let mut batch = db.connection().await.unwrap();
+    sqlx::raw_sql("BEGIN; UPDATE tproblem_record SET ended=4000000000 WHERE id_agent=1 AND id_agent_module=1 AND began=100").execute(&mut batch).await.unwrap();
+    assert_eq!(store.purge(&job, NOW).await.unwrap().rows["tproblem_record"], 0);
+}
+
+#[tokio::test]
 async fn manual_purge_deletes_exactly_the_counted_rows() {
     let (db, store, console, job) = setup().await;
     assert_eq!(remaining_rows(&db).await, ["3000|20|4", "3000|20|4"]);

@@ -49,6 +49,7 @@ pub(crate) async fn purge(caller: Caller, State(app): State<Arc<App>>, body: Byt
         numbers: count.numbers,
         texts: count.texts,
         events: count.events,
+        problems: count.problems,
         archived: count.archived,
         notice: count.notice().map(str::to_owned),
         descriptions: count.descriptions(),

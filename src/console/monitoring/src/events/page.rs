@@ -153,6 +153,10 @@ pub(crate) async fn list(
         }
         @if history_unavailable { p.note role="status" { strong { "The history database is unreachable. " } "Older events are missing until it is available again." } }
         @else if count.is_none() { p.note role="status" { strong { "The events could not be counted. " } "There may be more than the total below. Select a shorter time range for an exact count." } }
+        @if total == 0 && !filter.search.is_empty() { p.note.info {
+            "The search reads each event's original text, such as “Module 'Cart' is going to CRITICAL”. To find an error, "
+            a href={"/problems/resolved?q=" (elpis_api::url_encode(&filter.search))} { "search the resolved problems" } "."
+        } }
         section.panel.event-list { (list.render(&view, &query, &page)) }
     };
     // A refresh would shift the rows of later pages.

@@ -111,9 +111,10 @@ pub(super) async fn render(
     let event_filter = EventFilter { module: Some(id), limit: 10, ..EventFilter::default() };
     let events = store.events(&event_filter).await?;
     let refresh_s = options.refresh_s();
+    let texts_end = if options.range.is_ongoing() { i64::MAX } else { options.range.span.1 };
     let plot = Box::pin(ModuleGraph::load(&store, row, options, view.now)).await?;
     let texts = match row.module.is_text() {
-        true => store.history(&row.module, 0, i64::MAX, MAX_TEXT_VALUES).await?,
+        true => store.history(&row.module, 0, texts_end, MAX_TEXT_VALUES).await?,
         false => Vec::new(),
     };
     let notification_filter =
@@ -196,7 +197,7 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
         }
         @if !row.state.last_error.is_empty() {
             @if module.is_derived || module.module_type == ModuleType::SERIES { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
-            @else { p.note { strong { "Last error: " } (row.state.last_error) } }
+            @else { p.note.bad[row.state.status == Status::Critical] { strong { "Last error: " } (row.state.last_error) } }
         }
         @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }
         p.lead { (format::describe_value(module, &row.state)) }

@@ -140,10 +140,12 @@ pub(crate) async fn acknowledge(
     let id = parse_module_id(&id)?;
     let modules = caller.store(&app)?.modules_of_problems(&[id], app.now()).await?;
     let user = caller.name().to_owned();
+    let replaced = caller.store(&app)?.acknowledgement(id, app.now()).await?.filter(|one| one.user != user);
     caller.execute(&app, &Acknowledge { modules, user: user.clone(), note: ack.note, until }).await?;
     let until = Some(until).filter(|until| *until > 0);
     let end = until.map_or_else(|| "it is resolved or gets worse".to_owned(), |until| clock.format(until));
-    let summary = format!("no notifications until {end}");
+    let replaced = replaced.map(|one| format!("; replaced the acknowledgement by {}", one.user));
+    let summary = format!("no notifications until {end}{}", replaced.unwrap_or_default());
     Ok(json_response(&Acknowledged { id: id.0, acknowledged_by: user, until, summary }))
 }
 

@@ -56,7 +56,9 @@ pub(super) fn cell(view: &View, problem: &Problem) -> Markup {
                 (ellipsize(&first.channel, 60))
             }
             @if !others.is_empty() { " +" (others.len()) }
-            @if !has_failed && scheduled.is_empty() { " " small { (describe(view, first)) } }
+            @if !has_failed && scheduled.is_empty() { " " small {
+                @if first.status == DeliveryStatus::Sent { (short_time(view, first.at)) } @else { (describe(view, first)) }
+            } }
         }
         @if let Some(next) = scheduled.first() { " " small { "Next: " (ellipsize(&next.channel, 60)) " " (short_time(view, next.at)) } }
         @if problem.deliveries.is_empty() { small { "Nobody: " (why_nobody(problem).0) } }

@@ -64,12 +64,12 @@ pub(crate) async fn show(
         if derived.is_empty() { RootCauses::new() } else { store.root_causes(&derived, view.now).await? };
     let is_monitoring = view.fault.is_none();
     let body = html! {
+        (tabs(&query))
         div.head {
             h1 { (headline(is_monitoring, monitors_anything, unfiltered)) }
             span.sub { (agent_summary(unfiltered.agents, overview.agents.values().sum())) }
             @if view.may(&downtimes::ADD) { a.button.end.less href="/downtimes/new" data-dialog { "Schedule downtime" } }
         }
-        (tabs(&query))
         (notices)
         @for (rule, reason) in &invalid_rules {
             p.note.bad role="alert" {
@@ -98,7 +98,7 @@ pub(crate) async fn show(
 /// Renders the tabs of both lists, and the switch that shows the filters on a phone.
 pub(super) fn tabs(query: &ListQuery) -> Markup {
     html! { div.problem-tabs {
-        nav.tabs aria-label="Open or resolved" {
+        nav.tabs.page-tabs aria-label="Open or resolved" {
             @for (path, label) in [("/", "Open"), ("/problems/resolved", "Resolved")] {
                 a href=(path) aria-current=[(path == query.path()).then_some("page")] { (label) }
             }

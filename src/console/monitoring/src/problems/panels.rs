@@ -6,7 +6,7 @@ use super::resolved::period;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{View, badge, ellipsize};
 use elpis_monitor::{AgentId, ModuleId, Status};
-use elpis_store::problem_records::{RecordFilter, RecordKey};
+use elpis_store::problem_records::RecordFilter;
 use elpis_store::{ModuleRow, ScopedStore};
 use maud::{Markup, html};
 
@@ -80,8 +80,7 @@ impl ModuleProblem {
         if ack.is_none() && !row.fired && matches!(row.state.status, Status::Normal | Status::NotInit) {
             return Ok(ModuleProblem::default());
         }
-        let record =
-            store.problem_record(RecordKey { module, began: view.now, ..RecordKey::default() }).await?;
+        let record = store.open_problem_record(module).await?;
         let key = record.map(|record| record.key);
         let buttons = html! {
             @if ack.is_none() { (actions::acknowledge_button(view, module, group)) }

@@ -57,13 +57,12 @@ fn not_found(reference: &str) -> ApiError {
 }
 
 /// Looks up a record by its ID. A module stands for its open problem, or else for its latest.
-async fn find(store: &ScopedStore, reference: &str, now: i64) -> Result<Option<ProblemRecord>, ApiError> {
+async fn find(store: &ScopedStore, reference: &str) -> Result<Option<ProblemRecord>, ApiError> {
     if let Some(key) = RecordKey::parse(reference) {
         return Ok(store.problem_record(key).await?);
     }
     let module = lookup::resolve_module(store, reference).await?;
-    if let Some(open) = store.problem_record(RecordKey { module, began: now, ..RecordKey::default() }).await?
-    {
+    if let Some(open) = store.open_problem_record(module).await? {
         return Ok(Some(open));
     }
     let agent = Some(lookup::find_module(store, module).await?.module.agent);
@@ -95,7 +94,7 @@ pub(super) async fn show(
     Path(reference): Path<String>,
 ) -> ApiResult {
     let (store, now) = (caller.store(&app)?, app.now());
-    let record = find(&store, &reference, now).await?.ok_or_else(|| not_found(&reference))?;
+    let record = find(&store, &reference).await?.ok_or_else(|| not_found(&reference))?;
     Ok(json_response(&load(&caller, &store, &record, now).await?.0))
 }
 
@@ -105,8 +104,7 @@ async fn execute_note(
     reference: &str,
     note: &str,
 ) -> Result<ProblemRecord, ApiError> {
-    let record =
-        find(&caller.store(app)?, reference, app.now()).await?.ok_or_else(|| not_found(reference))?;
+    let record = find(&caller.store(app)?, reference).await?.ok_or_else(|| not_found(reference))?;
     let command =
         AddProblemNote { key: record.key, user: caller.name().to_owned(), note: note.trim().to_owned() };
     caller.execute(app, &command).await?;

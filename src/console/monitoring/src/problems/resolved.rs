@@ -124,11 +124,11 @@ pub(super) async fn show(
         return Ok(list.csv(found)?);
     }
     let body = html! {
+        (page::tabs(&query))
         div.head {
             h1 { "Resolved problems" @if let Some(agent) = &agent { " of " (agent.alias) } }
             @if agent.is_some() { a href=(query.url_with("agent", "")) { "Show all agents" } }
         }
-        (page::tabs(&query))
         section.panel.problem-rows.resolved-list { @match &found {
             Some(found) => { (list.render(&view, &query, found)) }
             None => {

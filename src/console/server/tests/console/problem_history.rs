@@ -95,6 +95,10 @@ async fn a_resolved_problem_keeps_its_cause_and_what_else_changed() {
     assert_eq!(event["event"], "Module 'Cart' is going to CRITICAL (0)");
     assert_eq!(event["summary"], format!("Cart is down: {ERROR}"));
 
+    ok(&world, "POST", "incidents", json!({ "title": "Shop", "events": [event["id"]] })).await;
+    let incident = WebClient::signed_in(&world).await.get("/incidents/1").await.text;
+    assert!(incident.matches("app-002: Cart is critical").count() >= 2, "{incident}");
+
     let user = json!({ "name": "robin", "role": "viewer", "group": "Applications", "password": "correct-horse-battery" });
     ok(&world, "POST", "users", user).await;
     let mut viewer = WebClient::open(&world).await;
@@ -106,9 +110,11 @@ async fn a_resolved_problem_keeps_its_cause_and_what_else_changed() {
         page.contains("tar 61%") && !page.contains("nightly backup") && !page.contains("Add note"),
         "{page}"
     );
+    assert!(page.contains(r#"aria-current="true">Resolved<"#), "{page}");
     for path in ["/modules/55", "/events", "/problems/resolved?format=csv"] {
         assert!(viewer.get(path).await.text.contains(ERROR), "{path}");
     }
+    assert!(viewer.get("/events?q=Unavailable").await.text.contains("/problems/resolved?q=Unavailable"));
     assert_eq!(viewer.get("/problems/55-1").await.header("location"), "/modules/55");
     for (path, status) in [
         ("99999-1", 404),
@@ -190,6 +196,63 @@ async fn notes_and_owners_last_until_the_record_expires() {
     store.purge(&writer, now).await.unwrap();
     let remaining = "SELECT id_agent, (SELECT COUNT(*) FROM tproblem_update) FROM tproblem_record";
     assert_eq!(world.db.rows(remaining).await.unwrap(), ["3|0"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_unknown_module_belongs_to_the_silence_of_its_agent() {
+    let (world, began) = world_with_outage().await;
+    let now = world.now();
+    let sql = format!(
+        "{RECORD_OPEN_PROBLEMS}; UPDATE tmodule_state SET status=3 WHERE id_agent_module=21;
+         INSERT INTO tproblem_record (id_agent, id_agent_module, began, opened_at, cause_at, status)
+            VALUES (1, 0, {now}, {now}, {now}, 3), (2, 0, {now}, {now}, {now}, 3);
+         INSERT INTO tproblem (id_agent_module, id_agent, status, utimestamp, until, id_user, note) VALUES (20, 1, 1, {now}, 0, 'kim', '')"
+    );
+    world.db.execute(&sql).await.unwrap();
+    for (module, start) in [(20, "20-".to_owned()), (21, format!("a1-{now}")), (55, format!("55-{began}"))] {
+        let noted = ok(&world, "POST", &format!("problems/{module}/notes"), json!({ "note": "x" })).await;
+        assert!(noted["record"].as_str().unwrap().starts_with(&start), "{noted}");
+    }
+    let silence = ok(&world, "GET", &format!("problems/a2-{now}"), Value::Null).await;
+    assert_eq!(silence["changes"]["texts"], json!([]), "yesterday's processes explain nothing");
+    let acknowledged = ok(&world, "POST", "problems/20/ack", json!({})).await.to_string();
+    assert!(acknowledged.contains("replaced the acknowledgement by kim"), "{acknowledged}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_records_of_a_flapping_module_are_bounded_and_can_be_purged() {
+    let (world, began) = world_with_outage().await;
+    let start = began - 30 * 86_400;
+    let flap = |index: i64| {
+        let (at, duration_s) = (start + index * 120, if index == 0 { 3_600 } else { 60 });
+        let (owner, note) = (if index == 1 { "kim" } else { "" }, if index == 2 { "cable" } else { "" });
+        format!("(2, 40, {at}, {at}+{duration_s}, {at}, {at}, 1, '{owner}', '{note}')")
+    };
+    let sql = format!(
+        "INSERT INTO tproblem_record (id_agent, id_agent_module, began, ended, opened_at, cause_at, status, owner, note) VALUES {}",
+        (0..10_100).map(flap).collect::<Vec<_>>().join(",")
+    );
+    world.db.execute(&sql).await.unwrap();
+    let mut web = WebClient::signed_in(&world).await;
+    let mut latest = async || -> Vec<String> {
+        let page = web.get("/problems/resolved?group=Applications").await.text;
+        page.split("/problems/40-").skip(1).map(|rest| rest[..10].to_owned()).collect()
+    };
+    let of_many = latest().await;
+    assert_eq!(of_many[0], (start + 10_099 * 120).to_string());
+
+    let store = world.db.store().await.unwrap();
+    let writer = Writer { name: "test/purge".into(), session: 1, incarnation: 1 };
+    store.register(&writer).await.unwrap();
+    store.purge(&writer, world.now()).await.unwrap();
+    let counts = "SELECT id_agent_module, COUNT(*) FROM tproblem_record GROUP BY 1 ORDER BY 1";
+    assert_eq!(world.db.rows(counts).await.unwrap(), ["0|1", "40|2003", "55|1"]);
+    assert_eq!(latest().await, of_many);
+
+    let purge = ok(&world, "POST", "database/purge", json!({ "agent": "app-002", "older_than": 2 })).await;
+    assert_eq!(purge["problems"], 2_003);
+    store.purge(&writer, world.now()).await.unwrap();
+    assert_eq!(world.db.rows(counts).await.unwrap(), ["0|1", "55|1"]);
 }
 
 /// Checks the page on a phone and on a desktop. Returns how many problems are completely visible on each.

@@ -27,6 +27,10 @@ pub(super) fn add_display_fields(row: &mut Value, now: i64) -> Result<()> {
     let owner =
         problem.acknowledged_by.as_deref().or(problem.suppressed_by.is_some().then_some("suppressed"));
     row["note"] = note(owner, &or_earlier(&problem.latest_note, problem.note.as_deref().unwrap_or_default()));
+    // A narrow table may have no room for the note.
+    if problem.acknowledged_by.is_some() && !output::is_wide() {
+        row["status"] = format!("{}, ack", problem.status).into();
+    }
     row["timestamp"] = problem.since.into();
     row["next"] = scheduled.first().map(|next| format!("{} at {}", next.channel, format_utc(next.at))).into();
     row["told"] = match problem.coverage.as_str() {
@@ -102,7 +106,11 @@ pub(super) fn add_record_fields(row: &mut Value) -> Result<()> {
 /// Returns the lines of `elpis problem show`.
 pub(super) fn detail_lines(ProblemDetail { problem, timeline, changes }: &ProblemDetail) -> Vec<String> {
     let step = |one: &ProblemStep| {
-        let separator = if one.detail.is_empty() { "" } else { ": " };
+        let separator = match one.kind.as_str() {
+            _ if one.detail.is_empty() => "",
+            "configuration" => ", ",
+            _ => ": ",
+        };
         format!("  {}  {}{separator}{}", format_utc(one.at), one.text, one.detail)
     };
     let state = if problem.ended.is_some() { "ended after" } else { "open for" };
@@ -119,10 +127,14 @@ pub(super) fn detail_lines(ProblemDetail { problem, timeline, changes }: &Proble
         String::new(),
         format!("What else changed ({} compared)", count_of(changes.compared, "module")),
     ];
+    let heading_end = lines.len();
     lines.extend(changes.warnings.iter().map(|warning| format!("  {warning}")));
     lines.extend(changes.deviations.iter().map(|one| format!("  {}: {}", one.module, one.summary)));
     lines.extend(changes.texts.iter().map(|one| format!("  {}: {}", one.module, one.value)));
     lines.extend(changes.configuration.iter().flatten().map(step));
+    if lines.len() == heading_end {
+        lines.push("  Nothing was found.".to_owned());
+    }
     lines.extend([String::new(), "Timeline".to_owned()]);
     lines.extend(timeline.iter().map(step));
     lines.iter().map(|line| output::sanitize(&plain(line))).collect()

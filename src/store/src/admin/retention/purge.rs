@@ -209,6 +209,7 @@ impl Store {
         }
         failures
             .defer(Box::pin(self.maintain_status_history(w, &ranges, statuses, &clock, &mut purged)).await)?;
+        failures.defer(Box::pin(self.maintain_problem_records(w, &mut purged)).await)?;
         failures.defer(Box::pin(self.purge_traps(w, &clock, &mut purged)).await)?;
         failures.defer(Box::pin(self.purge_remote_sessions(w, &clock, &mut purged)).await)?;
         let retired_before = clock.cutoff_days(elpis_monitor::check::metrics::RETIRED_DAYS);

@@ -26,10 +26,18 @@ macro_rules! select {
     };
 }
 
+/// The argument names the table that is read first.
 macro_rules! visible {
-    () => {
+    (records) => {
+        visible!("FROM tproblem_record r STRAIGHT_JOIN tagent a")
+    };
+    (agents) => {
+        visible!("FROM tagent a STRAIGHT_JOIN tproblem_record r FORCE INDEX (PRIMARY)")
+    };
+    ($tables:literal) => {
         concat!(
-            "FROM tproblem_record r STRAIGHT_JOIN tagent a ON a.id_agent=r.id_agent LEFT JOIN tgroup g ON g.id_group=a.id_group \
+            $tables,
+            " ON a.id_agent=r.id_agent LEFT JOIN tgroup g ON g.id_group=a.id_group \
             LEFT JOIN tagent_module m ON m.id_agent_module=r.id_agent_module \
             WHERE (r.id_agent_module=0 OR m.delete_pending=0) AND ",
             in_scope!("a.id_group")
@@ -39,9 +47,9 @@ macro_rules! visible {
 
 /// The conditions of a [`RecordFilter`].
 macro_rules! matching {
-    () => {
+    ($first:tt) => {
         concat!(
-            visible!(),
+            visible!($first),
             " AND r.ended>=? AND r.began<=? AND (? IS NULL OR r.id_agent=?) AND (? IS NULL OR r.id_agent_module=?) \
             AND (? IS NULL OR r.status=?) AND (? IS NULL OR FIND_IN_SET(a.id_group, ?)>0) \
             AND (?='[]' OR NOT EXISTS (SELECT 1 FROM JSON_TABLE(?, '$[*]' COLUMNS (word TEXT CHARACTER SET utf8mb4 PATH '$')) w \
@@ -51,12 +59,22 @@ macro_rules! matching {
     };
 }
 
+macro_rules! latest_first {
+    () => {
+        " ORDER BY r.ended DESC, r.id_agent DESC, r.id_agent_module DESC, r.began DESC LIMIT ? OFFSET ?"
+    };
+}
+
 statements! {
-    RESOLVED = concat!(select!(), matching!(),
-        " ORDER BY r.ended DESC, r.id_agent DESC, r.id_agent_module DESC, r.began DESC LIMIT ? OFFSET ?");
-    COUNT = concat!("SELECT COUNT(*) FROM (SELECT 1 ", matching!(), " LIMIT ?) few");
+    RESOLVED = concat!(select!(), matching!(records), latest_first!());
+    RESOLVED_OF_GROUPS = concat!(select!(), matching!(agents), latest_first!());
+    COUNT = concat!("SELECT COUNT(*) FROM (SELECT 1 ", matching!(records), " LIMIT ?) few");
+    COUNT_OF_GROUPS = concat!("SELECT COUNT(*) FROM (SELECT 1 ", matching!(agents), " LIMIT ?) few");
+    OPEN_OF_MODULE = concat!(select!(), visible!("FROM tmodule_state s STRAIGHT_JOIN tproblem_record r FORCE INDEX (ended) \
+        ON r.ended=0 AND r.id_agent=s.id_agent STRAIGHT_JOIN tagent a"), " AND s.id_agent_module=? \
+        AND (r.id_agent_module=s.id_agent_module OR (r.id_agent_module=0 AND s.status=3)) ORDER BY r.began DESC LIMIT 1");
     /// Prefers the exact key. Otherwise it finds the latest record that was known at the time, which may be the agent's.
-    BY_KEY = concat!(select!(), visible!(), " AND r.id_agent=COALESCE((SELECT id_agent FROM tagent_module WHERE id_agent_module=?), ?) \
+    BY_KEY = concat!(select!(), visible!(records), " AND r.id_agent=COALESCE((SELECT id_agent FROM tagent_module WHERE id_agent_module=?), ?) \
         AND r.id_agent_module IN (0, ?) AND r.began<=? AND (r.ended=0 OR GREATEST(r.ended, r.closed_at)>=?) \
         ORDER BY (r.id_agent_module=? AND r.began=?) DESC, r.opened_at<=? DESC, r.began DESC LIMIT 1");
     OPEN = "SELECT r.id_agent, r.id_agent_module, r.began, r.note FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
@@ -173,6 +191,11 @@ fn parse(row: &MySqlRow) -> Result<ProblemRecord, sqlx::Error> {
 }
 
 impl Store {
+    /// Returns whether only groups narrow the search. In order of time, it might read the records of all other groups.
+    fn is_narrowed_by_groups(&self, f: &RecordFilter) -> bool {
+        f.agent.is_none() && f.from.is_none() && !(self.scope().is_all() && f.group.is_empty())
+    }
+
     /// Binds the parameters of `matching!`.
     async fn matching_records(
         &self,
@@ -203,7 +226,10 @@ impl Store {
     /// Returns the resolved problems that match the filter, latest end first.
     #[boxed]
     pub async fn resolved_problems(&self, filter: &RecordFilter) -> Result<Vec<ProblemRecord>, StoreError> {
-        let query = self.matching_records(RESOLVED, filter).await?;
+        let is_cheap_to_sort = self.is_narrowed_by_groups(filter)
+            && self.count_resolved_problems(filter).await? <= u64::from(MAX_COUNTED);
+        let sql = if is_cheap_to_sort { RESOLVED_OF_GROUPS } else { RESOLVED };
+        let query = self.matching_records(sql, filter).await?;
         let query = query.bind(filter.limit.min(MAX_COUNTED)).bind(filter.offset);
         read!(self, "reading resolved problems", |c| {
             let rows = or_default_before_migration(query.fetch_all(&mut *c).await)?;
@@ -214,8 +240,9 @@ impl Store {
     /// Counts the resolved problems that match the filter. It stops when [`MAX_COUNTED`] after the offset is exceeded.
     #[boxed]
     pub async fn count_resolved_problems(&self, filter: &RecordFilter) -> Result<u64, StoreError> {
+        let sql = if self.is_narrowed_by_groups(filter) { COUNT_OF_GROUPS } else { COUNT };
         let query =
-            self.matching_records(COUNT, filter).await?.bind(filter.offset.saturating_add(MAX_COUNTED + 1));
+            self.matching_records(sql, filter).await?.bind(filter.offset.saturating_add(MAX_COUNTED + 1));
         read!(self, "counting resolved problems", |c| {
             match or_default_before_migration(query.fetch_optional(&mut *c).await)? {
                 Some(row) => Ok(Reader::new(&row).take::<i64>()?.unsigned_abs()),
@@ -231,6 +258,16 @@ impl Store {
         read!(self, "reading a problem", |c| {
             let query = sqlx::query(BY_KEY).bind_scope(self.scope()).bind(module).bind(agent).bind(module);
             let query = query.bind(at).bind(at).bind(module).bind(at).bind(at);
+            let row = or_default_before_migration(query.fetch_optional(&mut *c).await)?;
+            Ok(row.as_ref().map(parse).transpose()?)
+        })
+    }
+
+    /// Returns the record of a module's open problem. That of an unknown module may be its agent's.
+    #[boxed]
+    pub async fn open_problem_record(&self, module: ModuleId) -> Result<Option<ProblemRecord>, StoreError> {
+        read!(self, "reading a problem", |c| {
+            let query = sqlx::query(OPEN_OF_MODULE).bind_scope(self.scope()).bind(module.0);
             let row = or_default_before_migration(query.fetch_optional(&mut *c).await)?;
             Ok(row.as_ref().map(parse).transpose()?)
         })

@@ -1,6 +1,6 @@
 //! Loads what else changed on an agent when a problem began.
 
-use super::deviation::{self, LEAD_S, Profile};
+use super::deviation::{self, LEAD_S, ONSET_S, Profile};
 use elpis_access::Permission;
 use elpis_api::problems::records::{ModuleDeviation, ModuleText, ProblemStep, RelatedChanges};
 use elpis_console_core::auth::Caller;
@@ -17,8 +17,12 @@ const MAX_TEXT_MODULES: usize = 50;
 const MAX_LISTED: usize = 6;
 /// The time after which the record is shown without the comparison.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The start of the names of the software agent's process lists, which are shown even if they have not changed.
+/// The start of the names of the software agent's process lists, and the age in seconds up to which they are shown.
 const TOP_PROCESSES: &str = "Top processes";
+const MAX_PROCESSES_AGE_S: i64 = 3_600;
+/// Operations on these cannot cause a problem, even if they name its agent.
+const UNRELATED: [&str; 8] =
+    ["problem", "event", "incident", "remote", "status-page", "dashboard", "map", "report"];
 
 pub(super) async fn load(
     caller: &Caller,
@@ -98,8 +102,8 @@ async fn text_values(
     let values = store.texts_at(record.key.agent, &ids, record.key.began).await?;
     let text = |row: &ModuleRow| {
         let (id, at, value) = values.iter().find(|(id, ..)| *id == row.module.id)?;
-        let is_relevant = row.module.name.starts_with(TOP_PROCESSES) || *at >= record.key.began - LEAD_S;
-        is_relevant.then(|| ModuleText {
+        let max_age_s = if row.module.name.starts_with(TOP_PROCESSES) { MAX_PROCESSES_AGE_S } else { LEAD_S };
+        (*at >= record.key.began - max_age_s).then(|| ModuleText {
             id: id.0,
             module: row.module.name.clone(),
             at: *at,
@@ -109,14 +113,14 @@ async fn text_values(
     Ok(rows.into_iter().filter_map(text).take(MAX_LISTED).collect())
 }
 
-/// Returns the agent's configuration changes that are closest to the start of the problem, within a day of it.
+/// Returns the agent's configuration changes that are closest to the start of the problem, from a day before it.
 async fn configuration(
     store: &ScopedStore,
     record: &ProblemRecord,
     until: i64,
 ) -> Result<Vec<ProblemStep>, ApiError> {
     let began = record.key.began;
-    let (from, to) = (Some(began - 86_400), Some(until.min(began + 86_400)));
+    let (from, to) = (Some(began - 86_400), Some(until.min(began + ONSET_S)));
     let filter =
         AuditFilter { object: record.agent_alias.clone(), from, to, limit: 500, ..AuditFilter::default() };
     let mut entries = store.audit(&filter).await?;
@@ -124,9 +128,8 @@ async fn configuration(
         entries.extend(store.audit(&AuditFilter { object: record.agent_name.clone(), ..filter }).await?);
     }
     entries.retain(|one| {
-        let is_response =
-            ["problem ", "event ", "incident ", "remote "].iter().any(|noun| one.operation.starts_with(noun));
-        !(one.refused || is_response || one.operation.ends_with(" run"))
+        let is_unrelated = one.operation.split(' ').next().is_some_and(|noun| UNRELATED.contains(&noun));
+        !(one.refused || is_unrelated || one.operation.ends_with(" run"))
     });
     entries.sort_by_key(|one| ((one.timestamp - began).abs(), one.id));
     entries.dedup_by_key(|one| one.id);

@@ -6,7 +6,7 @@ use std::ops::Range;
 /// A cause may precede the problem by this many seconds.
 pub(super) const LEAD_S: i64 = 300;
 /// The seconds of a problem that are compared.
-const ONSET_S: i64 = 1_800;
+pub(super) const ONSET_S: i64 = 1_800;
 /// The seconds before the lead that define what is usual.
 const BASELINE_S: i64 = 6 * 3_600;
 /// The seconds between the compared values. Only changes are stored, so counting samples would overweight busy periods.

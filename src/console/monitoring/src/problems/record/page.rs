@@ -40,7 +40,7 @@ pub(crate) async fn show(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
-    let Some(record) = find(&store, &reference, view.now).await? else {
+    let Some(record) = find(&store, &reference).await? else {
         // A notification also links here if its problem has no record, such as a forced alert.
         let key = RecordKey::parse(&reference).ok_or_else(|| not_found(&reference))?;
         store.module(key.module).await?.ok_or_else(|| not_found(&reference))?;
@@ -94,6 +94,7 @@ pub(crate) async fn show(
     } };
     let body = html! { @if !rows.is_empty() { div.problem-range { (picker::render(&range, &[])) } } (sheet) };
     let live = LiveUpdate::Refresh(if record.ended.is_none() { 30 } else { 0 });
+    let view = if record.ended.is_some() { view.placed_at("/problems/resolved") } else { view };
     Ok(view.render(&description.title, &live, &body))
 }
 
@@ -143,7 +144,7 @@ fn changes(view: &View, changes: &RelatedChanges, range: &TimeRange) -> Markup {
     html! {
         @for warning in &changes.warnings { p.note { (warning) } }
         @if changes.compared == 0 && changes.warnings.is_empty() { p.muted { "No other module of this agent has enough earlier data to compare." } }
-        @else if changes.compared > 0 && changes.deviations.is_empty() { p.muted { (count_of(changes.compared, "other module")) " stayed within the usual range." } }
+        @else if changes.compared > 0 && changes.deviations.is_empty() { p.muted { "No unusual value was recorded for " (count_of(changes.compared, "other module")) "." } }
         dl.facts {
             @for one in &changes.deviations {
                 dt { (link(one.id, &one.module)) }

@@ -55,6 +55,17 @@ macro_rules! of_events {
         )
     };
 }
+macro_rules! of_problems {
+    ($select:literal, $rest:literal) => {
+        concat!(
+            $select,
+            " FROM tagent a STRAIGHT_JOIN tproblem_record r FORCE INDEX (PRIMARY) ON r.id_agent=a.id_agent \
+             LEFT JOIN tagent_module m ON m.id_agent_module=r.id_agent_module \
+             WHERE (?=0 OR a.id_agent=?) AND (?=0 OR a.id_group=?) AND (?=0 OR m.id_type_module=?) AND r.ended>0 AND r.ended<? ",
+            $rest
+        )
+    };
+}
 
 /// The statements that the job uses.
 pub(crate) mod job {
@@ -66,6 +77,7 @@ pub(crate) mod job {
         SELECTED_AGENTS = "SELECT id_agent FROM tagent WHERE (?=0 OR id_agent=?) AND (?=0 OR id_group=?) AND ?=0 AND ?=0 \
             AND id_agent>? ORDER BY id_agent LIMIT ?";
         TEXTS = "DELETE FROM tagent_data_string WHERE id_agent_module=? AND utimestamp<? ORDER BY utimestamp LIMIT ?";
+        PROBLEMS = of_problems!("SELECT r.id_agent, r.id_agent_module, r.began, r.ended", "LIMIT ?");
         EVENTS = of_events!("DELETE d FROM (SELECT e.id_event AS id", "LIMIT ?) old STRAIGHT_JOIN tevent d ON d.id_event=old.id");
     }
 }
@@ -74,6 +86,7 @@ statements! {
     COUNT_TEXTS = of_modules!("SELECT COUNT(*) FROM (SELECT 1",
         "STRAIGHT_JOIN tagent_data_string d ON d.id_agent_module=m.id_agent_module", "AND d.utimestamp<? LIMIT ?) few");
     COUNT_EVENTS = of_events!("SELECT COUNT(*) FROM (SELECT 1", "LIMIT ?) few");
+    COUNT_PROBLEMS = of_problems!("SELECT COUNT(*) FROM (SELECT 1", "LIMIT ?) few");
     LOCK_REQUESTS = "SELECT value FROM tconfig WHERE token='purge_orders' FOR UPDATE";
     READ_PROGRESS = "SELECT value FROM tjob_memory WHERE name='purge'";
     SAVE_REQUESTS = "INSERT INTO tconfig (token, value) VALUES ('purge_orders', ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
@@ -146,6 +159,8 @@ pub struct PurgeCount {
     pub texts: u64,
     /// The number of events.
     pub events: u64,
+    /// The number of resolved problems, whose causes quote samples.
+    pub problems: u64,
     /// The number of samples and events in the history database.
     pub archived: u64,
     /// Whether the rows in the history database could not be counted.
@@ -157,7 +172,7 @@ pub struct PurgeCount {
 impl PurgeCount {
     /// Returns the total number of rows.
     pub fn rows(&self) -> u64 {
-        self.numbers + self.texts + self.events + self.archived
+        self.numbers + self.texts + self.events + self.problems + self.archived
     }
 
     /// Returns a notice if the purge may delete more than was counted, or leaves archived data.
@@ -180,6 +195,7 @@ impl PurgeCount {
             ("numeric samples", self.numbers),
             ("text samples", self.texts),
             ("events", self.events),
+            ("resolved problems", self.problems),
             ("rows in the history database", self.archived),
         ];
         let describe = |(name, rows): (&str, u64)| match rows {
@@ -241,21 +257,22 @@ impl Store {
     #[boxed]
     pub async fn count_purge(&self, selection: &PurgeSelection) -> Result<PurgeCount, StoreError> {
         let mut conn = self.acquire().await?;
-        let mut counts = [0; 2];
-        for (rows, sql) in counts.iter_mut().zip([COUNT_TEXTS, COUNT_EVENTS]) {
+        let mut counts = [0; 3];
+        for (rows, sql) in counts.iter_mut().zip([COUNT_TEXTS, COUNT_EVENTS, COUNT_PROBLEMS]) {
             *rows = run!(conn, "counting the rows to delete", |c| {
                 let row = bound!(sql, selection)
                     .bind(selection.before)
                     .bind(MAX_COUNTED_ROWS)
-                    .fetch_one(&mut *c)
-                    .await?;
+                    .fetch_optional(&mut *c)
+                    .await;
+                let Some(row) = or_default_before_migration(row)? else { return Ok(0) };
                 Ok(crate::db::columns::Reader::new(&row).take::<i64>()?.unsigned_abs())
             })?;
         }
         drop(conn);
-        let (numbers, [texts, events]) = (self.count_numbers(selection).await?, counts);
+        let (numbers, [texts, events, problems]) = (self.count_numbers(selection).await?, counts);
         let archived = Box::pin(self.count_archived(selection)).await?;
-        let main = PurgeCount { numbers, texts, events, ..PurgeCount::default() };
+        let main = PurgeCount { numbers, texts, events, problems, ..PurgeCount::default() };
         Ok(match selection.includes_archived {
             true => PurgeCount {
                 archived: archived.unwrap_or(0),
@@ -326,7 +343,8 @@ impl Store {
                 [selection.agent, selection.group, selection.module_type.into()].map(i64::from);
             let binds = [agent, agent, group, group, module_type, module_type, selection.before];
             let is_done = self.purge_samples(Database::Main(self, w), &selection, deadline, purged).await?
-                && self.delete(w, "tevent", job::EVENTS, &binds, purged).await?;
+                && self.delete(w, "tevent", job::EVENTS, &binds, purged).await?
+                && self.delete_problem_records(w, job::PROBLEMS, &binds, purged).await?;
             if !is_done {
                 purged.has_more = true;
                 return Ok(());
