@@ -39,8 +39,12 @@ pub(super) async fn show(
     if list_query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
-    let modules: Vec<_> = page.rows.iter().collect();
+    let mut modules: Vec<_> = page.rows.iter().collect();
     let graphs = Graphs::load(&store, &modules, &options.range).await?;
+    // Empty graphs come last.
+    modules.sort_by_key(|row| {
+        graphs.history(row.module.id).is_none_or(|history| history.graph.points().is_empty())
+    });
     let search = list_query.search();
     let filter: Vec<_> = (!search.is_empty()).then(|| ("q", search.to_owned())).into_iter().collect();
     let downtime = Box::pin(crate::downtimes::notice::render(&view, &app, &agent.agent, None)).await?;
@@ -58,7 +62,7 @@ pub(super) async fn show(
                 (picker::render(&options.range, &[options.overlay_params(), filter.clone()].concat()))
             }
             @if !page.rows.is_empty() {
-                div.graph-grid { @for row in &page.rows { (card(&view, &graphs, row, &options)) } }
+                div.graph-grid { @for row in &modules { (card(&view, &graphs, row, &options)) } }
             } @else if page.total == 0 && search.is_empty() {
                 div.empty { strong { "No numeric modules" } "Graphs appear here when the agent reports numbers or has a check." }
             } @else {

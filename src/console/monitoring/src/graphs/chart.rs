@@ -7,8 +7,9 @@ mod svg;
 
 pub(super) use line::Line;
 
-use super::export::swatch;
+use super::export::{axis_unit, swatch};
 use super::range::TimeRange;
+use elpis_api::reports::ReportChart;
 use elpis_monitor::Status;
 use elpis_monitor::format::ellipsize;
 use elpis_reports::graphs::axis::AxisUnit;
@@ -52,6 +53,8 @@ pub struct Chart {
     pub(super) has_band: bool,
     /// Whether a title names the only module, so that the legend need not.
     pub(super) is_named_by_title: bool,
+    /// Whether the legend has only the extremes. A report's tables calculate averages and outages by their own rules.
+    has_only_extremes: bool,
     pub(super) unknown: Vec<(i64, i64)>,
     pub(super) highlight: Option<(i64, i64)>,
     /// The time of the first value, if there is no earlier data.
@@ -71,6 +74,7 @@ impl Chart {
             lines: Vec::new(),
             has_band: false,
             is_named_by_title: false,
+            has_only_extremes: false,
             unknown: Vec::new(),
             highlight: None,
             first_value_at: None,
@@ -96,11 +100,7 @@ impl Chart {
                 (false, true) => ellipsize(&row.module.name, 80),
                 _ => module_label(&row.module.name, &row.agent_alias),
             };
-            let class = match index % COLOURS {
-                0 => String::new(),
-                colour => format!("with-{colour}"),
-            };
-            let mut line = Line::new(&row.module, Series::of_row(row, history), label, class);
+            let mut line = Line::new(&row.module, Series::of_row(row, history), label, line_class(index));
             // The current state says nothing about a range in the past.
             line.remark = match row.state.status {
                 _ if range.length.is_none() => "",
@@ -113,6 +113,14 @@ impl Chart {
         if modules.len() == 1 {
             chart.has_band = true;
             chart.show_states_of(first, first_history);
+        }
+        chart
+    }
+
+    pub fn of_report(report: &ReportChart, range: &TimeRange) -> Chart {
+        let mut chart = Chart { has_only_extremes: true, ..Chart::empty(range) };
+        for (index, series) in report.series.iter().enumerate() {
+            chart.push(Line::of_report(series, axis_unit(report), line_class(index)));
         }
         chart
     }
@@ -174,7 +182,7 @@ impl Chart {
                 }
                 ul.graph-legend.is-table[self.lines.len() > 1] {
                     @if self.lines.len() > 1 && !self.units.contains(&AxisUnit::Boolean) {
-                        li.graph-columns aria-hidden="true" { span.graph-stats { span { "min" } span { "avg" } span { "max" } } }
+                        li.graph-columns aria-hidden="true" { span.graph-stats { span { "min" } @if !self.has_only_extremes { span { "avg" } } span { "max" } } }
                     }
                     @for line in &self.lines { (self.legend_entry(line, size)) }
                 }
@@ -184,16 +192,18 @@ impl Chart {
 
     fn legend_entry(&self, line: &Line, size: Size) -> Markup {
         let (label, is_alone) = (self.label(line), self.lines.len() == 1);
-        let url = format!("/modules/{}?{}", line.module, self.range.query());
+        let url = line.module.map(|module| format!("/modules/{module}?{}", self.range.query()));
         let name = html! { (swatch(&line.class)) span.vh[self.is_named_by_title] { (label) } };
+        let mut statistics = line.statistics();
+        statistics.retain(|(name, _)| !self.has_only_extremes || matches!(*name, "min" | "max" | ""));
         html! { li {
             @if is_alone {
-                a.graph-series href=[(size == Size::Fill).then_some(&url)] title=(label) { (name) }
+                a.graph-series href=[url.as_ref().filter(|_| size == Size::Fill)] title=(label) { (name) }
             } @else {
                 button.graph-series type="button" aria-pressed="false" title=(label) { (name) }
             }
-            span.graph-stats { @for (name, value) in line.statistics() { span { i { (name) } " " b { (value) } } " " } }
-            @if !is_alone {
+            span.graph-stats { @for (name, value) in statistics { span { i { (name) } " " b { (value) } } " " } }
+            @if let Some(url) = url.as_ref().filter(|_| !is_alone) {
                 a.graph-action href=(url) title="Open the module" {
                     span.vh { "Open " (line.label) }
                     svg.graph-icon viewBox="0 0 16 16" aria-hidden="true" { path d="m5 11 6-6M6 5h5v5" {} }
@@ -211,6 +221,13 @@ impl Chart {
         });
         let legend: Vec<_> = entries.chain(notes.into_iter().map(|note| (None, note))).collect();
         svg::file(&Plot::new(self, Size::Large), title, &legend)
+    }
+}
+
+fn line_class(index: usize) -> String {
+    match index % COLOURS {
+        0 => String::new(),
+        colour => format!("with-{colour}"),
     }
 }
 

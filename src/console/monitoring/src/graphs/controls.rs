@@ -21,8 +21,11 @@ pub(super) fn url(range: &TimeRange, extra: Params<'_>) -> String {
     format!("?{}{}", range.query(), extra.collect::<String>())
 }
 
-pub(super) fn overlay_switches(options: &GraphOptions) -> Markup {
-    html! { nav.switches aria-label="Graph overlays" { @for (overlay, ..) in OVERLAYS { (switch(options, overlay, &[])) } } }
+pub(super) fn overlay_switches(options: &GraphOptions, has_state_bars: bool) -> Markup {
+    let overlays = OVERLAYS.into_iter().filter(|(overlay, ..)| {
+        !(has_state_bars && matches!(overlay, Overlay::Thresholds | Overlay::Percentile))
+    });
+    html! { nav.switches aria-label="Graph overlays" { @for (overlay, ..) in overlays { (switch(options, overlay, &[])) } } }
 }
 
 /// Renders a link that turns an overlay on or off, or nothing if the overlay does not apply to the time range.
@@ -38,7 +41,7 @@ pub(super) fn switch(options: &GraphOptions, overlay: Overlay, extra: Params<'_>
         // Few installations retain enough data to compare ranges of more than a year.
         Overlay::Earlier if weeks > 53 && !is_on => return html! {},
         Overlay::Earlier => format!("{weeks} weeks earlier"),
-        Overlay::LiveRefresh if options.range.length.is_none() => return html! {},
+        Overlay::LiveRefresh if !options.range.is_ongoing() => return html! {},
         Overlay::LiveRefresh => "Live refresh".to_owned(),
     };
     let params = [options.toggled(overlay).overlay_params().as_slice(), extra].concat();

@@ -56,9 +56,13 @@ fn runs(points: &[ReportPoint]) -> Vec<Vec<(f64, f64)>> {
     points.chunk_by(|a, b| b.from <= a.to).map(connect).collect()
 }
 
+pub(super) fn axis_unit(chart: &ReportChart) -> AxisUnit {
+    if chart.boolean { AxisUnit::Boolean } else { AxisUnit::Number(chart.unit.clone()) }
+}
+
 /// Lays out a chart. The lines show averages, so the legend gives the extremes.
 pub fn line_chart(chart: &ReportChart, span: (i64, i64), zone: &TimeZone) -> LineChart {
-    let unit = if chart.boolean { AxisUnit::Boolean } else { AxisUnit::Number(chart.unit.clone()) };
+    let unit = axis_unit(chart);
     let averages = chart.series.iter().flat_map(|series| &series.points).map(|point| point.average);
     let Scale { low, high, ticks } = Scale::fit(&unit, averages, 4);
     let line = |series: &ReportSeries| {

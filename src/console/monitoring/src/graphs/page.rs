@@ -212,7 +212,7 @@ impl ModuleGraph {
                 } }
             }
             div.pad.tools {
-                (controls::overlay_switches(&self.options))
+                (controls::overlay_switches(&self.options, self.chart.has_state_bars()))
                 span.graph-exports {
                     a href=(csv) download={"module-" (id) ".csv"} { "Save as CSV" }
                     a href={"/modules/" (id) "/graph.svg" (svg_query)} download={"module-" (id) ".svg"} { "Save as SVG" }

@@ -190,9 +190,9 @@ impl GraphOptions {
         weeks_s + offset_at(&self.range.zone, from - weeks_s) - offset_at(&self.range.zone, from)
     }
 
-    /// Returns the auto-refresh interval in seconds, or 0 for a fixed time range or if live refresh is off.
+    /// Returns the auto-refresh interval in seconds, or 0 for a past time range or if live refresh is off.
     pub(crate) fn refresh_s(&self) -> u32 {
-        match self.range.length.filter(|_| self.shows(Overlay::LiveRefresh)) {
+        match (self.range.is_ongoing() && self.shows(Overlay::LiveRefresh)).then(|| self.range.seconds()) {
             None => 0,
             Some(length) if length <= 86_400 => 5,
             Some(length) if length <= 30 * 86_400 => 60,
@@ -251,6 +251,12 @@ mod tests {
             let text = parse_query(query).unwrap_err();
             assert!(text.contains(expected), "{query}: {text}");
         }
+    }
+
+    #[test]
+    fn a_fixed_range_refreshes_until_it_has_ended() {
+        let refresh_s = |to: i64| parse_query(&format!("from={}&to={to}", NOW - 600)).unwrap().refresh_s();
+        assert_eq!([NOW - 60, NOW + 60].map(refresh_s), [0, 5]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::View;
 use elpis_monitor::format::format_seconds;
 use elpis_monitor::graph::MAX_WINDOW_S;
-use elpis_monitor::time::{Unit, parse_duration_in};
+use elpis_monitor::time::{Unit, offset_at, parse_duration_in};
 use elpis_reports::labels::format_in_zone;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -135,6 +135,11 @@ impl TimeRange {
         self.span.1 - self.span.0
     }
 
+    /// Returns whether new values can still fall within the range.
+    pub(crate) fn is_ongoing(&self) -> bool {
+        self.length.is_some() || self.span.1 > self.now
+    }
+
     pub fn params(&self) -> Vec<(&'static str, String)> {
         match self.length {
             Some(length) => vec![("span", length.to_string())],
@@ -156,7 +161,10 @@ impl TimeRange {
         let text = |at: i64, format: &str| format_in_zone(at, &self.zone, format);
         let is_this_year = [from, to - 1].iter().all(|at| text(*at, "%Y") == text(self.now, "%Y"));
         let date = |at: i64| text(at, if is_this_year { "%a %-d %b" } else { "%-d %b %Y" });
-        let time = |at: i64| text(at, if self.seconds() < 600 { "%H:%M:%S" } else { "%H:%M" });
+        let clock = if self.seconds() < 600 { "%H:%M:%S" } else { "%H:%M" };
+        // Around a daylight-saving change, the clock alone does not tell the time.
+        let is_ambiguous = offset_at(&self.zone, from - 3600) != offset_at(&self.zone, to + 3600);
+        let time = |at: i64| text(at, &[clock, if is_ambiguous { " %Z" } else { "" }].concat());
         if self.is_one_day() {
             format!("{}, all day", date(from))
         } else if date(from) == date(to) {
@@ -240,6 +248,14 @@ mod tests {
         assert_eq!((yesterday.label().as_str(), yesterday.seconds()), ("Sun 25 Oct, all day", 25 * 3600));
         assert_eq!(yesterday.earlier().unwrap().label(), "Sat 24 Oct, all day");
         assert_eq!(yesterday.earlier().unwrap().later().unwrap(), yesterday);
+    }
+
+    #[test]
+    fn labels_tell_the_repeated_hour_apart() {
+        let day = last(3600).yesterday().unwrap();
+        let label = |start_s, length_s| day.starting_at(day.span.0 + start_s, length_s).label();
+        assert_eq!(label(9000, 3600), "Sun 25 Oct, 02:30 CEST to 02:30 CET");
+        assert_eq!(label(12_600, 600), "Sun 25 Oct, 02:30 CET to 02:40 CET");
     }
 
     #[test]

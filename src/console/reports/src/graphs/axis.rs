@@ -98,6 +98,8 @@ fn round_range(min: f64, max: f64, intervals: u8) -> (f64, f64, f64) {
     }
     // Clamp extreme bounds so that their difference stays finite.
     let (low, high) = (min.clamp(-MAX_MAGNITUDE, MAX_MAGNITUDE), max.clamp(-MAX_MAGNITUDE, MAX_MAGNITUDE));
+    // A constant on the bottom edge would look like zero.
+    let (low, high) = if low == high { (low.min(0.0), high.max(0.0)) } else { (low, high) };
     // Include zero unless the values are far from it relative to their range.
     let low = if low > 0.0 && low < (high - low) * 3.0 { 0.0 } else { low };
     let extent = (high - low).max(high.abs().max(low.abs()) * 0.02).max(1e-9);
@@ -185,6 +187,7 @@ mod tests {
         for (unit, values, expected) in [
             ("s", [0.01, 0.055], "0, 20, 40, 60\u{a0}ms"),
             ("B", [0.0, 4e9], "0, 1, 2, 3, 4\u{a0}GiB"),
+            ("", [50.0, 50.0], "0, 20, 40, 60"),
             ("", [12_300.0, 12_480.0], "12.3k, 12.4k, 12.5k"),
         ] {
             let ticks = Scale::fit(&AxisUnit::Number(unit.to_owned()), values.into_iter(), 4).ticks;

@@ -55,9 +55,29 @@ fn measured_points(points: &[Point], unknown: &[(i64, i64)]) -> Vec<Point> {
                 from = end;
             }
         }
-        measured.extend((from == point.from || from < point.to).then_some(Point { from, ..*point }));
+        if from == point.from {
+            measured.push(*point);
+        } else if from < point.to {
+            measured.push(remainder(point, from, previous));
+        }
     }
     measured
+}
+
+/// Returns the part of a bucket that starts at `from`, without the value that was carried until then.
+fn remainder(bucket: &Point, from: i64, previous: Option<&Point>) -> Point {
+    let Some(carried) = previous.filter(|point| point.min == point.max).map(|point| point.mean) else {
+        return Point { from, ..*bucket };
+    };
+    let Point { to, min, mean, max, .. } = *bucket;
+    let ratio = (from - bucket.from) as f64 / (to - from) as f64;
+    let mean = (mean + (mean - carried) * ratio).max(min).min(max);
+    // The carried value may have been measured again, unless the average is at the other extreme.
+    let is_at = |extreme: f64| (mean - extreme).abs() <= (max - min) * 1e-9;
+    match [(min, max), (max, min)].into_iter().find(|(one, other)| *one == carried && is_at(*other)) {
+        Some((_, only)) => Point { from, to, min: only, mean: only, max: only },
+        None => Point { from, to, min, mean, max },
+    }
 }
 
 /// Returns the time of a numeric module's first value if there is none to carry into the range that starts at `from`.
@@ -84,6 +104,20 @@ pub fn threshold_range(module: &Module, threshold: &Threshold) -> Option<(f64, f
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_value_before_a_gap_does_not_count_after_it() {
+        let point = |from, to, [min, mean, max]: [f64; 3]| Point { from, to, min, mean, max };
+        for (carried, bucket, expected) in [
+            (90.0, [10.0, 70.0, 90.0], [10.0; 3]),
+            (90.0, [10.0, 72.5, 90.0], [10.0, 20.0, 90.0]),
+            (0.0, [0.0, 0.25, 1.0], [1.0; 3]),
+            (1.0, [0.0, 0.875, 1.0], [0.0, 0.5, 1.0]),
+        ] {
+            let points = [point(0, 100, [carried; 3]), point(100, 200, bucket)];
+            assert_eq!(measured_points(&points, &[(50, 175)])[1], point(175, 200, expected));
+        }
+    }
 
     #[test]
     fn unknown_periods_interrupt_carried_values_but_not_late_samples() {

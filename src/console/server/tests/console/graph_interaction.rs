@@ -124,6 +124,46 @@ async fn explores_a_module_and_takes_the_range_to_its_agent() {
     driver.screenshot("without-scripts").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outage_stays_a_gap_beside_a_running_host() {
+    let driver = Driver::start("graph-gap").await;
+    let (world, now) = start_with_outage().await;
+    for sql in [
+        &format!("INSERT INTO tsample_row SELECT 40, {now}-300*seq, 0, 100+seq%7 FROM seq_1_to_288"),
+        "UPDATE tagent_module SET unit='requests/s' WHERE id_agent_module IN (20, 40)",
+    ] {
+        world.db.execute(sql).await.unwrap();
+    }
+    open(&driver, &world, &format!("/modules/20?with=40&unknown=off&from={}&to={now}", now - 21_600)).await;
+    wait_for_line(&driver, 0, true).await;
+    let is_drawn = "const { ctx, bbox } = document.querySelector('elpis-graph').chart; \
+        const [r, g, b] = getComputedStyle(document.querySelector('.graph-series line')).stroke.match(/\\d+/g); \
+        const pixels = (share) => ctx.getImageData(bbox.left + bbox.width * share, bbox.top, bbox.width / 5, bbox.height).data.buffer; \
+        return [0.1, 0.4, 0.7].map((share) => new Int32Array(pixels(share)).includes(255 << 24 | b << 16 | g << 8 | r))";
+    assert_eq!(driver.run(is_drawn).await, json!([true, false, true]));
+
+    // Long figures leave the names readable on a phone.
+    driver.set_viewport(390, 844).await;
+    wait_for(
+        &driver,
+        "all('.is-stacked')[0] && all('.graph-series span').every((name) => name.clientHeight < 24)",
+    )
+    .await;
+    take_screenshots(&driver, "gap").await;
+
+    let items = json!([{ "type": "graph", "module": "CPU load" }]);
+    ok(&world, "POST", "reports", json!({ "name": "Load", "group": "Databases", "items": items })).await;
+    driver.goto(&format!("https://{}/reports/1?from={}&to={now}", world.listen, now - 21_600)).await;
+    hover(&driver, 0.5, "CPU load on db-001no data").await;
+    wait_for(
+        &driver,
+        "all('.graph-stats i').slice(0, 2).map((name) => name.textContent).join() === 'min,max'",
+    )
+    .await;
+    take_screenshots(&driver, "report").await;
+    assert_eq!(driver.console_errors().await, Vec::<String>::new());
+}
+
 /// Also prints the time that is recorded in `docs/measurements.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twenty_graphs_share_the_crosshair_and_zoom_without_a_page_load() {

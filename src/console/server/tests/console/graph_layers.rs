@@ -63,6 +63,7 @@ async fn shows_agent_outages_and_missing_earlier_data() {
         "{page}"
     );
     assert!(web.get("/modules/20?span=7d").await.text.contains(">no earlier data</text>"));
+    assert!(page.contains("p95=on") && !web.get("/modules/34").await.text.contains("p95=on"));
 
     for (switch, part) in [
         ("thresholds", "class=\"limit\""),

@@ -1,16 +1,19 @@
 //! PURE: The shape and the statistics of one module's line.
 
+use elpis_api::reports::ReportSeries;
 use elpis_monitor::format::{ellipsize, format_quantity, format_seconds};
 use elpis_monitor::graph::Point;
 use elpis_monitor::{Module, ModuleId};
 use elpis_reports::graphs::axis::AxisUnit;
 use elpis_reports::graphs::series::Series;
+use elpis_reports::labels::module_label;
 
 /// The assumed interval of a module that has its agent's, unless its samples are closer together.
 const USUAL_INTERVAL_S: i64 = 300;
 
 pub(in crate::graphs) struct Line {
-    pub(super) module: ModuleId,
+    /// The module to which the legend links.
+    pub(super) module: Option<ModuleId>,
     pub(in crate::graphs) series: Series,
     pub(super) unit: AxisUnit,
     pub(super) label: String,
@@ -35,13 +38,34 @@ impl Line {
             [&module.warning, &module.critical].iter().any(|one| one.inverse || one.min != one.max);
         Line {
             has_own_thresholds,
-            module: module.id,
+            module: Some(module.id),
             series,
             unit: AxisUnit::of(module),
             label,
             remark: "",
             class,
             interval_s,
+        }
+    }
+
+    pub(super) fn of_report(series: &ReportSeries, unit: AxisUnit, class: String) -> Line {
+        let points = series.points.iter().map(|p| Point {
+            from: p.from,
+            to: p.to,
+            min: p.min,
+            mean: p.average,
+            max: p.max,
+        });
+        Line {
+            module: None,
+            series: Series { points: points.collect(), last: None },
+            unit,
+            label: module_label(&series.module, &series.agent),
+            remark: "",
+            class,
+            // A report does not say which state is the healthy one.
+            has_own_thresholds: true,
+            interval_s: 1,
         }
     }
 

@@ -1,5 +1,5 @@
 //! PURE: Everything that is drawn, with its axes and texts. The renderers only convert it to pixels, so they agree, and
-//! the browser needs no formatter. `graphs.js` declares the same types.
+//! the browser needs no formatter. `graphs-canvas.js` declares the same types.
 
 use super::{Chart, Line, Marker, Size};
 use elpis_monitor::format::ellipsize;
