@@ -27,7 +27,7 @@ macro_rules! shown_agent {
              COALESCE(n.warning_count, 0), COALESCE(n.unknown_count, 0), COALESCE(n.notinit_count, 0), \
              EXISTS (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent \
              AND m.delete_pending=0 AND m.disabled=0 AND m.prediction_module=0 AND m.id_type_module NOT IN (21, 22, 23, 80, 100)), \
-             EXISTS (SELECT 1 FROM tagent_contact c WHERE c.id_agent=a.id_agent AND c.server_type=1)"
+             EXISTS (SELECT 1 FROM tagent_contact c WHERE c.id_agent=a.id_agent AND c.server_type=1 AND c.utimestamp>0)"
         )
     };
 }

@@ -138,7 +138,7 @@ async fn overview(
             }
             div.stack {
                 (details.report_errors)
-                (top_processes::panel(view, modules))
+                (top_processes::panel(view, modules, range))
                 @if kind == Kind::Switch { (graphs) }
                 (events) (availability) (details.panels) (contacts)
             }
@@ -152,10 +152,10 @@ async fn timeline(store: &ScopedStore, agent: AgentId, range: &TimeRange) -> Mar
     let timelines = uptime::timelines(store, &[Subject::Host(agent)], period.clone(), range.now).await;
     html! {
         section.panel.pad.host-timeline {
-            div.heading { h2 { "Status timeline" } (picker::render(range, &[])) }
+            div.heading { h2 { "Reachability" } (picker::render(range, &[])) }
             @match timelines {
                 Ok(timelines) => (availability::chart::render(&timelines, &period, range.now, &range.zone)),
-                Err(error) => { p.muted { "The status timeline is not shown: " (error.message) "." } }
+                Err(error) => { p.muted { "Reachability is not shown: " (error.message) "." } }
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The panel for the software agent's lists of top processes, which are texts such as `tar 61%, nginx 4%`.
 
+use crate::graphs::range::TimeRange;
 use elpis_console_core::ui::{View, ellipsize};
 use elpis_monitor::Status;
 use elpis_store::ModuleRow;
@@ -8,9 +9,18 @@ use maud::{Markup, html};
 const LISTS: [(&str, &str); 2] = [("Top processes by CPU", "CPU"), ("Top processes by memory", "Memory")];
 const MAX_ENTRIES: usize = 10;
 
-pub(super) fn panel(view: &View, modules: &[ModuleRow]) -> Markup {
+pub(super) fn panel(view: &View, modules: &[ModuleRow], range: &TimeRange) -> Markup {
     let find = |name: &str| modules.iter().find(|row| row.module.name == name && !row.module.disabled);
     let lists: Vec<_> = LISTS.iter().filter_map(|(name, label)| Some((find(name)?, label))).collect();
+    // The current lists would be misread as those of a range in the past.
+    if !range.is_ongoing() && !lists.is_empty() {
+        return html! { section.panel {
+            header { h2 { "Top processes" } }
+            div.top-processes { @for (row, label) in &lists {
+                a href={"/modules/" (row.module.id) "?" (range.query())} { (label) " at that time" }
+            } }
+        } };
+    }
     html! { @if let Some((first, _)) = lists.first() {
         section.panel {
             header {

@@ -5,12 +5,14 @@ use super::period::{elapsed, fitted_length_s};
 use super::site::{self, Site};
 use crate::availability::chart;
 use crate::availability::uptime::{self, Subject};
-use crate::graphs::range::TimeRange;
+use crate::graphs::picker;
+use crate::graphs::range::{MAX_GRID_RANGE_S, RangeQuery, TimeRange};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_availability::Timeline;
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery, search_words};
 use elpis_console_core::ui::{ErrorPage, View, ellipsize, url_encode};
 use elpis_monitor::Status;
@@ -69,9 +71,11 @@ fn list<'a>(range: &'a TimeRange, shows_agents: bool) -> List<'a, Row<'a>> {
             site::availability(&row.timeline).map(|percent| percent.to_string()).unwrap_or_default()
         })
         .markup(|row| site::describe_availability(&row.timeline))
+        .class("available")
         .numeric(),
-        Column::new("", "Response", |row: &Row<'a>| exact(row.site.response_time))
+        Column::new("", "Last response", |row: &Row<'a>| exact(row.site.response_time))
             .markup(|row| row.site.response_time_link())
+            .class("response")
             .numeric(),
         Column::new("", "Certificate", |row: &Row<'a>| exact(row.site.certificate))
             .markup(|row| row.site.certificate_link())
@@ -88,6 +92,7 @@ fn list<'a>(range: &'a TimeRange, shows_agents: bool) -> List<'a, Row<'a>> {
 
 pub(super) async fn show(
     State(app): State<Arc<App>>,
+    Query(range): Query<RangeQuery>,
     query: ListQuery,
     view: View,
 ) -> Result<Response, ErrorPage> {
@@ -111,18 +116,24 @@ pub(super) async fn show(
     let companions = store.web_companions(&agents).await?;
     let subjects: Vec<Subject> = ids.into_iter().map(Subject::Module).collect();
     let length_s = fitted_length_s(&store, &subjects, &checks, DEFAULT_RANGE_S, view.now).await;
-    let range = TimeRange::last(length_s, view.now, &view.zone);
+    let range = range.resolve(&view, length_s, MAX_GRID_RANGE_S)?;
     let page = ListPage { rows: load(&store, &Site::find_all(&checks, &companions), &range).await?, total };
     let list = list(&range, true)
-        .filters(query.select("state", "State", "Any state", STATES.map(|(_, name)| (name, name))))
+        .filters(html! {
+            (query.select("state", "State", "Any state", STATES.map(|(_, name)| (name, name))))
+            @for name in ["span", "from", "to"] { (query.hidden(name)) }
+        })
         .empty(html! { strong { "No web checks yet" } "Add a URL to monitor its availability, response time and certificate." });
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
+    let mut kept = ["q", "state", "sort"].map(|name| (name, query.get(name).to_owned())).to_vec();
+    kept.retain(|(_, value)| !value.is_empty());
     let body = html! {
         div.head {
-            h1 { "Web checks" } span.sub { (range.label()) }
-            @if view.may_open("/add") { div.tools.end { a.button href="/add" { "Add a URL" } } }
+            h1 { "Web checks" }
+            @if view.may_open("/add") { a.button href="/add" { "Add a URL" } }
+            (picker::render(&range, &kept))
         }
         section.panel.web-check-list { (list.render(&view, &query, &page)) }
     };

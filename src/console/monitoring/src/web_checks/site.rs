@@ -51,7 +51,11 @@ impl<'a> Site<'a> {
             let host = endpoint(check).map(|(agent, target, _)| (agent, target, [""; 2]));
             Site { check, response_time: find(endpoint(check)), certificate: find(host) }
         };
-        checks.iter().filter(|row| is_availability(row.module.module_type)).map(site).collect()
+        checks
+            .iter()
+            .filter(|row| row.module.is_check() && is_availability(row.module.module_type))
+            .map(site)
+            .collect()
     }
 
     pub(crate) fn modules(&self) -> impl Iterator<Item = &'a ModuleRow> + use<'a> {

@@ -43,7 +43,7 @@ async fn a_server_shows_what_matters_on_the_first_screen() {
     let visible = driver.run(visible).await;
     for title in [
         "Open problems",
-        "Status timeline",
+        "Reachability",
         "CPU load",
         "Memory",
         "Disk space",
@@ -54,6 +54,15 @@ async fn a_server_shows_what_matters_on_the_first_screen() {
         assert!(visible.as_array().unwrap().contains(&json!(title)), "{title} is not in {visible}");
     }
     crate::graph_layers::take_screenshots(&driver, "server").await;
+
+    let web = &mut WebClient::signed_in(&world).await;
+    let past =
+        assert_shows(web, "/agents/id:1?from=1000&to=2000", &["/modules/26?from=1000&amp;to=2000\">CPU at"])
+            .await;
+    assert!(!past.contains("<span>Web Content"));
+    let lists = "INSERT INTO tagent_data_string VALUES (26, 1500, 0, 'gzip 90%'), (26, 2500, 0, 'rsync 5%')";
+    world.db.execute(lists).await.unwrap();
+    assert!(!assert_shows(web, "/modules/26?from=1000&to=2000", &["gzip 90%"]).await.contains("rsync"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -103,6 +112,14 @@ async fn a_url_has_one_page_and_one_row() {
         (1..=60).map(|number| check(&format!("Page {number}"), &format!("http https://localhost/{number}")));
     add_agent(&world, "blog", pages.collect()).await;
     set_state(&world, "%", 0, "1.00000", "").await;
+    for sql in [
+        // The data server writes this row also for an agent that never reported.
+        "INSERT INTO tagent_contact (id_agent, server_type, utimestamp, seen) VALUES (1, 1, 0, '')",
+        // A reported module of the same type is no web check.
+        "INSERT INTO tagent_module (id_agent, position, name, id_type_module, id_module) VALUES (2, 99, 'Sent', 31, 1)",
+    ] {
+        world.db.execute(sql).await.unwrap();
+    }
     set_state(&world, "Speed", 0, "0.05320", "").await;
     set_state(&world, "Expiry", 2, "9.50000", "").await;
     set_state(&world, "Cart", 1, "0.00000", "503 Service Unavailable").await;
@@ -125,6 +142,8 @@ async fn a_url_has_one_page_and_one_row() {
     assert_shows(web, "/agents/shop?span=3600", &["Outages", "Response time"]).await;
     assert!(!assert_shows(web, "/agents/blog", &["View all 60"]).await.contains("days left"));
     assert_shows(web, "/web-checks?page=1", &["51–61 of 61 web checks"]).await;
+    let kept = ["Last 7 d", "?span=3600&amp;q=cart", "name=\"span\" value=\"7d\""];
+    assert_shows(web, "/web-checks?q=cart&span=7d", &kept).await;
     assert_shows(web, "/web-checks?q=nothing", &["No matching web checks"]).await;
     assert_eq!(column(web, "/web-checks?state=down", 4).await, ["0.0532"]);
 
@@ -150,6 +169,9 @@ async fn the_header_and_the_list_lead_to_downtimes_and_templates() {
     world.db.execute(contact).await.unwrap();
     let web = &mut WebClient::signed_in(&world).await;
     assert_shows(web, "/agents/id:1", &["id:1/connect", "id:1/inventory", "Not enrolled"]).await;
+    let device = "INSERT INTO tagent (id_agent, name, address, id_group, shard) VALUES (99, 'new', '127.0.0.1', 10, 0)";
+    world.db.execute(device).await.unwrap();
+    assert!(!assert_shows(web, "/agents/id:99", &["id:99/graphs"]).await.contains("id:99/inventory"));
     for (action, form) in
         [("/agents/change/downtime", "/downtimes/new"), ("/agents/change/template", "/templates/apply")]
     {

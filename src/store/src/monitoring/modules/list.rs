@@ -39,7 +39,8 @@ statements! {
         FROM tmodule_state WHERE status>0 GROUP BY status";
     PACKED_BY_KIND = "SELECT COALESCE(GROUP_CONCAT(id_agent_module), '') \
         FROM tagent_module WHERE id_module=?";
-    PACKED_WEB_CHECKS = "SELECT COALESCE(GROUP_CONCAT(id_agent_module), '') FROM tagent_module WHERE id_type_module=31";
+    PACKED_WEB_CHECKS = "SELECT COALESCE(GROUP_CONCAT(id_agent_module), '') \
+        FROM tagent_module WHERE id_module=2 AND id_type_module=31";
     /// Web response times and certificates.
     WEB_COMPANIONS = concat!(module_select!(listed!("tagent_module m ON m.id_agent")),
         "WHERE m.id_type_module IN (30, 60) AND m.delete_pending=0 AND ", in_scope!("a.id_group"), " LIMIT ?");

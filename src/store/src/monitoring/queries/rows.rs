@@ -18,14 +18,16 @@ pub struct AgentRow {
     pub status: RollupStatus,
     /// The roll-up status, disregarding fired alerts.
     pub severity: RollupStatus,
-    /// Whether a module other than a check has had a sample.
+    /// Whether the agent has sent a report.
     pub has_reported: bool,
 }
 
 impl AgentRow {
-    /// Returns whether the agent has modules, but no sign of software that sends reports.
+    /// Returns whether the agent has modules or an address, but no sign of software that sends reports.
     pub fn is_agentless(&self) -> bool {
-        !self.has_reported && self.agent.agent_version.is_empty() && self.counts.total() > 0
+        !self.has_reported
+            && self.agent.agent_version.is_empty()
+            && (self.counts.total() > 0 || !self.agent.address.is_empty())
     }
 }
 
