@@ -291,6 +291,7 @@ impl BatchBuilder {
             reports: self.reports,
             untimed_reports: self.content_keys,
             remote_runs: self.remote_runs,
+            sealed_at: now,
             flush: needs_flush.then_some(Flush { number, executions: self.executions, now }),
             stored_keys: self.stored_keys,
             rows: self.rows,

@@ -20,6 +20,8 @@ pub struct Batch {
     pub writer: Writer,
     /// The report keys (SHA-256 of the file name, a zero byte and the content).
     pub reports: Vec<[u8; 32]>,
+    /// When the batch was completed, in Unix seconds. Its report keys expire from then, even if it records no contact.
+    pub sealed_at: i64,
     /// The run history row.
     pub flush: Option<Flush>,
     /// The executions in this flush that servers on other nodes ran, by node name. Each node gets its own run
@@ -78,6 +80,7 @@ impl Batch {
             writer,
             reports: Vec::new(),
             untimed_reports: Vec::new(),
+            sealed_at: 0,
             flush: None,
             remote_runs: BTreeMap::new(),
             stored_keys: HashMap::new(),
@@ -139,7 +142,7 @@ impl Batch {
     pub(crate) fn now(&self) -> i64 {
         let contacts = self.states.contacts.values().map(|c| c.utimestamp);
         let agents = self.agents.iter().map(|a| a.last_contact);
-        contacts.chain(agents).chain(self.flush.iter().map(|f| f.now)).max().unwrap_or(0)
+        contacts.chain(agents).chain(self.flush.iter().map(|f| f.now)).fold(self.sealed_at, i64::max)
     }
 }
 

@@ -65,6 +65,18 @@ async fn stale_sessions_and_incarnations_are_fenced() {
 }
 
 #[tokio::test]
+async fn the_key_of_a_report_without_a_contact_is_not_stored_as_expired() {
+    let db = db_with_agent().await;
+    let store = db.store_with(Arc::new(|| Some(2))).await.unwrap();
+    store.register(&writer(2, 7)).await.unwrap();
+    store
+        .commit(&Batch { reports: vec![[1; 32]], sealed_at: 1000, ..Batch::new(writer(2, 7)) })
+        .await
+        .unwrap();
+    assert_eq!(db.rows("SELECT utimestamp FROM treport_done").await.unwrap(), ["1000"]);
+}
+
+#[tokio::test]
 async fn commit_requires_a_lease() {
     let db = db_with_agent().await;
     let session = Arc::new(AtomicU64::new(1));
