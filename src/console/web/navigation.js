@@ -28,6 +28,7 @@
   }
   addEventListener("resize", showState);
   showState();
+  // Show the current section, and the headings that follow it.
   const current = sidebar.querySelector("[aria-current]")?.parentElement;
-  if (current) sidebar.scrollTop = current.offsetTop + current.offsetHeight + 8 - sidebar.clientHeight;
+  if (current) sidebar.scrollTop = current.offsetTop + current.offsetHeight + 80 - sidebar.clientHeight;
 })();

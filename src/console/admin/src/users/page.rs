@@ -204,8 +204,8 @@ pub(crate) async fn submit(
             Ok(user) => {
                 let notice = html! {
                     p.note.info role="status" {
-                        (name) " can sign in with the password " strong.mono { (user.password.unwrap_or_default()) }
-                        ". It is shown only once and must be changed at the first sign-in."
+                        (name) " can sign in with this password. It is shown only once and must be changed at the first sign-in."
+                        code.command { (user.password.unwrap_or_default()) }
                     }
                     @if let Some(warning) = user.notice { p.note role="status" { (warning) } }
                 };

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 /// Generated listings, which mention nearly every term.
-const UNSEARCHED: [&str; 3] = ["README", "reference/commands", "reference/schema"];
+const UNSEARCHED: [&str; 4] = ["README", "reference/sql-views", "reference/commands", "reference/schema"];
 
 /// The text from one heading of the manual to the next.
 pub struct Passage {

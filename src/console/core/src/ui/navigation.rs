@@ -75,10 +75,12 @@ impl Link {
         })
     }
 
-    /// Returns whether each of `words`, in lower case, starts a word of the label, the keywords or `context`.
-    pub fn matches(&self, context: &str, words: &[String]) -> bool {
-        let text = format!(" {} {} {context}", self.label, self.keywords).to_lowercase();
-        !words.is_empty() && words.iter().all(|word| text.contains(&format!(" {word}")))
+    /// Returns how many of `words`, in lower case, only start a word of the label, the keywords or `context`. `None` = one is
+    /// missing.
+    pub fn partial_matches(&self, context: &str, words: &[String]) -> Option<usize> {
+        let text = format!(" {} {} {context} ", self.label, self.keywords).to_lowercase();
+        let has_all = !words.is_empty() && words.iter().all(|word| text.contains(&format!(" {word}")));
+        has_all.then(|| words.iter().filter(|word| !text.contains(&format!(" {word} "))).count())
     }
 
     /// Returns the length of the longest of its paths that equals `path` or is a directory of it.

@@ -16,20 +16,23 @@ pub(super) fn significant_words(words: &[String]) -> Vec<String> {
     words.filter(|word| !word.is_empty() && !FILLER_WORDS.contains(word)).map(str::to_owned).collect()
 }
 
-/// Returns the matching actions and pages that the user may open.
+/// Returns the matching actions and pages that the user may open. Whole words come first.
 pub(super) fn actions_and_pages(view: &View, words: &[String]) -> Vec<Match> {
     let found = |link: &Link, context: &str, detail: &str| {
-        (link.matches(context, words) && link.is_available(view)).then(|| Match {
-            path: link.path.to_owned(),
-            name: link.label.to_owned(),
-            detail: detail.to_owned(),
-        })
+        let rank = link.partial_matches(context, words).filter(|_| link.is_available(view))?;
+        Some((
+            rank,
+            Match { path: link.path.to_owned(), name: link.label.to_owned(), detail: detail.to_owned() },
+        ))
     };
     let pages = places().filter_map(|place| {
         let location = format!("{} › {}", place.section.label, place.entry.label);
         found(place.link, &location, &location)
     });
-    ACTIONS.iter().filter_map(|link| found(link, ACTION_VERBS, "")).chain(pages).take(MAX_PAGES).collect()
+    let mut all: Vec<_> =
+        ACTIONS.iter().filter_map(|link| found(link, ACTION_VERBS, "")).chain(pages).collect();
+    all.sort_by_key(|(rank, _)| *rank);
+    all.into_iter().take(MAX_PAGES).map(|(_, one)| one).collect()
 }
 
 pub(super) fn manual(words: &[String]) -> Vec<Match> {

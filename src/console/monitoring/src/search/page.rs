@@ -60,7 +60,10 @@ pub(crate) async fn show(
     let (pages, manual) = (destinations::actions_and_pages(&view, &words), destinations::manual(&words));
     let categories = Box::pin(saved_objects::search(&store, &text, MAX_RESULTS)).await?;
     let body = html! {
-        div.head { h1 { "Search" } span.sub { "for " (text) } }
+        div.head {
+            h1 { "Search" } span.sub { "for " (text) }
+            a.end href={"/problems/resolved?q=" (list_query)} { "Search resolved problems" }
+        }
         @if agents.is_empty() && modules.is_empty() && categories.is_empty() && pages.is_empty() && manual.is_empty() {
             section.panel { div.empty { strong { "No results" } "The search covers modules, dashboards, maps, saved graphs, reports, incidents, pages, actions, the manual, and the names, addresses, descriptions, custom IDs and operating systems of agents." } }
         }

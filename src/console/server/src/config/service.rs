@@ -79,7 +79,7 @@ pub(crate) async fn export(caller: &Caller, app: &App, query: ExportQuery) -> Re
     fit_to_limit(exporter.finish(values))
 }
 
-/// Returns a document that is small enough to be applied again, if necessary without the maps' background images.
+/// Returns a document that is small enough to be applied again, if necessary without its images.
 fn fit_to_limit(mut export: ConfigExport) -> Result<Value, ApiError> {
     let serialize =
         |export: &ConfigExport| Some(json!(export)).filter(|all| all.to_string().len() <= MAX_BODY_BYTES);
@@ -87,6 +87,7 @@ fn fit_to_limit(mut export: ConfigExport) -> Result<Value, ApiError> {
         return Ok(document);
     }
     elpis_console_reporting::maps::omit_backgrounds(&mut export);
+    elpis_console_reporting::status_pages::omit_logos(&mut export);
     serialize(&export).ok_or_else(too_large)
 }
 

@@ -145,6 +145,7 @@ const PAGES: &[&str] = &[
     "/keys",
     "/inventory",
     "/logs",
+    "/availability",
     "/problems/20",
     "/problems/resolved",
     "/maps/1/items/3",

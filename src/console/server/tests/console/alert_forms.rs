@@ -31,7 +31,7 @@ async fn open(driver: &Driver, world: &World, path: &str) {
 async fn sign_in(driver: &Driver, world: &World) {
     open(driver, world, "/settings/alerts").await;
     driver.sign_in(&world.password().await).await;
-    driver.wait_text("Notification log").await;
+    driver.wait_in("h1", "Alert rules").await;
 }
 
 async fn choose(driver: &Driver, name: &str, value: &str) {

@@ -73,6 +73,7 @@ async fn adds_lists_runs_and_deletes_checks() {
             "tags",
             "timestamp",
             "type",
+            "unit",
             "value"
         ]
     );

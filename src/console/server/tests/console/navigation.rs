@@ -62,6 +62,7 @@ async fn search_finds_actions_pages_manual_inventory_and_logs() {
     for (text, target, manual) in [
         ("slack", "/settings/channel", "notifications"),
         ("How+do+I+add+a+host%3F", "/add", "checks"),
+        ("sla", "/availability", "availability"),
         ("Purge", "/settings/retention", "retention"),
     ] {
         let page = web.get(&format!("/search?q={text}")).await.text;

@@ -23,7 +23,7 @@ pub const ACTIONS: &[Link] = &[
     link("/maps/new", "Add a map", ""),
     link("/status-pages/new", "Publish a status page", ""),
     link("/services/new", "Add a service", ""),
-    link("/reports/new", "Add a report", "SLA PDF"),
+    link("/reports/new", "Add a report", "PDF"),
     link("/reports/schedules/new", "Schedule a report", ""),
     link("/discovery/new", "Scan a network", "discovery hosts"),
     link("/credentials/new", "Add a credential", "SNMP community password"),

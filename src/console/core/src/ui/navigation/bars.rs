@@ -100,6 +100,13 @@ impl View {
         }
     }
 
+    /// Gives the page the place of `path` in the navigation, if its own path does not decide that.
+    #[must_use]
+    pub fn placed_at(mut self, path: &'static str) -> Self {
+        self.route = path;
+        self
+    }
+
     /// Renders the pages of this page's entry as tabs, if it is one of several.
     pub(in crate::ui) fn page_tabs(&self) -> Markup {
         let Some(place) = locate(self.route).filter(|place| place.link.path == self.route) else {
