@@ -31,6 +31,9 @@ const PAGE: &str = "/maps";
 pub(crate) const REFRESH_S: u32 = 10;
 /// Maximum size of a request with an image, in bytes. It allows for Base64.
 const MAX_UPLOAD_BYTES: usize = elpis_store::maps::MAX_IMAGE_BYTES / 2 * 3;
+/// The start of the query string with which a share link requests a map's background image. A URL that consists of
+/// only a query keeps the token out of the page. On a dashboard, the map's ID and a hyphen follow.
+pub(crate) const BACKGROUND_QUERY: &str = "background=";
 
 pub(super) static FEATURE: Feature = Feature {
     config: config::SECTIONS,

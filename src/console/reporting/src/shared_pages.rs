@@ -1,5 +1,6 @@
 //! What the visitor of a share link sees. Neither the query string nor a session changes the data.
 
+use crate::maps::BACKGROUND_QUERY;
 use crate::widgets::html::RenderContext;
 use crate::{dashboards, maps};
 use axum::Router;
@@ -27,9 +28,6 @@ use std::time::Duration;
 pub(super) static FEATURE: Feature =
     Feature { public_routes: || Router::new().route("/share/{*path}", get(serve)), ..Feature::EMPTY };
 
-/// The start of the query string that requests a map's background image. A URL that consists of only a query keeps the
-/// token out of the page. On a dashboard, the map's ID and a hyphen follow.
-pub(crate) const BACKGROUND_QUERY: &str = "background=";
 /// Timeout for a request, including the time that it waits for others.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval at which a page that is temporarily unavailable is requested again, in seconds.

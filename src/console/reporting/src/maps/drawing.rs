@@ -1,8 +1,8 @@
 //! Draws maps as SVG. Positions are attributes, because the content security policy forbids inline styles.
 
+use super::BACKGROUND_QUERY;
 use super::status::{MapStatus, Statuses};
 use super::{page_url, service};
-use crate::shared_pages::BACKGROUND_QUERY;
 use elpis_console_core::ui::format::status_shape;
 use elpis_console_core::ui::{ellipsize, labelled_badge};
 use elpis_reports::labels::group_label;

@@ -31,7 +31,7 @@ const ARGUMENTS: &[(&str, &[&str], ObjectType)] = &[
     ("module", &["id"], ObjectType::Module),
     ("news", &["id"], ObjectType::News),
     ("policy reset", &["module"], ObjectType::Module),
-    ("problem", &["id", "ids"], ObjectType::Module),
+    ("problem", &["ids"], ObjectType::Module),
     ("report schedule", &["id"], ObjectType::ReportSchedule),
     ("share", &["id"], ObjectType::ShareLink),
     ("share", &["dashboard"], ObjectType::Dashboard),
