@@ -14,6 +14,7 @@ fn web_checks_plugins_traps_and_push_calls_fail_over_and_record_nothing_twice() 
     let survivors: Vec<&str> = NODES.into_iter().filter(|node| *node != victim).collect();
     let plugin = PluginCheck::add(&dev, &victim);
     let device = traps::Device::raise_problem(&dev, &victim);
+    // Their agents get the address of the trap's source, which must not keep its problem open.
     web_checks::add_checks(&dev, &dev.address("CONSOLE", survivors[1]));
     web_checks::wait_for_runners(&dev, &NODES);
     let jobs = push::Jobs::add(&dev, &dev.address("CONSOLE", survivors[0]));

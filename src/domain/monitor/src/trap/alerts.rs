@@ -167,14 +167,17 @@ impl TrapAlerts {
         let (mut position, mut alerted) = (None, None::<(u32, TrapSeverity)>);
         for rule in &rules {
             if rule.is_cleared_by(trap, &name, names) {
-                let (key, _) = self.locate(rule, origin, names);
                 let text = single_line(&format!("Cleared by {}", trap.describe(names)), 1000);
                 // A trap that waited in a node's spool must not clear an alert that a later trap has raised.
                 let latest = trap.received_ms.div_euclid(1000) + CLOCK_TOLERANCE_S;
-                let is_cleared =
-                    |alert: &TrapAlert| alert.last_trap <= latest && alert.belongs_to(&origin.device());
-                if self.alerts.get(&key).is_some_and(is_cleared) {
-                    self.clear(&key, text, changes);
+                // The alert may have been raised before its source had an agent.
+                for origin in [origin, TrapOrigin { agent: AgentId(0), ..origin }] {
+                    let (key, _) = self.locate(rule, origin, names);
+                    let is_cleared =
+                        |alert: &TrapAlert| alert.last_trap <= latest && alert.belongs_to(&origin.device());
+                    if self.alerts.get(&key).is_some_and(is_cleared) {
+                        self.clear(&key, text.clone(), changes);
+                    }
                 }
             } else if position.is_none_or(|first| first == rule.position)
                 && rule.is_raised_by(trap, &name, names)
