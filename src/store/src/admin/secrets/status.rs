@@ -121,9 +121,9 @@ impl Store {
         status.credential_checks = run!(conn, "counting the uses of credentials", |c| Ok(
             crate::admin::credentials::usage::count_checks(c).await?
         ))?;
-        // Keys exist only in a migrated schema, so a missing table or privilege is then an error.
-        let is_migrated = !status.keys.is_empty();
         for column in columns::ALL {
+            // If keys exist, so must every table that is not newer than they are.
+            let is_migrated = !status.keys.is_empty() && column.table != columns::PUSH_TOKEN.table;
             if status.kinds.iter().all(|counts| counts.kind != column.kind) {
                 status.kinds.push(SecretCounts { kind: column.kind, ..SecretCounts::default() });
             }

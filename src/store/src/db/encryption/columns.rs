@@ -91,7 +91,6 @@ pub(crate) const CREDENTIAL_SECRET: SecretColumn = SecretColumn {
     max_bytes: TEXT_BYTES,
 };
 
-/// A user has at most one authenticator app.
 pub(crate) const PUSH_TOKEN: SecretColumn = SecretColumn {
     kind: "Push URLs",
     table: "tpush_url",
@@ -103,6 +102,7 @@ pub(crate) const PUSH_TOKEN: SecretColumn = SecretColumn {
     max_bytes: 600,
 };
 
+/// A user has at most one authenticator app.
 pub(crate) const TOTP_SECRET: SecretColumn = SecretColumn {
     kind: "Authenticator secrets",
     table: "tuser_factor",
