@@ -109,7 +109,6 @@ pub(super) async fn show(
         NewAgentPolicy::Refuse => "refused",
     };
     let body = html! {
-        nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } }
         div.head {
             h1 { "Pending agents" } span.sub { "New agents that are not enrolled are " (policy) "." }
             @if view.caller.access().has(elpis_access::Permission::ManageCluster) { div.tools.end { a.button href="/settings/general#f-new_agents" { "Change the policy" } } }
