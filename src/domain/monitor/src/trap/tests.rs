@@ -75,7 +75,8 @@ fn clearing_trap_clears_only_its_device_and_instance_and_the_next_occurrence_fir
     let alerts = &mut TrapAlerts::new(vec![link_rule()], []);
     assert_eq!(send(alerts, 1, &link(DOWN, 3, 100)), ["Trap: r1 [3] critical"]);
     assert_eq!(send(alerts, 1, &link(DOWN, 4, 100)), ["Trap: r1 [4] critical"]);
-    assert_eq!(send(alerts, 0, &link(DOWN, 3, 100)), ["Trap: r1 [10.0.0.5 3] critical"]);
+    let from_another = Trap { source: "10.0.0.6".into(), ..link(DOWN, 3, 100) };
+    assert_eq!(send(alerts, 0, &from_another), ["Trap: r1 [10.0.0.6 3] critical"]);
     assert!(send(alerts, 1, &link(DOWN, 3, 101)).is_empty());
     assert!(send(alerts, 2, &link(UP, 3, 101)).is_empty());
     assert_eq!(send(alerts, 1, &link(UP, 3, 101)), ["Trap: r1 [3] normal"]);
@@ -84,6 +85,14 @@ fn clearing_trap_clears_only_its_device_and_instance_and_the_next_occurrence_fir
     alerts.set_rules(vec![TrapRule { disabled: true, ..link_rule() }]);
     assert_eq!(expire(alerts, 102).len(), 3);
     assert!(!alerts.has_open());
+}
+
+#[test]
+fn clearing_trap_clears_an_alert_from_before_its_source_had_an_agent() {
+    let alerts = &mut TrapAlerts::new(vec![link_rule()], []);
+    assert_eq!(send(alerts, 0, &link(DOWN, 3, 100)), ["Trap: r1 [10.0.0.5 3] critical"]);
+    assert!(send(alerts, 1, &link(UP, 4, 101)).is_empty());
+    assert_eq!(send(alerts, 1, &link(UP, 3, 101)), ["Trap: r1 [10.0.0.5 3] normal"]);
 }
 
 #[test]
