@@ -178,7 +178,7 @@ async fn a_url_is_tested_and_has_fields_and_thresholds() {
     driver.wait_in("#check-test", "401").await;
     driver.wait_in("#notified", "Nobody will be notified").await;
     driver.fill("#f-expect", "Add to cart").await;
-    pick(&driver, "[name='time_warning.comparison']", "above").await;
+    pick(&driver, "[name='time_warning.threshold_comparison']", "above").await;
     driver.click("[value=text]").await;
     driver.wait_text("Edit as fields").await;
     assert_eq!(
@@ -212,7 +212,7 @@ async fn a_url_is_tested_and_has_fields_and_thresholds() {
                 module_id(&world, "% response time").await
             ))
             .await;
-        pick(&driver, "[name='warning.comparison']", "between").await;
+        pick(&driver, "[name='warning.threshold_comparison']", "between").await;
         pick(&driver, "[name='warning.to']", upper).await;
         take_screenshots(&driver, &format!("module-{upper}")).await;
         driver.click(button).await;

@@ -13,6 +13,8 @@ const COMPARISONS: [(&str, &str, &str); 6] = [
     ("between", "", ".."),
     ("outside", "!", ".."),
 ];
+/// Marks a threshold among the inputs of any form, so no other input's name may end with it.
+const COMPARISON_SUFFIX: &str = ".threshold_comparison";
 const WITH_TWO_NUMBERS: [&str; 2] = ["between", "outside"];
 /// The choice for any other range, such as a change by a percentage.
 const AS_TEXT: &str = "as text";
@@ -50,9 +52,9 @@ fn join(comparison: &str, first: &str, second: &str) -> String {
 
 /// Replaces the submitted inputs of each threshold with its range.
 pub(super) fn join_inputs(values: &mut SettingValues) {
-    let names = values.keys().filter_map(|key| key.strip_suffix(".comparison"));
+    let names = values.keys().filter_map(|key| key.strip_suffix(COMPARISON_SUFFIX));
     for name in names.map(str::to_owned).collect::<Vec<_>>() {
-        let [comparison, first, second] = [".comparison", "", ".to"]
+        let [comparison, first, second] = [COMPARISON_SUFFIX, "", ".to"]
             .map(|part| values.remove(&format!("{name}{part}")).unwrap_or_default());
         values.insert(name, join(&comparison, first.trim(), second.trim()));
     }
@@ -64,7 +66,7 @@ impl Field<'_> {
         // A setting's help explains the syntax that this input replaces.
         let field = self.hint("");
         let ((selected, first, second), select) =
-            (split(field.value()), format!("{}.comparison", field.name));
+            (split(field.value()), format!("{}{COMPARISON_SUFFIX}", field.name));
         let choices = COMPARISONS.map(|(name, ..)| name).into_iter().chain([AS_TEXT]);
         field.wrap(&html! { span.joined.threshold-input {
             select name=(select) aria-label={(field.label) ": comparison"} {

@@ -143,7 +143,7 @@ async fn failures_are_explained_and_local_users_still_sign_in() {
     }
     assert!(WebClient::signed_in(&world).await.get(PAGE).await.text.contains("not valid LDAP"));
     let events = ok(&world, "GET", "events", Value::Null).await.to_string();
-    assert_eq!(events.matches("Sign-in provider corp is failing").count(), 1, "{events}");
+    assert_eq!(events.matches(r#""event":"Sign-in provider corp is failing"#).count(), 1, "{events}");
 
     let base_dn = "dc=elpis,dc=test";
     change(&world, json!({ "servers": slapd.ldap_url, "clear_text": true, "base_dn": base_dn })).await;
