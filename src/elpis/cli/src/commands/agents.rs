@@ -138,7 +138,7 @@ fn show_agent(scope: &GlobalOptions, response: &Value, modules: &Value) -> Resul
         .collect();
     print_line(&settings.join(", "));
     print_line("");
-    let columns = ["id", "name", "type", "status", "value", "timestamp", "running_by"];
+    let columns = ["id", "name", "type_label", "status", "value", "timestamp", "running_by"];
     print_list(scope, modules, &columns, "no modules");
     Ok(())
 }

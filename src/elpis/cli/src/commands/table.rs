@@ -4,9 +4,12 @@ use super::time;
 use crate::cli::GlobalOptions;
 use crate::output::{self, cell};
 use elpis_monitor::ModuleType;
-use elpis_monitor::format::{display_sample, format_quantity, format_size, group_label};
+use elpis_monitor::format::{display_sample, ellipsize, format_quantity, format_size, group_label};
 use elpis_monitor::setting::compat::current_name;
 use serde_json::Value;
+
+/// Maximum length of a module's text in a list, whose other rows are padded to it.
+const MAX_VALUE_CHARS: usize = 200;
 
 pub(super) fn print_list(scope: &GlobalOptions, response: &Value, fields: &[&str], if_empty: &str) {
     if scope.json {
@@ -44,6 +47,7 @@ fn column_heading(field: &str) -> String {
         "template_names" => "templates",
         "told" => "notified",
         "took_ms" => "duration",
+        "type_label" => "type",
         "way" => "channel",
         other => current_name(other),
     };
@@ -63,14 +67,16 @@ fn format_field(row: &Value, field: &str) -> String {
             | "next_run" | "next_run_at" | "from" | "to" | "expires_at" | "last_check_in" | "saved_at"
             | "uploaded_at" | "posted_at",
         ) => time::format_utc(n.as_i64().unwrap_or(0)),
-        (Value::String(value), "value") if row["type"].is_string() => {
-            display_value(&cell(row, "type"), row["unit"].as_str().unwrap_or_default(), value)
-        }
+        (Value::String(value), "value") if row["type"].is_string() => ellipsize(
+            &display_value(&cell(row, "type"), row["unit"].as_str().unwrap_or_default(), value),
+            MAX_VALUE_CHARS,
+        ),
         (Value::Number(n), "took_ms") => {
             format_quantity(n.as_f64().unwrap_or_default(), "ms").replace('\u{a0}', " ")
         }
         (Value::Number(n), "size") => format_size(n.as_f64().unwrap_or_default()),
-        (Value::String(name), "type") => type_label(name).to_owned(),
+        // The column `type` keeps the name that scripts match.
+        (_, "type_label") => type_label(&cell(row, "type")).to_owned(),
         (Value::String(name), "group") => group_label(name).to_owned(),
         (Value::String(status), "status") if status == "alert_fired" => {
             display_status(status, row["severity"].as_str().unwrap_or_default())
