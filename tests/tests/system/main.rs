@@ -30,6 +30,7 @@ mod mysql;
 mod node_failure;
 mod on_mysql;
 mod operating;
+mod pandora_import;
 mod pinning;
 mod plugin_failover;
 mod plugins;

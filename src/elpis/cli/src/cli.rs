@@ -25,6 +25,8 @@ mod help;
 mod history;
 mod housekeeping;
 mod identity_providers;
+mod import;
+mod import_comparison;
 mod incidents;
 pub(crate) mod machine;
 mod maps;
@@ -80,6 +82,8 @@ pub(crate) use export::ExportCommand;
 pub(crate) use history::History;
 pub(crate) use housekeeping::{Housekeeping, HousekeepingOptions, PandoraDb};
 pub(crate) use identity_providers::ProviderCommand;
+pub(crate) use import::{ImportCommand, ImportOptions};
+pub(crate) use import_comparison::CompareOptions;
 pub(crate) use incidents::{IncidentCommand, IncidentFields, IncidentLinks, IncidentSourceCommand};
 pub(crate) use maps::{MapCommand, MapItemOptions, MapOptions};
 pub(crate) use mibs::MibCommand;
@@ -292,6 +296,9 @@ pub(crate) enum Command {
     /// Fetch reports from collection points in isolated networks
     #[command(subcommand)]
     Sync(SyncCommand),
+    /// Import the configuration and history of Pandora FMS, and compare both systems
+    #[command(subcommand)]
+    Import(ImportCommand),
     /// Send samples to Prometheus, InfluxDB, or another Elpis or Pandora FMS server
     #[command(subcommand)]
     Export(ExportCommand),

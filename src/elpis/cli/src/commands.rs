@@ -33,6 +33,8 @@ mod groups;
 mod history;
 mod housekeeping;
 mod identity_providers;
+mod import;
+mod import_comparison;
 mod incidents;
 mod machine;
 mod maps;
@@ -162,6 +164,7 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::Mib(command) => block_on(mibs::run(&locate()?, scope, command))?,
         Command::Plugin(command) => block_on(plugins::run(&locate()?, scope, command))?,
         Command::Export(command) => block_on(export::run(&locate()?, scope, command))?,
+        Command::Import(command) => block_on(import::run(&locate()?, scope, command))?,
         Command::Sync(command) => block_on(sync::run(&locate()?, scope, command))?,
         Command::History(command) => block_on(history::run(&locate()?, scope, command))?,
         Command::Trap(command) => block_on(traps::run(&locate()?, scope, command))?,

@@ -1,8 +1,11 @@
 //! The console's database connection. It follows the endpoint that the node daemon announces and maintains
 //! the console's fence row.
 
+use super::{Caller, Principal};
 use crate::http::error::ApiError;
+use crate::http::operation::Operation;
 use axum::http::StatusCode;
+use elpis_access::{Access, Preset};
 use elpis_node_api::{LeaseGuard, NodeClient};
 use elpis_store::{CommitError, Endpoint, Routing, Secret, SelfMonitoringState, Store, StoreError, Writer};
 use parking_lot::RwLock;
@@ -30,14 +33,27 @@ pub struct Db {
 }
 
 /// Database access without a caller or a scope, for background tasks. Handlers cannot obtain one.
+#[derive(Clone)]
 pub struct SystemDb {
     pub store: Store,
     db: Db,
 }
 
 impl SystemDb {
+    /// Creates the caller for a task that continues an operation which this administrator has requested.
+    pub fn on_behalf_of(&self, administrator: &str, operation: &'static Operation) -> Caller {
+        let principal = Principal {
+            name: administrator.to_owned(),
+            auth_method: "cluster",
+            address: String::new(),
+            access: Arc::new(Access::of_preset(Preset::Administrator)),
+            token: None,
+        };
+        Caller { principal, operation }
+    }
+
     /// Runs a write, and retries it if its outcome is unknown.
-    pub(crate) async fn write<T, F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<T, ApiError>
+    pub async fn write<T, F>(&self, work: impl Fn(Store, Writer) -> F) -> Result<T, ApiError>
     where
         F: Future<Output = Result<T, CommitError>>,
     {

@@ -134,8 +134,8 @@ async fn encryption_follows_a_rollback_and_the_next_upgrade() {
         summary.has_active_key && summary.encrypted > 0 && summary.unconverted == 0
     })
     .await;
-    // An encrypted database of 0.3.0 lacks this table during the update.
-    world.db.undo_migration("DROP TABLE tpush_url").await.unwrap();
+    // An encrypted database of 0.3.0 lacks these tables during the update.
+    world.db.undo_migration("DROP TABLE tpush_url, timport").await.unwrap();
     assert!(store.secret_status().await.unwrap().kinds.iter().any(|kind| kind.encrypted > 0));
 }
 

@@ -12,6 +12,7 @@ const PARENTS: &[(&str, &str)] = &[
     ("job", "List and run cluster-wide background jobs"),
     ("menu-link", "Add links to the console's menu"),
     ("news", "Post news on the start page of the console"),
+    ("pandora-api", "Serve the api.php of Pandora FMS to existing scripts"),
 ];
 
 /// A parsed command.

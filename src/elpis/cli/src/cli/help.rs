@@ -53,6 +53,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "secret",
         ],
     ),
+    ("Moving from Pandora FMS", &["import", "pandora-api"]),
     ("Tools", &["support-bundle", "tentacle-client", "dev", "completion"]),
     (
         "Daemons (started by systemd)",

@@ -123,7 +123,8 @@ impl Store {
         ))?;
         for column in columns::ALL {
             // If keys exist, so must every table that is not newer than they are.
-            let is_migrated = !status.keys.is_empty() && column.table != columns::PUSH_TOKEN.table;
+            let is_migrated = !status.keys.is_empty()
+                && ![columns::PUSH_TOKEN.table, columns::IMPORT_PASSWORD.table].contains(&column.table);
             if status.kinds.iter().all(|counts| counts.kind != column.kind) {
                 status.kinds.push(SecretCounts { kind: column.kind, ..SecretCounts::default() });
             }

@@ -54,6 +54,8 @@ pub(crate) const ALL: &[&SecretColumn] = &[
     &TRAP_COMMUNITIES,
     &TRAP_PASSWORDS,
     &PUSH_TOKEN,
+    &IMPORT_PASSWORD,
+    &IMPORT_HISTORY_PASSWORD,
 ];
 
 /// A module's ID is unknown until its row is inserted, but its position is known, and is never reused.
@@ -100,6 +102,21 @@ pub(crate) const PUSH_TOKEN: SecretColumn = SecretColumn {
     label: "CONCAT('URL of the push check with ID ', t.id_agent_module)",
     filter: "TRUE",
     max_bytes: 600,
+};
+
+pub(crate) const IMPORT_PASSWORD: SecretColumn = SecretColumn {
+    kind: "Import passwords",
+    table: "timport",
+    column: "password",
+    label: "'password of the Pandora FMS database'",
+    max_bytes: 2000,
+    ..CREDENTIAL_SECRET
+};
+
+pub(crate) const IMPORT_HISTORY_PASSWORD: SecretColumn = SecretColumn {
+    column: "history_password",
+    label: "'password of the Pandora FMS history database'",
+    ..IMPORT_PASSWORD
 };
 
 /// A user has at most one authenticator app.
@@ -158,7 +175,7 @@ pub(crate) const DELIVERY: SecretColumn = SecretColumn {
     row: "IF(t.token='paused_heartbeat', 'heartbeat', t.token)",
     label: "CONCAT('setting ', t.token)",
     filter: "t.token IN ('relay_password', 'oauth_client_secret', 'oauth_refresh_token', 'proxy_password', \
-        'heartbeat', 'paused_heartbeat', 's3_secret_key', 'sftp_key', 'history_db_pass', 'audit_stream_key')",
+        'heartbeat', 'paused_heartbeat', 's3_secret_key', 'sftp_key', 'history_db_pass', 'pandora_api_password', 'audit_stream_key')",
     max_bytes: TEXT_BYTES,
 };
 

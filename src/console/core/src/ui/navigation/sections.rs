@@ -176,6 +176,12 @@ pub const SECTIONS: &[Section] = &[
                 link("/settings/sql", "SQL access", "Grafana queries"),
                 link("/sync", "Sync remotes", "isolated networks"),
             ]),
+            entry("Pandora FMS", &[
+                link("/import", "Import", "migrate migration move"),
+                link("/import/report", "Import report", "skipped differences"),
+                link("/import/compare", "Comparison", "enable imported").with(&["/import/enable"]),
+                link("/settings/pandora-api", "Pandora FMS API", "api.php"),
+            ]),
             entry("Keys", &[
                 link("/settings/certificate", "Cluster certificate", "TLS SSL HTTPS ACME Let's Encrypt"),
                 link("/cluster/certificate", "Node certificate", "TLS SSL HTTPS"),

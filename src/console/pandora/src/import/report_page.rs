@@ -1,0 +1,68 @@
+//! The page with the full report of the latest run.
+
+use super::summary::{OUTCOMES, badge, number};
+use super::{report, service};
+use axum::extract::State;
+use axum::response::Response;
+use elpis_api::import::{ImportReportQuery, ImportReportRow, ImportState};
+use elpis_console_core::app::App;
+use elpis_console_core::ui::ErrorPage;
+use elpis_console_core::ui::format::with_code;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
+use maud::html;
+use std::sync::Arc;
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    let [kind, outcome, search] =
+        [query.get("kind"), query.get("outcome"), query.search()].map(|text| Some(text.to_owned()));
+    let (store, all) =
+        (view.caller.store(&app)?, ImportReportQuery { kind, outcome, search, limit: None, offset: None });
+    if query.wants_csv() {
+        return Ok(report::download(&store, &all).await?);
+    }
+    let status = service::status(&view.caller, &app).await?;
+    let selected = ImportReportQuery { limit: Some(query.limit()), offset: Some(query.offset()), ..all };
+    let (rows, total) = report::page(&store, &selected).await?;
+    let filters = html! {
+        (query.select("kind", "Kind", "Any kind", status.counts_by_kind().into_iter().map(|(kind, ..)| (kind, kind))))
+        (query.select("outcome", "Outcome", "Any outcome", OUTCOMES.map(|(name, _)| (name, name))))
+    };
+    let empty = html! { strong { "No report yet" } "A preview or an import lists every object here." };
+    let list = List::new("row", columns()).filters(filters).empty(empty);
+    let body = html! {
+        div.head {
+            h1 { "Import report" }
+            @if status.id > 0 { span.sub { @if status.dry_run { "preview" } @else { "import" } " of " (view.timestamp(status.started_at)) } }
+        }
+        @if !matches!(status.state, ImportState::None | ImportState::Finished) {
+            p.note { "This report is incomplete, because " a href="/import" { "the run" } " has not finished." }
+        }
+        section.panel.import-report { (list.render(&view, &query, &ListPage { rows, total })) }
+    };
+    Ok(view.render("Import report", &LiveUpdate::Refresh(0), &body))
+}
+
+fn columns<'a>() -> Vec<Column<'a, ImportReportRow>> {
+    vec![
+        Column::new("", "Object", |row: &ImportReportRow| row.label.clone()).primary().markup(|row| {
+            html! {
+                @if row.source_id.is_empty() { (number(row.count)) } @else { (row.label) }
+                small { (row.kind) @if row.source_id.parse::<u64>().is_ok() { " " (row.source_id) } }
+            }
+        }),
+        Column::new("", "Outcome", |row: &ImportReportRow| row.outcome.clone()).markup(|row| {
+            html! {
+                (badge(&row.outcome))
+                @if !row.is_new && row.outcome != "skipped" { small { "by an earlier run" } }
+            }
+        }),
+        Column::new("", "Notes", |row: &ImportReportRow| row.notes.join(" "))
+            .class("text")
+            .markup(|row| html! { @for note in &row.notes { p { (with_code(note)) } } }),
+    ]
+}

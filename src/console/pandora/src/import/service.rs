@@ -1,0 +1,107 @@
+//! Starts a run, and describes the latest one.
+
+use super::installation::Installation;
+use super::run::{Progress, Run};
+use super::source;
+use super::task::Wake;
+use axum::http::StatusCode;
+use elpis_api::import::{ImportCount, ImportState, ImportStatus, StartImportRequest};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::http::error::ApiError;
+use elpis_monitor::setting::Invalid;
+use elpis_store::pandora::runs::StartImport;
+use elpis_store::rollback_window::WindowState;
+
+/// Tests the source, stores it and requests a run.
+pub(super) async fn start(caller: &Caller, app: &App, request: &StartImportRequest) -> Result<(), ApiError> {
+    let store = caller.store(app)?;
+    if let Some(why) = update_blocker(store.rollback_window().await?, request.dry_run) {
+        return Err(ApiError::new(StatusCode::CONFLICT, why));
+    }
+    let stored = store.import_run().await?;
+    let source = source::requested(&stored.source, request)?;
+    let probe =
+        async { Installation::read(&mut source::open(&source).await?).await.map_err(Run::read_error) };
+    let installation = Box::pin(probe).await.map_err(|error| ApiError::bad_request(error.message))?;
+    if !stored.installation.is_empty() && !request.same_installation {
+        let earlier: Installation = parse(&stored.installation)?;
+        if !installation.continues(&earlier) {
+            let text = format!(
+                "this database has other agents than {} had at the last import. A cluster imports from one installation, \
+                 because it recognizes objects by their IDs. Set this option only if it is the same installation",
+                earlier.address
+            );
+            return Err(Invalid::field("same_installation", text).into());
+        }
+    }
+    // A confirmation for a preview also applies to the import that follows it.
+    let is_confirmed = request.same_installation && !stored.installation.is_empty();
+    let command = StartImport {
+        source,
+        installation: (!request.dry_run || is_confirmed).then(|| serde_json::json!(installation).to_string()),
+        dry_run: request.dry_run,
+        started_by: caller.name().to_owned(),
+    };
+    caller.execute(app, &command).await?;
+    app.state::<Wake>().0.notify_one();
+    Ok(())
+}
+
+/// Returns why an update prevents the run. The previous version could misread what an import stores.
+fn update_blocker(window: WindowState, dry_run: bool) -> Option<&'static str> {
+    match window {
+        WindowState::Migrating => {
+            Some("cannot import until the update has migrated the database; see `elpis update`")
+        }
+        WindowState::Open { .. } | WindowState::Switching if !dry_run => Some(
+            "cannot import during the rollback window of an update, because the previous version cannot use the imported \
+             data; end the window with `elpis update finish`. A dry run is possible now",
+        ),
+        _ => None,
+    }
+}
+
+fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, ApiError> {
+    serde_json::from_str(json)
+        .map_err(|error| ApiError::internal(format!("the stored state of the import is damaged: {error}")))
+}
+
+pub(super) async fn status(caller: &Caller, app: &App) -> Result<ImportStatus, ApiError> {
+    let store = caller.store(app)?;
+    let run = store.import_run().await?;
+    let totals = store.import_report_counts(run.claim.run).await?;
+    let counts = totals
+        .into_iter()
+        .map(|row| ImportCount { kind: row.kind, outcome: row.outcome, is_new: row.is_new, count: row.count })
+        .collect();
+    let Progress { phase, done, total, warnings, reasons } =
+        if run.progress.is_empty() { Progress::default() } else { parse(&run.progress)? };
+    Ok(ImportStatus {
+        id: run.claim.run,
+        state: match run.state.as_str() {
+            "running" => ImportState::Running,
+            "finished" => ImportState::Finished,
+            "failed" => ImportState::Failed,
+            "cancelled" => ImportState::Cancelled,
+            _ => ImportState::None,
+        },
+        dry_run: run.dry_run,
+        from: run.source.url,
+        history_from: run.source.history_url,
+        history_days: run.source.history_days,
+        started_by: run.started_by,
+        started_at: run.started_at,
+        ended_at: run.ended_at,
+        imported_at: run.imported_at,
+        node: run.node,
+        attempts: run.attempts,
+        error: run.error,
+        phase,
+        done,
+        total,
+        warnings,
+        counts,
+        reasons,
+    })
+}
