@@ -6,6 +6,8 @@ pub mod page;
 mod samples;
 pub(crate) mod urls;
 
+pub use samples::store_samples;
+
 use axum::Router;
 use axum::routing::any;
 use elpis_access::Permission::{EditChecks, SendSamples};

@@ -9,6 +9,7 @@ mod enrolled_agent;
 pub mod enrollment;
 mod guard;
 pub mod menu_links;
+pub mod pandora_api;
 pub mod password;
 pub mod providers;
 pub mod push_urls;

@@ -23,7 +23,17 @@ const MAX_UNIT_CHARS: usize = 100;
 const MAX_AHEAD_S: i64 = 300;
 
 pub(super) async fn send(caller: Caller, State(app): State<Arc<App>>, body: Bytes) -> ApiResult {
-    let (SendSamplesRequest { agent, samples }, time_ms) = (parse_body(&body)?, app.now_ms());
+    Ok(json_response(&store_samples(&caller, &app, parse_body(&body)?, body.len()).await?))
+}
+
+/// Returns once the samples, which have about `bytes` bytes, are committed.
+pub async fn store_samples(
+    caller: &Caller,
+    app: &App,
+    request: SendSamplesRequest,
+    bytes: usize,
+) -> Result<SentSamples, ApiError> {
+    let (SendSamplesRequest { agent, samples }, time_ms) = (request, app.now_ms());
     if !(1..=MAX_SAMPLES).contains(&samples.len()) {
         return Err(ApiError::bad_request(format!("samples: send 1 to {MAX_SAMPLES} values in one request")));
     }
@@ -32,7 +42,7 @@ pub(super) async fn send(caller: Caller, State(app): State<Arc<App>>, body: Byte
             .map_err(|why| ApiError::bad_request(format!("sample {number}: {why}")))
     };
     let values = (1_usize..).zip(samples).map(convert).collect::<Result<Vec<_>, _>>()?;
-    let found = caller.store(&app)?.limited_to_write_scope().resolve_agent(&agent, app.now()).await?;
+    let found = caller.store(app)?.limited_to_write_scope().resolve_agent(&agent, app.now()).await?;
     let not_found =
         || ApiError::not_found(format!("agent {agent:?} not found; create it with `elpis agent add`"));
     let agent = found.ok_or_else(not_found)?.agent;
@@ -41,14 +51,9 @@ pub(super) async fn send(caller: Caller, State(app): State<Arc<App>>, body: Byte
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
     let accepted = values.len();
-    deliver(
-        &app,
-        (agent.name, time_ms),
-        (PushedContent::Values(values), body.len()),
-        Instant::now() + TIMEOUT,
-    )
-    .await?;
-    Ok(json_response(&SentSamples { accepted }))
+    deliver(app, (agent.name, time_ms), (PushedContent::Values(values), bytes), Instant::now() + TIMEOUT)
+        .await?;
+    Ok(SentSamples { accepted })
 }
 
 fn convert(sample: NewSample, now: i64) -> Result<PushedValue, String> {

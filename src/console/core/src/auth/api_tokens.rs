@@ -136,7 +136,7 @@ pub(super) fn hash(token: &str) -> TokenHash {
 }
 
 /// Returns the credentials of the `Bearer` scheme. Other schemes belong to a proxy in front of the console.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ').unwrap_or((value, ""));
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
@@ -163,8 +163,18 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
         return Ok(None);
     }
     let peer = request.extensions().get::<Peer>().and_then(|peer| peer.0);
-    let (address, key) = (peer.map_or_else(String::new, |ip| ip.to_string()), failure_key(peer));
     let is_read = request.method().is_safe();
+    verify(app, hash, peer, is_read).await.map(Some)
+}
+
+/// Returns the principal of the token with this hash; `None` stands for a malformed token.
+pub(super) async fn verify(
+    app: &App,
+    hash: Option<TokenHash>,
+    peer: Option<IpAddr>,
+    is_read: bool,
+) -> Result<Principal, ApiError> {
+    let (address, key) = (peer.map_or_else(String::new, |ip| ip.to_string()), failure_key(peer));
     let found = match hash {
         Some(hash) => find(app, hash, &key, is_read).await?,
         None => None,
@@ -187,7 +197,7 @@ pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Opt
         return Err(reject(app, &key, &principal.address, Some(&principal.label()), &reason).await);
     }
     app.api_tokens.note_use(&token, &principal.address, app.now());
-    Ok(Some(principal))
+    Ok(principal)
 }
 
 async fn find(

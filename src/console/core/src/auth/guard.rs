@@ -162,7 +162,7 @@ fn read_only_denial(app: &App, operation: &Operation) -> ApiError {
     ApiError::new(StatusCode::FORBIDDEN, text)
 }
 
-async fn audit_denial(app: &App, caller: &Caller, is_read: bool, summary: &str) {
+pub(super) async fn audit_denial(app: &App, caller: &Caller, is_read: bool, summary: &str) {
     let (user, operation) = (&caller.principal.label(), caller.operation.name);
     if is_read && app.denied_reads.acquire(&format!("{operation} {user}"), Instant::now()).is_err() {
         return;

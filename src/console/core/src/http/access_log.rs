@@ -117,7 +117,9 @@ fn loggable_path(path: &str) -> String {
         .map(|route| path.find(route).map(|at| at + route.len()));
     let tokens = [api_tokens::TOKEN_PREFIX, share_links::TOKEN_PREFIX, push_urls::TOKEN_PREFIX]
         .map(|prefix| path.find(prefix));
-    match after_route.into_iter().chain(tokens).flatten().min() {
+    // The parameters of api.php become part of the path if a script omits or encodes the question mark.
+    let parameters = path.find("api.php").map(|at| at + "api.php".len()).filter(|at| *at < path.len());
+    match after_route.into_iter().chain(tokens).chain([parameters]).flatten().min() {
         Some(at) => format!("{}{REDACTED}", ellipsize(&path[..at], MAX_PATH_CHARS)),
         None => ellipsize(path, MAX_PATH_CHARS),
     }

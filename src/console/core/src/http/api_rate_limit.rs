@@ -21,12 +21,20 @@ pub(crate) fn throttle(per_second: u32) -> Option<Throttle> {
 
 /// Middleware that applies the limit. It must run after authentication.
 pub(crate) async fn enforce(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    if let (Some(throttle), Some(principal)) = (&app.api_throttle, request.extensions().get::<Principal>())
+    if let Some(principal) = request.extensions().get::<Principal>()
         && request.uri().path().starts_with("/api/")
-        && let Err(delay) = throttle.acquire(&principal.label(), Instant::now())
+        && let Err(error) = acquire(&app, principal)
     {
-        let text = format!("{} is sending too many API requests", principal.label());
-        return ApiError::too_many_requests(&text, delay).into_response();
+        return error.into_response();
     }
     next.run(request).await
+}
+
+/// Counts a request, and fails if it exceeds the limit.
+pub(crate) fn acquire(app: &App, principal: &Principal) -> Result<(), ApiError> {
+    let (Some(throttle), client) = (&app.api_throttle, principal.label()) else { return Ok(()) };
+    let result = throttle.acquire(&client, Instant::now());
+    result.map_err(|delay| {
+        ApiError::too_many_requests(&format!("{client} is sending too many API requests"), delay)
+    })
 }

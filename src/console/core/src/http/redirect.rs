@@ -4,6 +4,7 @@ use super::acme_challenges::{OpenChallenges, PATH_PREFIX};
 use super::host::Host;
 use super::serve::has_console_role;
 use crate::app::App;
+use crate::auth::pandora_api::{self, PendingCounts};
 use axum::http::header::LOCATION;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -58,7 +59,9 @@ async fn listen(app: &App, address: SocketAddr, tls_port: u16) {
             connections.join_next().await;
         }
         match listener.accept().await {
-            Ok((stream, _)) => drop(connections.spawn(answer(stream, tls_port, app.state()))),
+            Ok((stream, peer)) => {
+                drop(connections.spawn(answer(stream, peer, tls_port, app.state(), app.state())))
+            }
             Err(error) => {
                 tracing::warn!(%error, %address, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -67,9 +70,18 @@ async fn listen(app: &App, address: SocketAddr, tls_port: u16) {
     }
 }
 
-async fn answer(stream: TcpStream, tls_port: u16, challenges: Arc<OpenChallenges>) {
+async fn answer(
+    stream: TcpStream,
+    peer: SocketAddr,
+    tls_port: u16,
+    challenges: Arc<OpenChallenges>,
+    unsupported: Arc<PendingCounts>,
+) {
     let service = service_fn(move |request: hyper::Request<Incoming>| {
         let (challenges, (request, _)) = (challenges.clone(), request.into_parts());
+        if pandora_api::resembles_path(request.uri.path()) {
+            unsupported.add("plain HTTP", "", &peer.ip().to_canonical().to_string());
+        }
         async move {
             Ok::<_, Infallible>(match request.uri.path().strip_prefix(PATH_PREFIX) {
                 Some(token) => challenges.respond(token).await,
@@ -90,6 +102,15 @@ async fn answer(stream: TcpStream, tls_port: u16, challenges: Arc<OpenChallenges
 fn response(headers: &HeaderMap, uri: &Uri, tls_port: u16) -> Response {
     let Some(host) = Host::of(headers) else { return StatusCode::BAD_REQUEST.into_response() };
     let port = if tls_port == HTTPS_PORT { String::new() } else { format!(":{tls_port}") };
+    // A script that follows redirects would go on sending its password unencrypted, and nobody would notice.
+    if pandora_api::resembles_path(uri.path()) {
+        let text = format!(
+            "This API needs HTTPS. Change the URL to https://{}{port}{}\n",
+            host.as_str(),
+            pandora_api::PATH
+        );
+        return (StatusCode::BAD_REQUEST, text).into_response();
+    }
     let target = uri.path_and_query().map(|target| target.as_str()).filter(|target| target.starts_with('/'));
     let location = format!("https://{}{port}{}", host.as_str(), target.unwrap_or("/"));
     (StatusCode::MOVED_PERMANENTLY, [(LOCATION, location)]).into_response()

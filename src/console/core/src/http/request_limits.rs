@@ -50,15 +50,20 @@ pub(crate) async fn run(app: &App, operation: &Operation, mut request: Request, 
         Err(error) => return error_response(uri.path(), error),
     };
     let is_read = request.method() == Method::GET;
-    let handler = without_blocking(next.run(request));
+    limit(next.run(request), is_read).await.unwrap_or_else(|error| error_response(uri.path(), error))
+}
+
+/// Runs a handler without blocking the runtime, and stops a read that takes too long.
+pub(crate) async fn limit<F: Future>(handler: F, is_read: bool) -> Result<F::Output, ApiError> {
+    let handler = without_blocking(handler);
     if !is_read {
-        return handler.await;
+        return Ok(handler.await);
     }
-    tokio::time::timeout(READ_TIMEOUT, Store::cancel_queries_on_drop(handler)).await.unwrap_or_else(|_| {
+    tokio::time::timeout(READ_TIMEOUT, Store::cancel_queries_on_drop(handler)).await.map_err(|_| {
         let seconds = READ_TIMEOUT.as_secs();
         let text =
             format!("the request was stopped after {seconds} s; request a shorter time range or fewer rows");
-        error_response(uri.path(), ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
     })
 }
 

@@ -2,7 +2,7 @@
 
 use super::host::Host;
 use crate::app::App;
-use crate::auth::share_links;
+use crate::auth::{pandora_api, share_links};
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, STRICT_TRANSPORT_SECURITY};
@@ -21,6 +21,10 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
 /// The same, but with `data:` images.
 const POLICY_WITH_DATA_IMAGES: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+
+/// For unescaped text that must be declared as HTML. The sandbox also stops the console's own scripts, forms and refreshes.
+const SANDBOX_POLICY: &str =
+    "sandbox; default-src 'none'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
 
 /// The setting `hsts_max_age` in seconds. No policy is sent before it has been read, because the default would replace a
 /// longer one in the browser.
@@ -45,10 +49,12 @@ pub struct AllowDataImages;
 
 /// Middleware that adds the headers.
 pub(crate) async fn add(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let is_secret_url = request.uri().path().starts_with(share_links::PATH_PREFIX);
+    let is_pandora_api = request.uri().path() == pandora_api::PATH;
+    let is_secret_url = is_pandora_api || request.uri().path().starts_with(share_links::PATH_PREFIX);
     let host = Host::of(request.headers());
     let mut response = next.run(request).await;
     let policy = match response.extensions().get::<AllowDataImages>() {
+        _ if is_pandora_api => SANDBOX_POLICY,
         Some(_) => POLICY_WITH_DATA_IMAGES,
         None => CONTENT_SECURITY_POLICY,
     };

@@ -4,12 +4,17 @@ use crate::accessibility::{check_page, load_axe};
 use crate::support::driver::Driver;
 use crate::support::node::{World, socket_request};
 use crate::support::web::WebClient;
-use elpis_source_api::{FrameReader, ToDataServer, ToSource, VERSION, encode_frame, relay_socket_path};
+use elpis_source_api::{
+    FrameReader, Reading, ToDataServer, ToSource, VERSION, encode_frame, relay_socket_path,
+};
 use serde_json::Value;
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Starts a data server that confirms every delivery.
-pub(crate) fn start_data_server(world: &World) {
+/// Starts a data server that confirms every delivery, and returns the list of what it receives.
+pub(crate) fn start_data_server(world: &World) -> Arc<Mutex<Vec<Reading>>> {
+    let received = Arc::<Mutex<Vec<Reading>>>::default();
+    let result = received.clone();
     let path = relay_socket_path(&world.dir.path().join("node.sock"));
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     let listener = tokio::net::UnixListener::bind(path).unwrap();
@@ -21,13 +26,17 @@ pub(crate) fn start_data_server(world: &World) {
             while let Ok(Some(message)) = frames.next::<ToDataServer<'static>>().await {
                 let response = match message {
                     ToDataServer::Hello { .. } => ToSource::Welcome { version: VERSION },
-                    ToDataServer::Readings { number, .. } => ToSource::Committed(number),
+                    ToDataServer::Readings { number, readings } => {
+                        received.lock().unwrap().extend(readings.into_owned());
+                        ToSource::Committed(number)
+                    }
                     _ => ToSource::Accepting((0..4096).collect()),
                 };
                 writer.write_all(&encode_frame(&response).unwrap()).await.unwrap();
             }
         }
     });
+    result
 }
 
 async fn add(world: &World, definition: &str) -> Value {

@@ -36,7 +36,8 @@ pub(super) async fn run(cluster: &ClusterClient, scope: &GlobalOptions, call: Ca
     match output {
         CliOutput::Table { columns, if_empty } => {
             let if_empty = if body == json!({}) { if_empty } else { "nothing matches" };
-            print_list(scope, &response, columns, page.empty_message(if_empty));
+            let rows = if response.is_object() && !scope.json { json!([response]) } else { response };
+            print_list(scope, &rows, columns, page.empty_message(if_empty));
         }
         CliOutput::Changes => print_changes(scope, &response, false)?,
         CliOutput::Message(text) => {

@@ -6,7 +6,7 @@ use super::{PASSKEY_CHALLENGE_PATH, SECOND_FACTOR_PATH, redirect};
 use crate::app::App;
 use crate::auth::remote_sessions::{RELAY_PATH, SOCKET_PATH, TICKETS_PATH, audit_refusal};
 use crate::auth::sessions::{self, RequiredStep, SessionUser, constant_time_eq};
-use crate::auth::{Principal, api_tokens, password, push_urls, share_links};
+use crate::auth::{Principal, api_tokens, pandora_api, password, push_urls, share_links};
 use crate::http::access_log::note_user;
 use crate::http::error::ApiError;
 use crate::http::serve::Peer;
@@ -32,6 +32,15 @@ pub(crate) async fn auth_middleware(
 
 async fn authenticate(app: &App, request: &mut Request) -> Result<(), Response> {
     let target = Target::of(request);
+    if pandora_api::resembles_path(&target.path) && !target.is_api() {
+        // These errors are no pages, whose links would repeat the query.
+        let error = match (target.path == pandora_api::PATH, is_same_origin(request.headers())) {
+            (true, true) => return Ok(()),
+            (true, false) => ApiError::new(StatusCode::FORBIDDEN, "cross-site requests are not allowed"),
+            (false, _) => ApiError::not_found(format!("the Pandora FMS API is at {}", pandora_api::PATH)),
+        };
+        return Err(error.into_response());
+    }
     // Identity providers post their responses from another site.
     if !target.is_read && !target.path.starts_with("/sso/") && !is_same_origin(request.headers()) {
         let error = ApiError::new(StatusCode::FORBIDDEN, "cross-site requests are not allowed");

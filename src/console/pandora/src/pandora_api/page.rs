@@ -1,0 +1,111 @@
+//! The page with the settings and the unsupported calls.
+
+use super::{CLEAR, SET};
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::pandora_api::PATH;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::form::{self, FormState};
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_monitor::SettingValues;
+use elpis_store::SettingsUpdate;
+use elpis_store::pandora::api::{API_SETTINGS, ClearUnsupportedCalls, SetApi, UnsupportedCall};
+use maud::html;
+use std::sync::Arc;
+
+const PAGE_PATH: &str = "/settings/pandora-api";
+const TITLE: &str = "Pandora FMS API";
+
+fn list(view: &View) -> List<'_, UnsupportedCall> {
+    let columns = vec![
+        Column::new("call", "Call", |row: &UnsupportedCall| row.call.clone()).primary(),
+        Column::new("address", "Address", |row: &UnsupportedCall| row.address.clone()),
+        Column::new("user", "User", |row: &UnsupportedCall| row.user.clone()),
+        Column::new("count", "Requests", |row: &UnsupportedCall| row.count.to_string())
+            .numeric()
+            .hide_on_phone(),
+        Column::new("last", "Last request", move |row: &UnsupportedCall| view.export_time(row.last_time))
+            .rank(|row| row.last_time)
+            .markup(move |row| view.relative_time(row.last_time)),
+    ];
+    List::new("call", columns).empty(html! {
+        strong { "No unsupported calls" }
+        "When a script makes a call that Elpis lacks, or uses plain HTTP, its address appears here."
+    })
+}
+
+async fn render(view: &View, app: &App, query: &ListQuery, form: &FormState) -> Result<Response, ErrorPage> {
+    let store = view.caller.store(app)?;
+    let (settings, calls) = (store.pandora_api_settings().await?, store.unsupported_calls().await?);
+    let (list, has_calls) = (list(view), !calls.is_empty());
+    let page = list.paginate(query, calls);
+    if query.wants_csv() {
+        return Ok(list.csv(&page)?);
+    }
+    let body = html! {
+        div.head { h1 { (TITLE) } span.sub { @if settings.is_enabled { "enabled" } @else { "disabled" } } }
+        section.panel {
+            form.pad method="post" action=(PAGE_PATH) {
+                (view.csrf())
+                p { "Existing scripts can call " code { (PATH) } " over HTTPS, with their imported users and IDs." }
+                (form.with_summary(&html! { @for setting in API_SETTINGS { (form.setting(setting, &settings)) } }))
+                @if view.may(&SET) {
+                    div.tools { button.button.main disabled[!view.writable] { "Save settings" } }
+                }
+            }
+        }
+        @if settings.is_enabled || has_calls {
+            section.panel {
+                header { h2 { "Unsupported calls" } }
+                (list.render(view, query, &page))
+                @if has_calls && view.may(&CLEAR) {
+                    form.pad.tools method="post" action={ (PAGE_PATH) "/clear" } {
+                        (view.csrf())
+                        button.button disabled[!view.writable] { "Clear list" }
+                        span.muted { "After you change a script, clear the list to see whether its calls return." }
+                    }
+                }
+            }
+        }
+    };
+    Ok(view.render(TITLE, &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+) -> Result<Response, ErrorPage> {
+    render(&view, &app, &query, &FormState::default()).await
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    query: ListQuery,
+    CsrfForm(input): CsrfForm<SettingValues>,
+) -> Result<Response, ErrorPage> {
+    let (values, expected) = form::changed_values(&input);
+    let update = SettingsUpdate { values: values.clone(), expected, ..SettingsUpdate::default() };
+    Ok(match view.caller.execute(&app, &SetApi(update)).await {
+        Ok(result) => flash::redirect_after_save(PAGE_PATH, &result),
+        Err(error) => {
+            let mut form = FormState::new(values).with_errors(&error);
+            form.discard_secrets(&["password"]);
+            (error.status, render(&view, &app, &query, &form).await?).into_response()
+        }
+    })
+}
+
+pub(super) async fn clear(
+    view: View,
+    State(app): State<Arc<App>>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    view.caller.execute(&app, &ClearUnsupportedCalls).await?;
+    Ok(flash::redirect_with_text(&view, PAGE_PATH, "The list was cleared."))
+}
