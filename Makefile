@@ -1,5 +1,5 @@
 .PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent \
-  test-appliance test-boot test-iso test-faults test-identity test-mariadb test-mysql test-agent test-other release-check release-status \
+  test-appliance test-boot test-iso test-faults test-identity test-mariadb test-mysql test-pandora test-agent test-other release-check release-status \
   bench bench-agent proof soak faults-db fuzz fuzz-api sim mutants check-advisories
 DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
@@ -30,6 +30,7 @@ help:
 	@echo "make test-appliance  install the image of make iso in an emulated machine, join two containers, and kill the master (requires root)"
 	@echo "make test-boot     build the image and boot it once in an emulated machine (10 min after a release build; requires root)"
 	@echo "make test-faults   inject database, network and disk faults into clusters of real processes (45 min)"
+	@echo "make test-pandora  import the Pandora FMS dumps in CASES=DIRECTORY, and replay its API exchanges"
 	@echo "make test-identity sign in with Samba's Active Directory and real SAML and OpenID Connect providers (requires root)"
 	@echo "make test-mariadb  run the store, failover and backup tests on MariaDB 11.8, and convert clusters to it"
 	@echo "make test-mysql    run the store tests, the field cases and failover tests on MySQL 8.4 and 9 (MYSQL=8.4 tests one)"
@@ -133,6 +134,10 @@ test-boot: setup iso-test
 	@scripts/slow-tests boot
 test-faults: setup
 	@scripts/slow-tests faults
+test-pandora:
+	@[ -d "$(CASES)" ] || { echo "usage: make test-pandora CASES=DIRECTORY; see docs/internals/import.md" >&2; exit 2; }
+	@ELPIS_PANDORA_CASES="$$(realpath "$(CASES)")" scripts/slow-tests pandora
+
 test-identity:
 	@scripts/setup identity
 	@scripts/slow-tests identity

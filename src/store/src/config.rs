@@ -177,7 +177,8 @@ impl Command for ApplyConfig<'_> {
             new.push(SettingsUpdate::new(id, agent.values.clone()));
         }
         existing_agents.sort_by_key(|(id, _)| *id);
-        let existing_modules = ExistingModules::read(c, &existing_agents).await?;
+        let existing_modules =
+            ExistingModules::read(c, existing_agents.iter().map(|(id, _)| *id).collect()).await?;
         // Lock all counters before the first agent's row, in the same order as a batch.
         let ids: Vec<u32> = existing_agents.iter().map(|(id, _)| id.0).collect();
         COUNT_ROWS.run(c, &ids, |_| 8, |q, agent| q.add(*agent)).await?;
@@ -250,14 +251,14 @@ async fn add_missing(
 
 /// Existing modules by agent and name, read in one query without locks.
 #[derive(Default)]
-struct ExistingModules(HashMap<(AgentId, String), (ModuleId, ModuleType, bool)>);
+pub(crate) struct ExistingModules(HashMap<(AgentId, String), (ModuleId, ModuleType, bool)>);
 
 impl ExistingModules {
-    async fn read(
+    pub(crate) async fn read(
         c: &mut MySqlConnection,
-        agents: &[(AgentId, &ConfigAgent)],
+        agents: Vec<AgentId>,
     ) -> Result<ExistingModules, TxAbort> {
-        let ids = json_ids(agents.iter().map(|(id, _)| id.0));
+        let ids = json_ids(agents.into_iter().map(|id| id.0));
         let rows: Vec<(u32, u32, String, u16, u16)> =
             sqlx::query_as(EXISTING_MODULES).bind(ids).fetch_all(&mut *c).await?;
         let network = u16::from(ServerKind::Network.number());
@@ -268,7 +269,7 @@ impl ExistingModules {
         Ok(ExistingModules(known.collect()))
     }
 
-    fn find(&self, agent: AgentId, name: &str) -> Option<&(ModuleId, ModuleType, bool)> {
+    pub(crate) fn find(&self, agent: AgentId, name: &str) -> Option<&(ModuleId, ModuleType, bool)> {
         self.0.get(&(agent, normalize_name(name)))
     }
 }

@@ -2,7 +2,7 @@
 //! queries, the run history and migrations.
 //!
 //! The code is arranged in areas, each of which uses only those before it: `db`, `admin`, `monitoring`, `collection`,
-//! `reporting`, `remote`, `ingest`, `config` and `recovery`. An entity has one module with its reads, its commands and
+//! `reporting`, `remote`, `ingest`, `config`, `pandora` and `recovery`. An entity has one module with its reads, its commands and
 //! its [`Entity`](db::entity::Entity) description.
 //!
 //! Every write transaction starts by checking its writer's row in `cluster_fence` ([`Writer`]); without that
@@ -26,6 +26,7 @@ mod config;
 mod db;
 mod ingest;
 mod monitoring;
+pub mod pandora;
 mod recovery;
 mod registry;
 pub mod remote;

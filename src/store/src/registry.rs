@@ -1,7 +1,7 @@
 //! Assembles the areas. Only this file may refer to all of them and be used by all of them.
 
 use crate::db::entity::Entity;
-use crate::{admin, collection, config, db, ingest, monitoring, recovery, remote, reporting};
+use crate::{admin, collection, config, db, ingest, monitoring, pandora, recovery, remote, reporting};
 
 /// Returns all entities. Cascades run in this order, which is therefore also that of their locks.
 pub(crate) fn entities() -> impl Iterator<Item = &'static Entity> {
@@ -11,7 +11,9 @@ pub(crate) fn entities() -> impl Iterator<Item = &'static Entity> {
         monitoring::ENTITIES,
         collection::ENTITIES,
         reporting::ENTITIES,
-        &[remote::ENTITY, ingest::ENTITY, config::ENTITY, recovery::ENTITY],
+        &[remote::ENTITY, ingest::ENTITY, config::ENTITY],
+        pandora::ENTITIES,
+        &[recovery::ENTITY],
     ];
     AREAS.iter().copied().flatten()
 }

@@ -63,7 +63,7 @@ const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[
     ("openraft", &["elpis-cluster", "elpis-sim"]),
     ("rtnetlink", &["elpis-vip"]),
     ("redb", &["elpis-cluster", "elpis-sim"]),
-    ("sqlx", &["elpis-store", "elpis-database"]),
+    ("sqlx", &["elpis-store", "elpis-database", "elpis-pandora-reader"]),
     ("async-snmp", &["elpis-snmp", "elpis-probe", "elpis-trap-server", "elpis-notify"]),
     ("quick-xml", &["elpis-agentxml", "elpis-agent-collector"]),
     ("axum", &["elpis-console*"]),

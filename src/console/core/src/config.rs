@@ -20,6 +20,7 @@ use serde_json::Value;
 use std::pin::Pin;
 
 pub type SectionFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> + Send + 'a>>;
+pub type Planner = for<'a> fn(&'a mut Plan, Value) -> SectionFuture<'a, ()>;
 
 /// A top-level key of a configuration file.
 pub struct Section {
@@ -35,7 +36,7 @@ pub struct Section {
     /// Returns the stored configuration. Applying the result must change nothing.
     pub export: for<'a> fn(&'a mut Exporter) -> SectionFuture<'a, Value>,
     /// Adds the commands that the section's value requires. It must not change anything itself.
-    pub plan: for<'a> fn(&'a mut Plan, Value) -> SectionFuture<'a, ()>,
+    pub plan: Planner,
 }
 
 /// Returns the sections of all features, in order.

@@ -11,6 +11,7 @@ pub(crate) static FEATURES: LazyLock<Vec<&Feature>> = LazyLock::new(|| {
         elpis_console_monitoring::FEATURES,
         elpis_console_reporting::FEATURES,
         elpis_console_remote::FEATURES,
+        elpis_console_pandora::FEATURES,
         &[&config::FEATURE, &manual::FEATURE, &openapi::FEATURE],
     ]
     .concat()

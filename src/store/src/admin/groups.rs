@@ -156,7 +156,7 @@ pub static GROUP_SETTINGS: &[Setting<GroupSettings>] = &[
     },
 ];
 
-async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, TxAbort> {
+pub(crate) async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<GroupSettings, TxAbort> {
     let row: Option<(u32, String, u32, String, u8, String)> =
         sqlx::query_as(LOCK_GROUP).bind(id.0).fetch_optional(&mut *c).await?;
     let Some((id, name, parent, password, disabled, description)) = row else {

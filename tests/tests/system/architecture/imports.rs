@@ -84,8 +84,18 @@ fn console_features_have_no_import_cycles() {
 
 #[test]
 fn the_stores_areas_use_only_earlier_ones() {
-    const AREAS: [&str; 9] =
-        ["db", "admin", "monitoring", "collection", "reporting", "remote", "ingest", "config", "recovery"];
+    const AREAS: [&str; 10] = [
+        "db",
+        "admin",
+        "monitoring",
+        "collection",
+        "reporting",
+        "remote",
+        "ingest",
+        "config",
+        "pandora",
+        "recovery",
+    ];
     let graph = graph(&root().join("src/store/src"));
     let others: Vec<_> = graph.keys().filter(|module| !AREAS.contains(&module.as_str())).collect();
     assert_eq!(others, ["lib", "registry", "testdb"]);

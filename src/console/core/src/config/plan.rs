@@ -1,10 +1,11 @@
 //! The commands that a configuration file requires, and the parsing that all sections share.
 
-use super::{SectionFuture, secret};
+use super::{Planner, SectionFuture, secret};
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
 use crate::http::json::parse_settings;
+use axum::http::StatusCode;
 use elpis_api::config::SecretReference;
 use elpis_monitor::setting::Setting;
 use elpis_monitor::setting::compat::released_key;
@@ -75,6 +76,23 @@ impl Plan {
             notices: Vec::new(),
             errors: Vec::new(),
         })
+    }
+
+    /// Plans a section, if the file has it. Mistakes in it are recorded, so that the other sections are still checked.
+    pub async fn add_section(&mut self, key: &str, planner: Planner) -> Result<(), ApiError> {
+        let Some(value) = self.remaining.remove(key).filter(|value| !value.is_null()) else { return Ok(()) };
+        match planner(self, value).await {
+            Err(error) if error.status == StatusCode::BAD_REQUEST => {
+                self.errors.push(format!("{key}: {}", error.message));
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    /// Fails with all recorded mistakes, one per line.
+    pub fn validated(self) -> Result<Plan, ApiError> {
+        if self.errors.is_empty() { Ok(self) } else { Err(ApiError::bad_request(self.errors.join("\n"))) }
     }
 
     /// Adds a command. `subject` locates its errors in the file, such as `rule Disks`.

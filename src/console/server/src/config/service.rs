@@ -1,7 +1,6 @@
 //! Assembles an export from the features' sections, and validates and applies a document.
 
 use super::{EXPORT, permissions};
-use axum::http::StatusCode;
 use elpis_api::common::{Changes, ChangesWithNotice};
 use elpis_api::config::{ConfigExport, DOCUMENT_VERSION, Document, ExportQuery};
 use elpis_console_core::app::App;
@@ -147,17 +146,9 @@ async fn build_plan(caller: &Caller, app: &Arc<App>, document: Object) -> Result
     }
     let mut plan = Plan::new(caller, app, values, header.dry_run)?;
     for section in sections(app.features) {
-        let Some(value) = plan.remaining.remove(section.key).filter(|value| !value.is_null()) else {
-            continue;
-        };
-        match (section.plan)(&mut plan, value).await {
-            Err(error) if error.status == StatusCode::BAD_REQUEST => {
-                plan.errors.push(format!("{}: {}", section.key, error.message));
-            }
-            other => other?,
-        }
+        plan.add_section(section.key, section.plan).await?;
     }
-    if plan.errors.is_empty() { Ok(plan) } else { Err(ApiError::bad_request(plan.errors.join("\n"))) }
+    plan.validated()
 }
 
 /// Returns one transaction, unless the file has too many modules for that. Each also works on its own, so that all

@@ -1,6 +1,7 @@
 //! Calls every API operation successfully, so that the client validates a real response of each against the
 //! OpenAPI document. A new `GET` operation is called automatically; any other needs a line in [`EXAMPLES`].
 
+use crate::pandora::support as pandora;
 use crate::support::fixtures::{add_alerts, add_certificate, add_problem_records, fill};
 use crate::support::node::{World, socket_request};
 use crate::support::schema::{find_operation, validate};
@@ -175,6 +176,8 @@ GET /users/kim
 POST /users/kim/revoke {"role": "on-call", "group": "Web"}
 DELETE /roles/on-call
 PATCH /password-policy {"history": 2}
+PATCH /pandora-api {"enabled": true}
+DELETE /pandora-api/unsupported
 PATCH /sql/access {"time_limit": "1 min"}
 POST /sql/password
 POST /sql/query {"statement": "SELECT name, NULL FROM tagent"}
@@ -349,6 +352,12 @@ DELETE /agents/new-2
 DELETE /groups/Shop
 POST /password {"current": "$PASSWORD", "new": "correct-horse"}
 DELETE /sessions/$SESSION
+POST /import/pandora {"from": "$PANDORA", "password": "$SOURCE_PASSWORD"}
+POST /import/cancel
+GET /import/comparison
+POST /import/enable/checks
+POST /import/enable/rules
+DELETE /import/source
 "#;
 
 /// A configuration, and two files of each other kind, that wait for approval.
@@ -431,6 +440,8 @@ async fn every_operation_matches_its_schemas() {
         ("$SNMPD", format!("127.0.0.1:{}", snmpd.port)),
         ("$HISTORY", history.endpoint().url.replace("mysql://", "mysql://root@")),
         ("$PEM", Value::from(add_certificate(&world, "n9").await).to_string()),
+        ("$PANDORA", pandora::Pandora::new(&world).await.url),
+        ("$SOURCE_PASSWORD", pandora::PASSWORD.to_owned()),
         ("$DATA_KEY", "5a".repeat(32)),
         ("$SERVER", serve_image().await),
         ("$PASSWORD", world.password().await),

@@ -61,6 +61,7 @@ mod news_and_links;
 mod on_call;
 mod overload;
 mod pages;
+mod pandora;
 mod password_policy;
 mod pinning;
 mod plugins;

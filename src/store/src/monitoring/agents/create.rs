@@ -478,7 +478,7 @@ pub(crate) fn run_interval_s(agent: &Agent, module: &Module) -> u32 {
 
 /// The existing modules of an agent, indexed by name.
 #[derive(Default)]
-struct ExistingModules {
+pub(crate) struct ExistingModules {
     all: Vec<Module>,
     exact: HashMap<String, usize>,
     /// The index by name, ignoring case and surrounding spaces. Modules whose names differ only in that
@@ -488,7 +488,7 @@ struct ExistingModules {
 
 impl ExistingModules {
     /// Reads the modules of these agents. Agents without modules are omitted.
-    async fn read(
+    pub(crate) async fn read(
         c: &mut MySqlConnection,
         ids: &[AgentId],
     ) -> Result<HashMap<AgentId, ExistingModules>, TxAbort> {
@@ -517,7 +517,7 @@ impl ExistingModules {
     }
 
     /// Finds a module by name, preferring an exact match.
-    fn find(&self, name: &str) -> Option<&Module> {
+    pub(crate) fn find(&self, name: &str) -> Option<&Module> {
         let at = self.exact.get(name).or_else(|| self.normalized.get(&normalize_name(name)))?;
         self.all.get(*at)
     }

@@ -115,6 +115,7 @@ async fn outside_state(world: &World) -> Vec<String> {
         }
     }
     objects.retain(|object| object.contains(fixture::MARKER));
+    objects.sort();
     objects
 }
 
