@@ -212,24 +212,67 @@ pub fn display_all(
     overrides.iter().map(|(name, value)| display(definitions, name, value)).chain(reported).collect()
 }
 
-/// Parses the `fields` setting of an agent: `Name: value`, separated by line breaks or semicolons.
+/// Parses the `fields` setting of an agent: `Name: value`, separated by line breaks or semicolons. A field whose value
+/// contains a semicolon is written `"Name": "value"`. In any other field, quotes are ordinary characters.
 ///
 /// # Errors
 /// If an entry has no colon or is too long.
 pub fn parse_list(input: &str) -> Result<Vec<(String, String)>, String> {
-    let parse = |text: &str| -> Result<(String, String), String> {
-        let (name, value) = text
-            .split_once(':')
-            .ok_or_else(|| format!("{text:?} has no colon; use the format \"Rack: 12\""))?;
-        Ok((parse_line(name, MAX_NAME_CHARS)?, parse_line(value, MAX_VALUE_CHARS)?))
-    };
-    input.split(['\n', ';']).map(str::trim).filter(|text| !text.is_empty()).map(parse).collect()
+    let mut fields = Vec::new();
+    for mut rest in input.lines() {
+        loop {
+            rest = rest.trim_start_matches(|c: char| c == ';' || c.is_whitespace());
+            if rest.is_empty() {
+                break;
+            }
+            let (name, value, after) = split_quoted_field(rest).map_or_else(|| split_field(rest), Ok)?;
+            fields.push((parse_line(&name, MAX_NAME_CHARS)?, parse_line(&value, MAX_VALUE_CHARS)?));
+            rest = after;
+        }
+    }
+    Ok(fields)
+}
+
+/// Returns the name and the value of a line's first field, and the rest of the line.
+fn split_field(line: &str) -> Result<(String, String, &str), String> {
+    let (text, rest) = line.split_once(';').unwrap_or((line, ""));
+    let (name, value) = text.split_once(':').ok_or_else(|| {
+        let text = text.trim();
+        format!(
+            "{text:?} has no colon; use the format \"Rack: 12\". If a value contains a semicolon, quote both parts: \
+             \"Rooms\": \"A; B\""
+        )
+    })?;
+    Ok((name.to_owned(), value.to_owned(), rest))
+}
+
+/// Like [`split_field`], if the first field is in quotes and needs them.
+fn split_quoted_field(line: &str) -> Option<(String, String, &str)> {
+    let (name, rest) = split_quoted(line)?;
+    let (value, rest) = split_quoted(rest.strip_prefix(':')?.trim_start())?;
+    let is_complete = rest.is_empty() || rest.starts_with(';');
+    (is_complete && value.contains(';') && !name.contains([':', ';'])).then_some((name, value, rest))
+}
+
+/// Splits off a text in double quotes, in which a quote is written twice.
+fn split_quoted(text: &str) -> Option<(String, &str)> {
+    let (mut parts, mut rest) = (Vec::new(), text);
+    while let Some(opened) = rest.strip_prefix('"') {
+        let (part, after) = opened.split_once('"')?;
+        parts.push(part);
+        rest = after;
+    }
+    (!parts.is_empty()).then(|| (parts.join("\""), rest.trim_start()))
 }
 
 /// Formats fields in the syntax of [`parse_list`].
 pub fn format_list(fields: &[(String, String)]) -> String {
-    let lines: Vec<String> = fields.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-    lines.join("\n")
+    let quote = |text: &str| format!("\"{}\"", text.replace('"', "\"\""));
+    let line = |(name, value): &(String, String)| match value.contains(';') {
+        true => format!("{}: {}", quote(name), quote(value)),
+        false => format!("{name}: {value}"),
+    };
+    fields.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns why a value must be refused. Only a defined type refuses values: a field whose type is merely inferred from
@@ -266,9 +309,6 @@ pub fn with_value(
     let displayed = display(definitions, &name, &value);
     if let Some(why) = refusal(definitions, &name, &value) {
         return Err(format!("value: {why}"));
-    }
-    if value.contains(';') {
-        return Err("value: a value cannot contain a semicolon; in a link, write it as %3B".to_owned());
     }
     let mut fields = fields.to_vec();
     match fields.iter().position(|(other, _)| is_same_name(other, &name)) {

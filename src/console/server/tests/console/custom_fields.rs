@@ -245,3 +245,21 @@ async fn values_work_before_the_migration() {
     let link = json!({ "type": "link" });
     assert_refused(&world, ("PUT", "custom-fields/Runbook"), link, 409, "finish updating all nodes").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_with_a_semicolon_survives_an_export_and_an_undo() {
+    let world = start().await;
+    let value = r#"Kim; desk: 19" rack"#;
+    ok(&world, "POST", "agents/id:1/fields", json!({ "name": "Contact", "value": value })).await;
+    let fields = ok(&world, "GET", "agents/id:1/fields", Value::Null).await;
+    assert_eq!(fields[0]["value"], value);
+    let export = ok(&world, "GET", "config", Value::Null).await;
+    let other = json!({ "fields": r#"Rack: 1; "Rooms": "A; B""# });
+    let changed = ok(&world, "PATCH", "agents/id:1", other.clone()).await;
+    assert_eq!(ok(&world, "GET", "agents/id:1/fields", Value::Null).await[1]["value"], "A; B");
+    ok(&world, "POST", &format!("audit/{}/undo", changed["undo"]), Value::Null).await;
+    assert_eq!(ok(&world, "GET", "agents/id:1/fields", Value::Null).await, fields);
+    ok(&world, "PATCH", "agents/id:1", other).await;
+    ok(&world, "POST", "config", export).await;
+    assert_eq!(ok(&world, "GET", "agents/id:1/fields", Value::Null).await, fields);
+}

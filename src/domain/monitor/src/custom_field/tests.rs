@@ -116,7 +116,7 @@ fn one_value_is_set_without_touching_the_others() {
     assert_eq!(set("Room", "B").unwrap(), "Rack: 12\nTeamViewer ID: none\nRoom: B");
     assert_eq!(set("RACK", " ").unwrap(), "TeamViewer ID: none");
     for (name, value, start) in
-        [("a:b", "1", "name: "), ("..", "1", "name: "), ("Room", "B; Rack: 1", "value: ")]
+        [("a:b", "1", "name: "), ("..", "1", "name: "), ("Room", "B\nRack: 1", "value: ")]
     {
         assert!(set(name, value).unwrap_err().starts_with(start), "{name}");
     }
@@ -132,4 +132,28 @@ fn only_a_defined_type_refuses_values() {
     assert_eq!(new_errors(&definitions, &[], &fields).len(), 1);
     assert!(new_errors(&definitions, &fields, &fields).is_empty());
     assert!(with_value(&definitions, &[], TEAMVIEWER_FIELD, "n/a").unwrap_err().starts_with("value: "));
+}
+
+#[test]
+fn a_value_with_a_semicolon_round_trips() {
+    for value in ["A; B", "B; Rack: 1", ";", r#""a"; "b": "c;""#, r"C:\;D:\", r#""plain""#] {
+        let fields = with_value(&[], &parse_list("Rack: 12").unwrap(), r#"19" room"#, value).unwrap();
+        assert_eq!(fields[1].1, value);
+        assert_eq!(parse_list(&format_list(&fields)).unwrap(), fields);
+    }
+}
+
+#[test]
+fn quotes_are_special_only_around_a_name_and_a_value_with_a_semicolon() {
+    for (input, expected) in [
+        (r#""A" : "1; 2" ; B: 3;"#, [("A", "1; 2"), ("B", "3")]),
+        (r#"A: "1; B: 2""#, [("A", "\"1"), ("B", "2\"")]),
+        ("\"A\": \"1\"\r\n\r\nB: C:\\;", [("\"A\"", "\"1\""), ("B", "C:\\")]),
+    ] {
+        assert_eq!(
+            parse_list(input).unwrap(),
+            expected.map(|(name, value)| (name.to_owned(), value.to_owned()))
+        );
+    }
+    assert!(parse_list(r#"A: "1; 2""#).unwrap_err().contains("quote both parts"));
 }
