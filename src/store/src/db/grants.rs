@@ -36,7 +36,7 @@ pub(crate) const CORE_TABLES: Grants = &[
     ("tagent_data", &[(Data, "SIUD"), (Network, "SIU"), (Worker, "SIUDP"), (Console, "S")]),
     ("tagent_data_inc", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SD"), (Console, "S")]),
     ("tagent_data_string", &[(Data, "SIUD"), (Network, "SIU"), (Worker, "SD"), (Console, "S")]),
-    ("tagent_info", &[(Data, "SIU"), (Worker, "SD"), (Console, "S")]),
+    ("tagent_info", &[(Data, "SIU"), (Worker, "SD"), (Console, "SI")]),
     ("tagent_own", &[(Data, "SI"), (Worker, "SD"), (Console, "SIU")]),
     ("tagent_module", &[(Data, "SIU"), (Network, "SU"), (Worker, "SD"), (Console, "SIU")]),
     ("talert_action_intervals", &[(Data, "S"), (Worker, "S"), (Console, "SID")]),

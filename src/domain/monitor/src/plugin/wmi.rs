@@ -66,7 +66,7 @@ pub fn interpret(exit: &PluginExit, query: &str, column: usize, filter: &str) ->
 }
 
 /// Returns the names between `SELECT` and `FROM`; none if the text is not such a query.
-pub(crate) fn selected_columns(query: &str) -> Vec<&str> {
+pub fn selected_columns(query: &str) -> Vec<&str> {
     let mut words = query.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty());
     let is_select = words.next().is_some_and(|word| word.eq_ignore_ascii_case("select"));
     let mut words: Vec<&str> = words.collect();
