@@ -18,10 +18,12 @@ use jiff::tz::TimeZone;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection};
 use sqlx::query::Query;
 
-/// Maximum duration of a downtime, in seconds.
-const MAX_DURATION_S: i64 = 366 * 86_400;
+/// Maximum duration of a one-time downtime, in seconds.
+const MAX_DURATION_S: i64 = 100 * 365 * 86_400;
+/// Maximum duration of each occurrence of a recurring downtime, in seconds. Longer ones would overlap for good.
+const MAX_OCCURRENCE_S: i64 = 366 * 86_400;
 /// How far ahead a downtime can be scheduled, in seconds.
-const MAX_LEAD_S: i64 = 100 * MAX_DURATION_S;
+const MAX_LEAD_S: i64 = 100 * 366 * 86_400;
 /// A downtime that ended longer ago is probably a mistyped date.
 const MAX_AGE_DAYS: i64 = 400;
 /// Size of the `cron` column, in characters.
@@ -119,7 +121,12 @@ impl Command for AddDowntime {
             );
         }
         if !(60..=MAX_DURATION_S).contains(&self.duration_s) {
-            return invalid("a downtime must last at least a minute and at most a year".to_owned());
+            return invalid("a downtime must last at least a minute and at most 100 years".to_owned());
+        }
+        if !self.cron.is_empty() && self.duration_s > MAX_OCCURRENCE_S {
+            return invalid(
+                "for: each occurrence of a recurring downtime can last at most a year".to_owned(),
+            );
         }
         if !self.cron.is_empty() && Crontab::from_stored(&self.cron).is_none() {
             return invalid(format!(

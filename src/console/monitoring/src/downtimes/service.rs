@@ -6,7 +6,7 @@ use elpis_store::{Group, ScopedStore};
 use std::ops::RangeInclusive;
 
 /// Valid range of a downtime's duration, and of an extension, in seconds.
-pub(super) const DURATION_RANGE_S: RangeInclusive<u32> = 60..=366 * 86_400;
+pub(super) const DURATION_RANGE_S: RangeInclusive<u32> = 60..=100 * 365 * 86_400;
 
 /// Returns the name of the group that a downtime applies to; empty means all groups.
 pub(crate) fn group_name<'a>(downtime: &Downtime, groups: &'a [Group]) -> &'a str {

@@ -20,7 +20,7 @@ statements! {
         WHERE id_agent_module BETWEEN ? AND ? AND utimestamp<? GROUP BY id_agent_module HAVING MIN(utimestamp)<MAX(utimestamp)";
     OLD_LATE = "DELETE FROM tstatus_late WHERE valid_until<? ORDER BY valid_until LIMIT ?";
     OLD_DOWNTIMES = "DELETE FROM tdowntime_version WHERE replaced_at<? ORDER BY replaced_at LIMIT ?";
-    ENDED_DOWNTIMES = "DELETE FROM tplanned_downtime WHERE date_to>0 AND date_to+length<? LIMIT ?";
+    ENDED_DOWNTIMES = "DELETE FROM tplanned_downtime WHERE date_to>0 AND date_to+LEAST(length, 366*86400)<? LIMIT ?";
     /// A clock that was ahead has left these. Each would take effect on its date. Before the migration has
     /// created `tclock`, nothing shows whether the clock is behind instead.
     FUTURE_CHANGES = "DELETE s FROM (SELECT id_agent_module AS id, utimestamp AS t FROM tstatus_change FORCE INDEX (PRIMARY) \

@@ -193,7 +193,7 @@ impl Command for ExtendDowntime {
         }
         let (from, to) = (before.from.max(end - before.length_s), end + i64::from(self.by_s));
         if to - from > MAX_DURATION_S {
-            return Err(StoreError::invalid("by: a downtime can last at most a year").into());
+            return Err(StoreError::invalid("by: a downtime can last at most 100 years").into());
         }
         let extended = Downtime { from, to, length_s: to - from, cron: String::new(), ..before.clone() };
         if before.cron.is_empty() {
