@@ -88,6 +88,7 @@ fn long_timeout(path: &str) -> Option<Duration> {
         _ if path.starts_with("/api/v1/discovery/tasks/") && path.split('/').nth(6) == Some("accept") => {
             Some(BULK_TIMEOUT)
         }
+        _ if path.starts_with("/api/v1/import/enable/") => Some(BULK_TIMEOUT),
         "/api/v1/checks/test"
         | "/api/v1/discovery/probe"
         | "/api/v1/discovery/hosts"

@@ -57,6 +57,16 @@ pub(crate) enum Cascade<'a> {
     },
     /// Agents have new aliases, or modules new names.
     Renamed(&'a Renames),
+    /// The modules with these IDs are no longer disabled.
+    ModulesEnabled {
+        ids: &'a [u32],
+        now: i64,
+    },
+    /// The alert rules with these IDs are no longer on standby.
+    StandbyEnded {
+        ids: &'a [u32],
+        now: i64,
+    },
     GroupDeleted(GroupId),
     /// A group has a new parent.
     GroupMoved,

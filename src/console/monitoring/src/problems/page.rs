@@ -12,7 +12,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, url_encode};
-use elpis_store::{ProblemPage, ProblemQuery, ProblemTotals, UndeliveredSummary};
+use elpis_store::pandora::compare::Waiting;
+use elpis_store::{ProblemPage, ProblemQuery, ProblemTotals, ScopedStore, UndeliveredSummary};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -43,8 +44,9 @@ pub(crate) async fn show(
         let pending_agents =
             if view.may(&admission::APPROVE) { store.count_undecided_agents().await? } else { 0 };
         let news = news::start_page::render(&view, &store).await?;
+        let import_notice = import_notice(&view, &store).await?;
         let notices = html! {
-            (restore_banner) (warnings(&view, &store.undelivered(view.now).await?))
+            (restore_banner) (import_notice) (warnings(&view, &store.undelivered(view.now).await?))
             (admission::pending_notice(pending_agents))
             (news)
         };
@@ -93,6 +95,27 @@ pub(crate) async fn show(
         }
     };
     Ok(view.render(&title(is_monitoring, unfiltered.unacknowledged), &LiveUpdate::Refresh(5), &body))
+}
+
+/// Warns for as long as imported checks or rules wait to be enabled, so that nobody relies on them.
+async fn import_notice(view: &View, store: &ScopedStore) -> Result<Markup, ErrorPage> {
+    if !view.may_view_system() {
+        return Ok(html! {});
+    }
+    let (checks, rules) = tokio::try_join!(
+        store.waiting_imports(Waiting::Checks, 1),
+        store.waiting_imports(Waiting::Rules, 1)
+    )?;
+    Ok(html! { @if !checks.is_empty() || !rules.is_empty() {
+        div.note.import-waiting {
+            p {
+                strong { "The move from Pandora FMS is not finished." }
+                @if !checks.is_empty() { " Imported checks are paused." }
+                @if !rules.is_empty() { " Imported rules are on standby, and notify nobody." }
+            }
+            @if view.may_open("/import/compare") { a.button href="/import/compare" { "Compare and enable" } }
+        }
+    } })
 }
 
 /// Renders the tabs of both lists, and the switch that shows the filters on a phone.

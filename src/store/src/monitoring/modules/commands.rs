@@ -13,6 +13,7 @@ use crate::db::command::{
     Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, SettingsUpdate, json_ids, lookup,
 };
 use crate::db::encryption::modules::{decrypt_modules, encrypt_modules};
+use crate::db::entity::Cascade;
 use crate::db::keep_alive::KeepAlive;
 use crate::db::renames::Renames;
 use crate::db::statements::statements;
@@ -299,6 +300,11 @@ pub(crate) async fn update_modules(
     let toggled = versions.iter().filter(|(_, before, after)| before.disabled != after.disabled);
     let toggled: Vec<_> = toggled.map(|(agent, _, module)| (agent.id, module.id, module.disabled)).collect();
     Box::pin(crate::monitoring::availability::record_disabled(c, &toggled, now)).await?;
+    let enabled: Vec<u32> =
+        toggled.iter().filter(|(.., disabled)| !disabled).map(|(_, id, _)| id.0).collect();
+    if !enabled.is_empty() {
+        Cascade::ModulesEnabled { ids: &enabled, now }.run(c).await?;
+    }
     encrypt_modules(c, &mut rows).await?;
     UPDATE.run(c, &rows, module_bytes, bind).await?;
     schedule(c, &due).await?;

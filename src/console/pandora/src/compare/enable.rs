@@ -1,0 +1,82 @@
+//! Enables the imported checks or rules.
+
+use elpis_api::import_comparison::{ImportEnabled, ImportWaiting};
+use elpis_console_core::app::App;
+use elpis_console_core::auth::Caller;
+use elpis_console_core::auth::batches::Batches;
+use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_store::ScopedStore;
+use elpis_store::pandora::compare::{EnableImported, Waiting};
+use std::collections::HashSet;
+
+const BATCH_SIZE: usize = 500;
+
+/// Returns what the caller's operation enables, and its noun.
+pub(super) fn subject(caller: &Caller) -> (Waiting, &'static str) {
+    if caller.performs(&super::ENABLE_CHECKS) { (Waiting::Checks, "check") } else { (Waiting::Rules, "rule") }
+}
+
+pub(super) async fn waiting(store: &ScopedStore) -> Result<ImportWaiting, ApiError> {
+    let (checks, rules) = tokio::try_join!(
+        store.waiting_imports(Waiting::Checks, u32::MAX),
+        store.waiting_imports(Waiting::Rules, u32::MAX)
+    )?;
+    Ok(ImportWaiting { checks: checks.len() as u64, rules: rules.len() as u64 })
+}
+
+/// Returns a warning if some of the rules with these sorted IDs have only disabled channels.
+pub(super) async fn unreachable_warning(
+    store: &ScopedStore,
+    ids: &[u32],
+) -> Result<Option<String>, ApiError> {
+    let (alerting, channels) = tokio::try_join!(store.alerting(None), store.channels())?;
+    let enabled: HashSet<u32> = channels.iter().filter(|one| !one.disabled).map(|one| one.id).collect();
+    let rules = alerting.unwrap_or_default().rules.into_iter().filter(|rule| {
+        ids.binary_search(&rule.id).is_ok() && rule.channels.iter().all(|one| !enabled.contains(&one.channel))
+    });
+    let names: Vec<String> = rules.map(|rule| rule.template.name).collect();
+    Ok((!names.is_empty()).then(|| {
+        format!(
+            "All channels of {} are disabled, so nobody is notified: {}. Set up and enable these channels.",
+            count_of(names.len(), "rule"),
+            ellipsize(&names.join("; "), 100)
+        )
+    }))
+}
+
+/// Enables all waiting objects of the caller's [`subject`], in several transactions.
+pub(super) async fn enable(app: &App, caller: &Caller) -> Result<ImportEnabled, ApiError> {
+    let ((kind, noun), store) = (subject(caller), caller.store(app)?);
+    let ids = store.waiting_imports(kind, u32::MAX).await?;
+    let (mut batches, mut enabled) = (Batches::new(ids.len(), BATCH_SIZE), 0);
+    while let Some(batch) = batches.pending() {
+        let command = EnableImported { kind, ids: (ids[batch.start], ids[batch.end - 1]) };
+        match batches.execute(caller, app, &command).await {
+            Ok(result) => enabled += result.map_or(0, |result| result.affected.len() as u64),
+            Err(error) if enabled == 0 => return Err(error),
+            Err(error) => {
+                let (total, why) = (ids.len(), error.message);
+                let text = format!(
+                    "only {enabled} of {total} {noun}s were enabled: {why}; repeat this for the rest"
+                );
+                return Err(ApiError::new(error.status, text));
+            }
+        }
+    }
+    let waiting = waiting(&store).await?;
+    let mut sentences = vec![match enabled {
+        0 => format!("No imported {noun} was waiting."),
+        _ => format!("Enabled {}.", count_of(enabled, noun)),
+    }];
+    if waiting.checks > 0 {
+        sentences.push(format!("Still paused: {}.", count_of(waiting.checks, "check")));
+    }
+    if waiting.rules > 0 {
+        sentences.push(format!("Still on standby, notifying nobody: {}.", count_of(waiting.rules, "rule")));
+    }
+    if kind == Waiting::Rules {
+        sentences.extend(unreachable_warning(&store, &ids).await?);
+    }
+    Ok(ImportEnabled { enabled, waiting, summary: sentences.join(" ") })
+}

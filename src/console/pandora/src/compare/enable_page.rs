@@ -1,0 +1,59 @@
+//! The dialogs that enable the imported checks and rules.
+
+use super::enable;
+use super::page::PATH;
+use axum::extract::State;
+use axum::response::Response;
+use elpis_console_core::app::App;
+use elpis_console_core::auth::CsrfForm;
+use elpis_console_core::auth::sign_in::EmptyForm;
+use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_store::pandora::compare::Waiting;
+use maud::html;
+use std::sync::Arc;
+
+pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+    let ((kind, noun), store) = (enable::subject(&view.caller), view.caller.store(&app)?);
+    let ids = store.waiting_imports(kind, u32::MAX).await?;
+    let (effect, warning) = match kind {
+        Waiting::Checks => (
+            "Elpis starts running them now. While Pandora FMS also runs them, each target is checked twice as often. \
+             Rules that are not on standby notify of their failures.",
+            None,
+        ),
+        Waiting::Rules => (
+            "Elpis starts notifying of alerts and traps now, including the alerts that are already open. Turn off the \
+             alerts in Pandora FMS afterwards, or recipients get each one twice.",
+            enable::unreachable_warning(&store, &ids).await?,
+        ),
+    };
+    let title = format!("Enable the imported {noun}s?");
+    let body = html! {
+        form.panel.sheet method="post" action={"/import/enable/" (noun) "s"} aria-labelledby="sheet-title" {
+            header { h1 #sheet-title { (title) } }
+            (view.csrf())
+            div.pad {
+                @if ids.is_empty() { p { "No imported " (noun) " is waiting." } } @else { p { (effect) } }
+                p { "A " (noun) " stays off if it was off in Pandora FMS, or if you have turned it off in Elpis." }
+                @if let Some(warning) = warning { p.note { (warning) } }
+                div.tools {
+                    @if !ids.is_empty() {
+                        button.button.main disabled[!view.writable] { "Enable " (count_of(ids.len(), noun)) }
+                    }
+                    a.button.quiet href=(PATH) data-close { "Cancel" }
+                }
+            }
+        }
+    };
+    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
+}
+
+pub(super) async fn submit(
+    view: View,
+    State(app): State<Arc<App>>,
+    _: CsrfForm<EmptyForm>,
+) -> Result<Response, ErrorPage> {
+    let enabled = enable::enable(&app, &view.caller).await?;
+    Ok(flash::redirect_with_text(&view, PATH, &enabled.summary))
+}
