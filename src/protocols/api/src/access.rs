@@ -151,7 +151,7 @@ pub struct Role {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddRoleRequest {
-    /// A name of letters, digits, dots, hyphens and underscores. Case is ignored.
+    /// A name of up to 64 characters, without double quotes. Case is ignored.
     pub name: String,
     /// What the role is for.
     #[serde(default)]

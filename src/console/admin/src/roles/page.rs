@@ -10,7 +10,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
 use elpis_store::access::{DeleteRole, Role, RoleUpdate, SaveRole};
@@ -67,7 +67,7 @@ async fn render_list(
 ) -> Result<Response, ErrorPage> {
     let columns = vec![
         Column::new("name", "Name", |role: &Role| role.name.clone())
-            .markup(|role| html! { a.identifier href={(PAGE_PATH) "/" (role.name)} { (role.name) } @if role.is_preset() { small { "preset" } } })
+            .markup(|role| html! { a.identifier href={(PAGE_PATH) "/" (url_encode(&role.name))} { (role.name) } @if role.is_preset() { small { "preset" } } })
             .primary(),
         Column::new("permissions", "Permissions", |role: &Role| role.permission_names().join(", ")),
         Column::new("second_factor", "Second factor", |role: &Role| {
@@ -89,7 +89,7 @@ async fn render_list(
                 form.pad method="post" action=(PAGE_PATH) {
                     (view.csrf())
                     (form.with_summary(&html! {
-                        (form.field("name", "Name").hint("Letters, digits, dots, hyphens and underscores.").required().text())
+                        (form.field("name", "Name").hint("Up to 64 characters. It is stored in lower case.").required().text())
                         (fields(view, form, &Role::default()))
                     }))
                     button.button.main disabled[!view.writable] { "Add role" }
@@ -140,7 +140,7 @@ async fn render_role(view: &View, app: &App, name: &str, form: &FormState) -> Re
             }
             @if may_edit { section.panel {
                 header { h2 { "Change this role" } }
-                form.pad method="post" action={(PAGE_PATH) "/" (role.name)} {
+                form.pad method="post" action={(PAGE_PATH) "/" (url_encode(&role.name))} {
                     (view.csrf())
                     @if role.is_preset() { p { "The permissions of a preset cannot be changed." } }
                     (form.with_summary(&fields(view, form, role)))

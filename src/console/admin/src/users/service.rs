@@ -133,9 +133,11 @@ pub(super) async fn grant_or_revoke(
     let result = caller.execute(app, &command).await.map_err(locate_error)?;
     app.sessions.evict_user_except(name, None);
     let sees_all_groups = result.output.first().filter(|_| is_for_one_group).map(|role| {
+        let is_word = role.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
+        let argument = if is_word { role.clone() } else { format!("'{}'", role.replace('\'', r"'\''")) };
         format!(
             "{name} still sees all groups, because roles add up and {name} has the role {role} in all groups. To limit \
-             {name} to some groups, revoke that role: elpis user revoke {name} --role {role}"
+             {name} to some groups, revoke that role: elpis user revoke {name} --role {argument}"
         )
     });
     let notice =

@@ -14,7 +14,7 @@ use sqlx::mysql::MySqlConnection;
 
 /// Maximum number of roles. Every session reads them all once a second.
 const MAX_ROLES: usize = 200;
-const MAX_NAME_BYTES: usize = 64;
+const MAX_NAME_CHARS: usize = 64;
 /// Maximum number of users that an error names.
 const MAX_LISTED_USERS: usize = 10;
 
@@ -76,13 +76,15 @@ fn parse_permissions(names: &[String]) -> Result<Vec<Permission>, StoreError> {
 }
 
 fn validate_new_name(name: &str, roles: &[Role]) -> Result<(), StoreError> {
-    let is_valid = name.len() <= MAX_NAME_BYTES
-        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    // Double quotes enclose the name in a provider's mappings.
+    let is_valid = name.chars().count() <= MAX_NAME_CHARS
+        && name.contains(char::is_alphanumeric)
+        && !name.contains(|c: char| c.is_control() || c == '"');
     if !is_valid || name == "none" {
         return Err(StoreError::invalid(format!(
-            "name: {:?} is not a valid role name; use up to {MAX_NAME_BYTES} letters, digits and . _ -, but not \"none\"",
-            ellipsize(name, MAX_NAME_BYTES)
+            "name: {:?} is not a valid role name; use up to {MAX_NAME_CHARS} characters with a letter or digit and \
+             without double quotes, but not \"none\"",
+            ellipsize(name, MAX_NAME_CHARS)
         )));
     }
     if roles.iter().any(|role| role.name == name) {

@@ -38,19 +38,25 @@ pub fn warning(provider: &Provider) -> Option<&'static str> {
 
 /// Formats a mapping as it is entered.
 pub fn format(external_group: &str, grant: &NamedGrant) -> String {
+    let role = if grant.role.contains(' ') { format!("\"{}\"", grant.role) } else { grant.role.clone() };
     match &grant.group {
-        Some(group) => format!("{external_group} => {} in {group}", grant.role),
-        None => format!("{external_group} => {}", grant.role),
+        Some(group) => format!("{external_group} => {role} in {group}"),
+        None => format!("{external_group} => {role}"),
     }
 }
 
-/// Parses one mapping: `EXTERNAL_GROUP => ROLE`, optionally followed by `in GROUP`.
+/// Parses one mapping: `EXTERNAL_GROUP => ROLE`, optionally followed by `in GROUP`. The role may be in double quotes.
 pub fn parse(provider_type: ProviderType, line: &str) -> Result<NamedMapping, String> {
     let invalid = || format!("{line:?} is not EXTERNAL_GROUP => ROLE or EXTERNAL_GROUP => ROLE in GROUP");
     let (external_group, grant) = line.split_once("=>").ok_or_else(invalid)?;
     let (external_group, grant) = (external_group.trim(), grant.trim());
-    let (role, group) =
-        grant.split_once(" in ").map_or((grant, None), |(role, group)| (role.trim(), Some(group.trim())));
+    let (role, group) = match grant.strip_prefix('"').and_then(|quoted| quoted.split_once('"')) {
+        Some((role, "")) => (role, None),
+        Some((role, rest)) => (role, Some(rest.trim_start().strip_prefix("in ").ok_or_else(invalid)?.trim())),
+        None => {
+            grant.split_once(" in ").map_or((grant, None), |(role, group)| (role.trim(), Some(group.trim())))
+        }
+    };
     if external_group.is_empty() || role.is_empty() {
         return Err(invalid());
     }
@@ -76,6 +82,18 @@ mod tests {
         for line in ["ops => viewer", "cn=ops", "=> viewer", "cn=ops =>"] {
             assert!(parse(ProviderType::Ldap, line).is_err(), "{line}");
         }
+    }
+
+    #[test]
+    fn a_quoted_role_may_contain_the_word_in() {
+        for (line, group) in
+            [(r#"* => "lead in training" in Web"#, Some("Web")), (r#"* => "lead in training""#, None)]
+        {
+            let grant = parse(ProviderType::Ldap, line).unwrap().grant;
+            assert_eq!((grant.role.as_str(), grant.group.as_deref()), ("lead in training", group));
+            assert_eq!(format("*", &grant), line);
+        }
+        assert!(parse(ProviderType::Ldap, r#"* => "lead" Web"#).is_err());
     }
 
     #[test]
