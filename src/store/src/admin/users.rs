@@ -13,6 +13,7 @@ statements! {
     HAS_ADMIN = "SELECT EXISTS (SELECT 1 FROM tuser WHERE is_admin<>0)";
     INSERT_FIRST_USER = "INSERT INTO tuser (id_user, fullname, password, is_admin, registered) \
         SELECT ?, ?, ?, 1, ? FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM tuser WHERE is_admin<>0)";
+    REPLACE_HASH = "UPDATE tuser SET password=? WHERE id_user=? AND password=?";
     USER_TIME_ZONE = "SELECT timezone FROM tuser WHERE id_user=?";
     FIRST_SCHEDULED = "SELECT MIN(utimestamp) FROM trun_schedule";
 }
@@ -24,7 +25,7 @@ pub struct User {
     pub name: String,
     /// The display name.
     pub full_name: String,
-    /// The password hash: argon2id in PHC format.
+    /// The password hash: argon2id in PHC format, unless it was imported.
     pub password: Secret,
     /// Whether the user is a local one with the role administrator in all groups.
     pub is_admin: bool,
@@ -88,6 +89,21 @@ impl Store {
     #[boxed]
     pub async fn create_first_user(&self, w: &Writer, user: &User, now: i64) -> Result<(), CommitError> {
         Ok(fenced!(self, w, "creating the first user", |c| insert_first_user(c, user, now).await)?)
+    }
+
+    /// Stores another hash of the same password, unless that has changed since `user` was read.
+    #[boxed]
+    pub async fn replace_password_hash(
+        &self,
+        w: &Writer,
+        user: &User,
+        hash: &Secret,
+    ) -> Result<(), CommitError> {
+        Ok(fenced!(self, w, "replacing a password hash", |c| {
+            let query = sqlx::query(REPLACE_HASH).bind(hash.expose()).bind(&user.name);
+            query.bind(user.password.expose()).execute(&mut *c).await?;
+            Ok(())
+        })?)
     }
 
     /// Returns when the first check was scheduled, in Unix seconds, or `None` if there has never been a

@@ -99,6 +99,21 @@ impl Store {
         })
     }
 
+    /// Remembers a network from which a user has authenticated without opening a session.
+    #[boxed]
+    pub async fn remember_source(
+        &self,
+        w: &Writer,
+        user: &str,
+        network: &str,
+        now: i64,
+    ) -> Result<(), CommitError> {
+        Ok(fenced!(self, w, "remembering a user's address", |c| {
+            if_migrated(remember_sources(c, user, &[network.to_owned()], now).await)?;
+            Ok(())
+        })?)
+    }
+
     /// Counts an attempt, unless one of the counters has reached its limit.
     #[boxed]
     pub async fn start_attempt(

@@ -1,5 +1,6 @@
 //! Hashes and verifies passwords with Argon2id.
 
+use super::imported::{self, PasswordUse};
 use crate::app::App;
 use crate::http::error::ApiError;
 use argon2::password_hash::phc::PasswordHash;
@@ -41,15 +42,25 @@ pub fn hash(password: &str, origin: PasswordOrigin) -> Option<String> {
 
 /// Returns the origin that is recorded in a password hash.
 pub(crate) fn origin(hash: &str) -> PasswordOrigin {
+    let (usage, hash) = PasswordUse::split(hash);
     let params = PasswordHash::new(hash).ok().and_then(|hash| Params::try_from(&hash).ok());
-    if params.is_some_and(|params| params.data() == GENERATED_MARKER) {
+    if usage == PasswordUse::MustChange || params.is_some_and(|params| params.data() == GENERATED_MARKER) {
         PasswordOrigin::Generated
     } else {
         PasswordOrigin::Chosen
     }
 }
 
-pub fn password_matches(password: &str, hash: &str) -> bool {
+pub fn password_matches(password: &str, stored: &str) -> bool {
+    let (_, hash) = PasswordUse::split(stored);
+    if imported::is_imported(hash) {
+        imported::matches(password, hash)
+    } else {
+        argon2_matches(password, hash)
+    }
+}
+
+pub(super) fn argon2_matches(password: &str, hash: &str) -> bool {
     PasswordHash::new(hash)
         .is_ok_and(|hash| Argon2::default().verify_password(password.as_bytes(), &hash).is_ok())
 }

@@ -2,12 +2,13 @@
 
 use super::audit::{self, UNKNOWN_USER};
 use super::client::{self, Client};
-use super::completion::{self, Authenticated};
-use super::hashing::{DUMMY_HASH, verify_password};
-use super::lockout::{Attempt, loggable, password_counters, pseudonym, run_to_completion};
+use super::completion;
+use super::credentials::{Credentials, PASSWORD_METHOD, identify, incorrect_password};
+use super::imported::PasswordUse;
+use super::lockout::{loggable, run_to_completion};
 use super::safe_redirect_path;
 use crate::app::App;
-use crate::auth::providers::{self, ProviderType};
+use crate::auth::providers;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::serve::Peer;
@@ -22,7 +23,6 @@ use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 
-const PASSWORD_METHOD: &str = "password";
 /// How long the page waits for its notice and links. It must appear promptly during an outage, which it explains.
 const PAGE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -121,39 +121,6 @@ async fn respond(app: Arc<App>, peer: Peer, headers: HeaderMap, form: PasswordFo
     (error.status, render(&app, &headers, next, &name, &error_message(&app, &error)).await).into_response()
 }
 
-/// Returns the name under which failures are counted, and the local account with exactly the typed name.
-async fn identify(app: &App, typed: &str) -> Result<(String, Option<User>), ApiError> {
-    app.health.check_responsive()?;
-    let store = app.db.store()?;
-    if let Some(user) = store.user(typed).await? {
-        return Ok((user.name.clone(), Some(user).filter(|user| !user.password.expose().is_empty())));
-    }
-    // Directories ignore case, so other spellings must not yield more attempts.
-    let folded = typed.trim().to_lowercase();
-    let (mut name, mut similar) = (folded.as_str(), None);
-    if name != typed {
-        similar = store.user(name).await?;
-    }
-    if similar.is_none()
-        && let Some(unqualified) = strip_domain(name)
-        && has_directory(app).await?
-    {
-        (name, similar) = (unqualified, store.user(unqualified).await?);
-    }
-    Ok((similar.map_or_else(|| pseudonym(app, name), |user| user.name), None))
-}
-
-/// Returns the name in `DOMAIN\name` or `name@DOMAIN`. Any domain counts, because Active Directory also accepts
-/// suffixes that are not in the provider's settings.
-fn strip_domain(name: &str) -> Option<&str> {
-    name.split_once('\\').map(|(_, name)| name).or_else(|| name.rsplit_once('@').map(|(name, _)| name))
-}
-
-async fn has_directory(app: &App) -> Result<bool, ApiError> {
-    let rows = app.db.store()?.identity_providers().await?;
-    Ok(rows.iter().any(|row| row.provider.is_enabled && row.provider.provider_type == ProviderType::Ldap))
-}
-
 async fn sign_in(
     app: &App,
     form: &PasswordForm,
@@ -162,40 +129,22 @@ async fn sign_in(
     client: &Client,
     next: &str,
 ) -> Result<Response, ApiError> {
-    let store = app.db.store()?;
-    let (settings, known) = (store.sign_in_settings().await?, store.known_sources(user, app.now()).await?);
-    let counters = password_counters(&settings, user, client, &known);
-    let attempt =
-        Attempt { user, address: &client.address, counters, failure_status: StatusCode::UNAUTHORIZED };
-    let authenticated = attempt.run(app, Box::pin(verify(app, form, local_account.as_ref(), client))).await?;
+    let credentials = Credentials {
+        name: &form.name,
+        password: &form.password,
+        user,
+        local_account: local_account.as_ref(),
+        verdict: None,
+    };
+    let known = app.db.store()?.known_sources(user, app.now()).await?;
+    let authenticated = Box::pin(credentials.check(app, client, &known)).await?;
     let verified_hash = local_account.as_ref().map(|account| &account.password);
+    if verified_hash.is_some_and(|hash| PasswordUse::split(hash.expose()).0 == PasswordUse::ScriptsOnly) {
+        let text = "This password is only for scripts that call api.php. To use the console, ask an administrator to reset it.";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+    }
     let opened = Box::pin(completion::open(app, authenticated, verified_hash, client, next)).await;
+    Box::pin(credentials.rehash(app)).await;
     // "Not found" means that the password was changed during verification.
     opened.map_err(|error| if error.status == StatusCode::NOT_FOUND { incorrect_password() } else { error })
-}
-
-/// Verifies the password of a local user, and otherwise asks the directories.
-async fn verify(
-    app: &App,
-    form: &PasswordForm,
-    local_account: Option<&User>,
-    client: &Client,
-) -> Result<Authenticated, ApiError> {
-    let hash = local_account.map_or(DUMMY_HASH, |account| account.password.expose());
-    let is_valid = verify_password(app, &form.password, hash).await?;
-    let authenticated = match local_account {
-        Some(account) => is_valid.then(|| Authenticated {
-            user: account.name.clone(),
-            method: PASSWORD_METHOD.to_owned(),
-            has_second_factor: false,
-        }),
-        None => {
-            Box::pin(providers::verify_password(app, &form.name, &form.password, &client.address)).await?
-        }
-    };
-    authenticated.ok_or_else(incorrect_password)
-}
-
-fn incorrect_password() -> ApiError {
-    ApiError::new(StatusCode::UNAUTHORIZED, "Incorrect user name or password.")
 }
