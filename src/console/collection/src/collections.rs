@@ -41,7 +41,10 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 fn file_in_path() -> Vec<Field> {
-    vec![path("collection", "Name of the collection"), path("name", "Name of the file")]
+    vec![
+        path("collection", "Name of the collection"),
+        path("name", "Path of the file in the collection, with / encoded as %2F"),
+    ]
 }
 
 operations! {

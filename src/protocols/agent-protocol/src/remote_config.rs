@@ -41,7 +41,7 @@ pub struct RemoteConfig {
 pub struct CollectionFile {
     /// The collection's name.
     pub collection: String,
-    /// The file's name, without directories.
+    /// The file's path in the collection, separated by `/`. Version 0.3.0 refuses a configuration with directories.
     pub name: String,
     /// SHA-256 of the content, in hex. On a Tentacle server, the file is `<sha256>.efile`.
     pub sha256: String,

@@ -27,7 +27,11 @@ pub(super) fn validate(files: &[CollectionFile]) -> Result<()> {
     for CollectionFile { collection, name, sha256, size } in files {
         let is_hash = sha256.len() == 64 && sha256.bytes().all(|byte| byte.is_ascii_hexdigit());
         ensure!(
-            is_safe_name(collection) && is_safe_name(name) && is_hash && *size <= MAX_FILE_BYTES as u64,
+            is_safe_name(collection)
+                && name.len() <= MAX_NAME_BYTES
+                && name.split('/').all(is_safe_name)
+                && is_hash
+                && *size <= MAX_FILE_BYTES as u64,
             "the file {collection}/{name} has an invalid name, hash or size; remove it"
         );
     }
@@ -60,18 +64,19 @@ fn install_file(
     previous: Option<&Path>,
     download: &mut Download<'_>,
 ) -> Result<()> {
-    let collection = dir.join(&file.collection);
-    let path = collection.join(&file.name);
+    let path = dir.join(&file.collection).join(&file.name);
+    let parent = path.parent().unwrap_or(dir);
     if has_content(&path, file) {
         return Ok(());
     }
-    fs::create_dir_all(&collection)?;
+    fs::create_dir_all(parent)?;
     // A name with a leading dot cannot be that of another file.
     let partial = dir.join(".partial");
     let mut target = state_file::create(&partial, 0o700)?;
     match previous.map(|dir| dir.join(&file.collection).join(&file.name)).filter(|old| has_content(old, file))
     {
         Some(old) => io::copy(&mut File::open(old)?, &mut target).map(drop)?,
+        None if file.size == 0 => {}
         None => download(file, &mut target)?,
     }
     target.sync_all()?;
@@ -80,8 +85,8 @@ fn install_file(
         has_content(&partial, file),
         "its content does not match the signed hash; check the server's copy"
     );
-    fs::rename(partial, path)?;
-    Ok(collection.ancestors().take(3).try_for_each(crate::files::sync_dir)?)
+    fs::rename(partial, &path)?;
+    Ok(parent.ancestors().take(3 + file.name.matches('/').count()).try_for_each(crate::files::sync_dir)?)
 }
 
 /// Installs validated files in `dir`. Those that `previous` has with the same content are copied from there.
@@ -125,8 +130,9 @@ mod tests {
 
     #[test]
     fn names_stay_inside_the_directory() {
-        assert!(validate(&[file("tools", "check_a-1.sh")]).is_ok());
-        for name in ["", "..", "../a", "/a", "a/b", "a\\b", "c:a", ".partial"] {
+        assert!(validate(&[file("tools", "check_a-1.sh"), file("tools", "lib/A.pm")]).is_ok());
+        assert!(validate(&[file("a/b", "c")]).is_err());
+        for name in ["", "..", "../a", "/a", "a/", "a//b", "a/../b", "a\\b", "c:a", ".partial"] {
             assert!(
                 validate(&[file("tools", name)]).is_err() && validate(&[file(name, "a")]).is_err(),
                 "{name}"

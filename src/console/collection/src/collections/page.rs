@@ -76,7 +76,9 @@ fn columns(view: &View) -> Vec<Column<'_, StoredFile>> {
 }
 
 /// An upload that was refused, for showing its form again.
+#[derive(Default)]
 struct RefusedUpload {
+    directory: String,
     collection: String,
     reason: String,
 }
@@ -84,12 +86,14 @@ struct RefusedUpload {
 fn upload_panel(view: &View, refused: Option<&RefusedUpload>) -> Markup {
     let mut form = FormState::default();
     form.set("collection", refused.map_or("", |upload| upload.collection.as_str()));
+    form.set("directory", refused.map_or("", |upload| upload.directory.as_str()));
     html! { section.panel.form-panel {
         header { h2 { "Upload a file" } }
         form.pad method="post" action=(PAGE) enctype="multipart/form-data" {
             (view.csrf())
             @if let Some(upload) = refused { p.note.bad role="alert" { strong { "Nothing was uploaded: " } (upload.reason) } }
             (form.field("collection", "Collection").hint("An existing or a new name: letters, digits, _ and -.").required().text())
+            (form.field("directory", "Directory").hint("A path within the collection, such as lib/Net. Leave empty for its top level.").text())
             div.field {
                 label for="config-upload" { "File, up to " (MAX_FILE_BYTES >> 20) " MiB" }
                 input #config-upload type="file" name="file" required;
@@ -138,23 +142,23 @@ pub(super) async fn upload(
     query: ListQuery,
     form: Multipart,
 ) -> Result<Response, ErrorPage> {
-    let mut collection = String::new();
-    match store_upload(&view, &app, form, &mut collection).await {
+    let mut refused = RefusedUpload::default();
+    match store_upload(&view, &app, form, &mut refused).await {
         Ok(text) => Ok(flash::redirect_with_text(&view, PAGE, text)),
         Err(error) if matches!(error.status, StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE) => {
-            let refused = RefusedUpload { collection, reason: error.message.clone() };
+            refused.reason.clone_from(&error.message);
             Ok((error.status, render(&view, &app, &query, Some(&refused)).await?).into_response())
         }
         Err(error) => Err(error.into()),
     }
 }
 
-/// Stores the submitted file, and returns the confirmation. Sets `collection` as soon as it has been read.
+/// Stores the submitted file, and returns the confirmation. Sets the text fields as soon as they have been read.
 async fn store_upload(
     view: &View,
     app: &App,
     mut form: Multipart,
-    collection: &mut String,
+    RefusedUpload { collection, directory, .. }: &mut RefusedUpload,
 ) -> Result<&'static str, ApiError> {
     let invalid = |error: MultipartError| {
         let text = format!(
@@ -168,6 +172,7 @@ async fn store_upload(
         match field.name() {
             Some("csrf") => token = field.text().await.map_err(invalid)?,
             Some("collection") => *collection = field.text().await.map_err(invalid)?.trim().to_owned(),
+            Some("directory") => *directory = field.text().await.map_err(invalid)?.trim().to_owned(),
             Some("file") => {
                 name = field.file_name().unwrap_or_default().to_owned();
                 content = field.bytes().await.map_err(invalid)?.to_vec();
@@ -176,6 +181,9 @@ async fn store_upload(
         }
     }
     check_csrf(&view.person, &token)?;
+    if !directory.is_empty() {
+        name = format!("{}/{name}", directory.trim_end_matches('/'));
+    }
     let uploader = view.caller.name().to_owned();
     let command = UploadCollectionFile { collection: collection.clone(), name, content, uploader };
     Ok(match view.caller.execute(app, &command).await?.output.is_pending {
@@ -191,7 +199,8 @@ pub(super) async fn download(
     Query(query): Query<CollectionFileQuery>,
 ) -> Result<Response, ErrorPage> {
     let content = view.caller.store(&app)?.collection_content(&collection, &name, query.pending).await?;
-    let disposition = format!("attachment; filename=\"{}\"", name.trim_end());
+    let disposition =
+        format!("attachment; filename=\"{}\"", name.trim_end().rsplit('/').next().unwrap_or_default());
     let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)];
     Ok((headers, content).into_response())
 }

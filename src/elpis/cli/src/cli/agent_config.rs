@@ -76,17 +76,17 @@ pub(crate) enum RemoteConfigCommand {
 pub(crate) struct CollectionFileName {
     /// Name of the collection
     pub(crate) collection: String,
-    /// Name of the file
+    /// Path of the file in the collection
     pub(crate) name: String,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectionCommand {
-    /// Add a file to a new or existing collection, or replace one
+    /// Add files to a new or existing collection, or replace them
     Upload {
         /// Name of the collection
         collection: String,
-        /// The file, which keeps its name
+        /// A file, which keeps its name, or a directory, whose files keep their paths within it
         file: PathBuf,
     },
     /// Save a copy of a collection's file and print its SHA-256 hash

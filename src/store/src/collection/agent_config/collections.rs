@@ -44,7 +44,7 @@ statements! {
 pub struct StoredFile {
     /// The collection's name.
     pub collection: String,
-    /// The file's name.
+    /// The file's path in the collection.
     pub name: String,
     /// Whether it awaits approval, and is therefore not served.
     pub is_pending: bool,
@@ -80,8 +80,18 @@ pub fn is_collection_name(name: &str) -> bool {
         && !(name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
+/// Returns whether a relative path stays inside its collection on every platform.
+fn is_file_path(path: &str) -> bool {
+    path.len() <= 100 && path.split('/').all(is_file_name)
+}
+
+/// Returns the first components in which two paths differ; `None` = one of them starts with the other.
+fn first_difference<'a>(one: &'a str, other: &'a str) -> Option<(&'a str, &'a str)> {
+    one.split('/').zip(other.split('/')).find(|(one, other)| one != other)
+}
+
 fn is_file_name(name: &str) -> bool {
-    (1..=100).contains(&name.len())
+    !name.is_empty()
         && !name.starts_with(['.', '-'])
         && !name.ends_with('.')
         && !name.contains("..")
@@ -95,13 +105,19 @@ fn check_fits(files: &[StoredFile], new: &StoredFile) -> Result<(), StoreError> 
         let size = sizes.entry(&file.name).or_default();
         *size = (*size).max(file.size.into());
     }
-    let differs_in_case = |one: &str, other: &str| one != other && one.eq_ignore_ascii_case(other);
+    let differs_in_case = |one: &str, other: &str| {
+        first_difference(one, other).is_some_and(|(one, other)| one.eq_ignore_ascii_case(other))
+    };
     let total: u64 = files.iter().chain([new]).map(|file| u64::from(file.size)).sum();
     let problem = if sizes.keys().any(|name| differs_in_case(name, &new.name))
         || files.iter().any(|file| differs_in_case(&file.collection, &new.collection))
     {
         "the name differs from an existing one only in case, which some file systems ignore; use the same spelling"
             .to_owned()
+    } else if let Some(name) =
+        sizes.keys().find(|name| **name != new.name && first_difference(name, &new.name).is_none())
+    {
+        format!("a file and a directory cannot have the same name; delete {name}, or use another name")
     } else if sizes.len() > MAX_COLLECTION_FILES || sizes.values().sum::<u64>() > MAX_COLLECTION_BYTES {
         let mib = MAX_COLLECTION_BYTES >> 20;
         format!(
@@ -173,7 +189,9 @@ async fn activate(
         sqlx::query_scalar(CONTENT).bind(collection).bind(name).bind(true).fetch_one(&mut *c).await?;
     sqlx::query(ACTIVATE).bind(approver).bind(collection).bind(name).execute(&mut *c).await?;
     let published = NewFile { name: publish::content_file_name(&file.sha256), content, ..NewFile::default() };
-    agent_files::publish(c, &[published]).await?;
+    if file.size > 0 {
+        agent_files::publish(c, &[published]).await?;
+    }
     publish::collection(c, collection, now).await?;
     Ok(replaced.map(|file| file.sha256.clone()).unwrap_or_default())
 }
@@ -183,7 +201,7 @@ async fn activate(
 pub struct UploadCollectionFile {
     /// The collection's name.
     pub collection: String,
-    /// The file's name.
+    /// The file's path in the collection.
     pub name: String,
     /// The content.
     pub content: Vec<u8>,
@@ -207,10 +225,13 @@ impl Command for UploadCollectionFile {
             "invalid collection name; use up to 64 letters, digits, _ and -, starting with a letter or digit, but not 32 \
              hex digits"
                 .to_owned()
-        } else if !is_file_name(&self.name) {
-            "invalid file name; use up to 100 letters, digits, _, +, - and single dots, starting with neither . nor -"
+        } else if !is_file_path(&self.name) {
+            "invalid file name; use up to 100 letters, digits, _, +, - and single dots, starting with neither . nor -, \
+             with / between directories"
                 .to_owned()
-        } else if !(1..=MAX_FILE_BYTES).contains(&self.content.len()) {
+        } else if self.content.len() > MAX_FILE_BYTES || (self.content.is_empty() && !self.name.contains('/'))
+        {
+            // Libraries need empty files such as `__init__.py`. Agents that accept directories create them without a download.
             format!("the file must not be empty or larger than {} MiB", MAX_FILE_BYTES >> 20)
         } else {
             return Ok(());
@@ -257,7 +278,7 @@ impl Command for UploadCollectionFile {
 pub struct ApproveCollectionFile {
     /// The collection's name.
     pub collection: String,
-    /// The file's name.
+    /// The file's path in the collection.
     pub name: String,
     /// The approval, whose fingerprint is the file's SHA-256 hash.
     pub approval: Approval,
@@ -283,7 +304,7 @@ impl Command for ApproveCollectionFile {
 pub struct DeleteCollectionFile {
     /// The collection's name.
     pub collection: String,
-    /// The file's name.
+    /// The file's path in the collection.
     pub name: String,
     /// Whether to delete the pending file.
     pub is_pending: bool,

@@ -90,7 +90,12 @@ fn encrypted_file(config: &RemoteConfig, key: &[u8], authority: &SigningKey) -> 
     Ok(NewFile {
         name: encrypted_file_name(&config.agent),
         agent: config.agent.clone(),
-        required_files: config.files.iter().map(|file| content_file_name(&file.sha256)).collect(),
+        required_files: config
+            .files
+            .iter()
+            .filter(|file| file.size > 0)
+            .map(|file| content_file_name(&file.sha256))
+            .collect(),
         content: encrypted.into_bytes(),
     })
 }

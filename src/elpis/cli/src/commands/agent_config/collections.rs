@@ -8,7 +8,8 @@ use crate::commands::edit::confirm_deletion;
 use crate::commands::table::print_outcome;
 use crate::commands::upload::read_base64;
 use crate::locate::ClusterClient;
-use anyhow::{Context, Result};
+use crate::output;
+use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use elpis_api::collections::{CollectionContent, CollectionFile, FileUsage};
@@ -17,6 +18,7 @@ use elpis_node_api::Method;
 use serde_json::json;
 use std::fs::File;
 use std::io::Write;
+use std::path::{Path, PathBuf};
 
 const PATH: &str = "/api/v1/collections";
 const MAX_FILE_BYTES: usize = 8 << 20;
@@ -25,21 +27,76 @@ fn file_path(file: &CollectionFileName, rest: &str) -> String {
     format!("{PATH}/{}/files/{}{rest}", url_encode(&file.collection), url_encode(&file.name))
 }
 
+/// Returns the files below a directory with their relative paths, sorted.
+fn files_below(root: &Path) -> Result<Vec<(String, PathBuf)>> {
+    let (mut files, mut pending) = (Vec::new(), vec![(String::new(), root.to_owned())]);
+    while let Some((prefix, dir)) = pending.pop() {
+        for entry in dir.read_dir().with_context(|| format!("cannot read {}", dir.display()))? {
+            let entry = entry?;
+            let (path, kind) = (entry.path(), entry.file_type()?);
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.starts_with('.') {
+                output::print_error(&output::sanitize(&format!(
+                    "elpis: skipped {prefix}{name}, which is hidden"
+                )));
+            } else if kind.is_dir() {
+                pending.push((format!("{prefix}{name}/"), path));
+            } else {
+                // A link could send a file from elsewhere to every agent.
+                ensure!(
+                    kind.is_file(),
+                    "{} is a link or a special file; replace it with a copy",
+                    path.display()
+                );
+                files.push((format!("{prefix}{name}"), path));
+            }
+        }
+    }
+    ensure!(!files.is_empty(), "{} contains no files", root.display());
+    files.sort();
+    Ok(files)
+}
+
+async fn upload(
+    cluster: &ClusterClient,
+    scope: &GlobalOptions,
+    collection: &str,
+    source: &Path,
+) -> Result<()> {
+    let is_dir = source.is_dir();
+    let files = match is_dir {
+        true => files_below(source)?,
+        false => {
+            vec![(source.file_name().unwrap_or_default().to_string_lossy().into_owned(), source.to_owned())]
+        }
+    };
+    let mut responses = Vec::new();
+    for (name, file) in files {
+        let body = json!({ "content": read_base64(&file, MAX_FILE_BYTES)? });
+        let path = file_path(&CollectionFileName { collection: collection.to_owned(), name }, "");
+        let response = cluster.call_api(Method::PUT, &path, Some(&body)).await;
+        let response = response.with_context(|| format!("cannot upload {}", file.display()))?;
+        let CollectionFile { name, state, sha256, .. } = parse(&response)?;
+        let state = if state == "pending" { "awaits another user's approval" } else { "is active" };
+        if is_dir && scope.json {
+            responses.push(response);
+        } else {
+            print_outcome(scope, &response, &format!("{collection}/{name} {state}; SHA-256 {sha256}"));
+        }
+    }
+    if !responses.is_empty() {
+        output::print_json(&json!(responses));
+    }
+    Ok(())
+}
+
 pub(super) async fn run(
     cluster: &ClusterClient,
     scope: &GlobalOptions,
     command: CollectionCommand,
 ) -> Result<()> {
     match command {
-        CollectionCommand::Upload { collection, file } => {
-            let body = json!({ "content": read_base64(&file, MAX_FILE_BYTES)? });
-            let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let path = file_path(&CollectionFileName { collection, name }, "");
-            let response = cluster.call_api(Method::PUT, &path, Some(&body)).await?;
-            let CollectionFile { collection, name, state, sha256, .. } = parse(&response)?;
-            let state = if state == "pending" { "awaits another user's approval" } else { "is active" };
-            print_outcome(scope, &response, &format!("{collection}/{name} {state}; SHA-256 {sha256}"));
-        }
+        CollectionCommand::Upload { collection, file } => upload(cluster, scope, &collection, &file).await?,
         CollectionCommand::Download { file, output, pending } => {
             let response = cluster
                 .call_api(Method::GET, &file_path(&file, &format!("?pending={pending}")), None)
