@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The value of `agent_name_cmd` that requests a random name.
-const RANDOM: &str = "__rand__";
+pub(crate) const RANDOM: &str = "__rand__";
 const NAME_FILE: &str = "agent-name";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_OUTPUT_BYTES: usize = 64 << 10;
@@ -40,8 +40,13 @@ pub(crate) fn alias(identity: &Identity) -> Option<String> {
         .alias
         .clone()
         .or_else(from_command)
-        .or_else(|| identity.name.clone())
+        .or_else(|| identity.name.clone().filter(|name| !is_generated(name)))
         .or_else(|| host::name().ok())
+}
+
+/// Whether a name comes from [`RANDOM`]. A Pandora FMS agent may write it over that line, so only its form tells.
+fn is_generated(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn first_line(command_line: &str) -> Result<String> {
@@ -72,4 +77,16 @@ fn random_name(file: &Path, may_write: bool) -> Result<String> {
             .with_context(|| format!("cannot save the agent's name in {}", file.display()))?;
     }
     Ok(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_generated_name_is_not_the_alias() {
+        let alias_of = |name: &str| alias(&Identity { name: Some(name.to_owned()), ..Identity::default() });
+        assert_eq!(alias_of(&"3e".repeat(32)), host::name().ok());
+        assert_eq!(alias_of("web").as_deref(), Some("web"));
+    }
 }

@@ -13,6 +13,13 @@ pub(crate) fn read(globals: &mut Globals<'_, '_>) -> Identity {
         globals.diagnostics.warning(&line, message);
     }
     warn_of_time_tokens(globals);
+    for (token, remedy) in
+        [("group_id", "name the group with `group`"), ("secondary_groups", "tag the agent in the console")]
+    {
+        if let Some(line) = globals.line(token).filter(|line| !line.value.is_empty()) {
+            globals.diagnostics.warning(&line, format!("`{token}` has no effect in Elpis; {remedy}"));
+        }
+    }
     Identity {
         name: globals.text("agent_name"),
         name_command: globals.text("agent_name_cmd"),

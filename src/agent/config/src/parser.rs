@@ -199,7 +199,7 @@ fn build_modules<'a>(
     mut builder: ModuleBuilder<'a>,
     diagnostics: &mut Diagnostics,
 ) -> (Vec<Module>, Vec<usize>) {
-    let (mut modules, mut remote_modules) = (Vec::new(), Vec::new());
+    let (mut modules, mut remote_modules) = (Vec::<Module>::new(), Vec::new());
     let mut definitions: BTreeMap<String, (Line<'a>, usize)> = BTreeMap::new();
     for block in blocks {
         let Some(module) = builder.build(block, diagnostics) else { continue };
@@ -225,11 +225,27 @@ fn build_modules<'a>(
             diagnostics.error(&block.start, message);
             continue;
         }
-        if !key.is_empty() {
-            definitions.insert(key, (block.start, modules.len()));
+        // A plugin without a name is identified by its command. It must not run twice, as it may keep a position in a file.
+        let is_same_plugin = |index: &usize| {
+            let local = &modules[*index];
+            matches!(module.source, Source::Plugin(_))
+                && local.source == module.source
+                && (key.is_empty() || local.name.is_empty())
+                && !remote_modules.contains(index)
+        };
+        let replaced = if is_remote(&block.start) { (0..modules.len()).find(is_same_plugin) } else { None };
+        let index = replaced.unwrap_or(modules.len());
+        match modules.get_mut(index) {
+            Some(local) => {
+                definitions.remove(&local.name.to_lowercase());
+                *local = module;
+            }
+            None => modules.push(module),
         }
-        remote_modules.extend(is_remote(&block.start).then_some(modules.len()));
-        modules.push(module);
+        if !key.is_empty() {
+            definitions.insert(key, (block.start, index));
+        }
+        remote_modules.extend(is_remote(&block.start).then_some(index));
     }
     name_plugins(&mut modules, definitions.into_keys().collect());
     (modules, remote_modules)

@@ -161,3 +161,9 @@ fn passwords_are_never_quoted() {
         assert!(!format!("{config:?}").contains("hunter2"), "{config:?}");
     }
 }
+
+#[test]
+fn warns_of_group_tokens_that_the_server_ignores() {
+    with_problem("group_id 2", Warning, 1, "name the group");
+    with_problem("secondary_groups Web", Warning, 1, "tag the agent");
+}

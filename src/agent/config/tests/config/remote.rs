@@ -22,6 +22,15 @@ fn replaces_tokens_and_modules_of_the_same_name() {
 }
 
 #[test]
+fn a_plugin_in_both_texts_runs_once() {
+    let (line, named) = ("module_plugin pl a\n", block("module_plugin pl a"));
+    for (local, remote) in [(line, line), (line, &*named), (&*named, line)] {
+        let config = merge(&format!("{local}module_plugin pl b"), &format!("{remote}module_plugin pl c"));
+        assert_eq!((config.modules.len(), config.remote_modules), (3, vec![0, 2]), "{local}{remote}");
+    }
+}
+
+#[test]
 fn remote_modules_keep_the_defaults() {
     assert_eq!(merge("", "module_plugin a").runtime, Config::default().runtime);
 }

@@ -3,6 +3,7 @@
 use super::{ENABLE, SET, validate};
 use crate::enrollment::is_overdue;
 use axum::http::StatusCode;
+use elpis_agent_protocol::sha256_hex;
 use elpis_api::agent_config::{
     AgentConfig, ConfigText, ConfigUpload, ConfigVersion, SavedConfig, SetConfigRequest,
 };
@@ -15,6 +16,7 @@ use elpis_monitor::Agent;
 use elpis_store::agent_config::{AgentConfigRow, ConfigState, EnableAgentConfig, Recipient, SaveAgentConfig};
 use elpis_store::secrets::{UNREADABLE_LABEL, is_unreadable, require_readable};
 use elpis_store::{AgentRow, CommandResult, ScopedStore};
+use elpis_text::decode;
 
 /// How often an enrolled agent checks in at a console.
 const CHECK_IN_INTERVAL_S: u32 = 3600;
@@ -131,9 +133,11 @@ pub(super) async fn show(caller: &Caller, app: &App, owner: &Agent) -> Result<Ag
     let mut upload = None;
     if row.recipient == Recipient::NotEnrolled
         && let Some(file) = store.agent_upload(agent).await?
-        && !store.agent_config_versions(agent).await?.iter().any(|version| version.sha256 == file.sha256)
+        && let uploaded = decode(&file.content).into_owned()
+        && let approved_sha256 = sha256_hex(uploaded.as_bytes())
+        && !store.agent_config_versions(agent).await?.iter().any(|version| version.sha256 == approved_sha256)
     {
-        let diff = text.as_ref().map(|text| text_diff(text, &String::from_utf8_lossy(&file.content)));
+        let diff = text.as_ref().map(|text| text_diff(text, &uploaded));
         upload = Some(ConfigUpload {
             sha256: file.sha256,
             source: file.source,
@@ -303,11 +307,7 @@ pub(super) async fn approve(
             "the uploaded file has another SHA-256 hash and may have been replaced; review it again",
         ));
     }
-    let text = String::from_utf8(upload.content).map_err(|_| {
-        ApiError::bad_request(
-            "the uploaded file is not UTF-8; convert it, and save it with `elpis agent config set`",
-        )
-    })?;
+    let text = validate::upload_text(&upload.content).map_err(ApiError::bad_request)?;
     let comment = format!("Approved the upload from {}", upload.source.chars().take(150).collect::<String>());
     save(caller, app, agent, SetConfigRequest { text, comment, ..SetConfigRequest::default() }).await
 }

@@ -22,6 +22,21 @@ pub(super) struct StockAgent<'a> {
     pub(super) is_named_by_file: bool,
 }
 
+/// Returns an uploaded file as UTF-8. Only comments are converted: the agent gets the text back, and would run other
+/// commands and report other names.
+pub(super) fn upload_text(content: &[u8]) -> Result<String, String> {
+    let is_unconvertible =
+        |line: &[u8]| str::from_utf8(line).is_err() && !line.trim_ascii_start().starts_with(b"#");
+    match content.split(|byte| *byte == b'\n').position(is_unconvertible) {
+        None => Ok(elpis_text::decode(content).into_owned()),
+        Some(index) => Err(format!(
+            "line {} of the uploaded file is not UTF-8; convert the file, set `encoding UTF-8` in it, and save it with \
+             `elpis agent config set`",
+            index + 1
+        )),
+    }
+}
+
 /// Returns the agent name that a text sets.
 pub(super) fn agent_name(text: &str) -> Option<&str> {
     token_value(text, "agent_name").map(|name| name.trim_matches('"'))

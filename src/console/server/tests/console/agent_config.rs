@@ -250,7 +250,9 @@ async fn agents_get_only_approved_files_of_their_own_collections() {
     upload(&world, "mail/files/queue.sh", "echo 1").await;
     upload(&world, "other/files/queue.sh", "echo other").await;
     upload(&world, "other/files/large", &"x".repeat(8 << 20)).await;
-    for path in ["a.b/files/x", "mail/files/..x", "mail/files/a%2Fb", "mail/files/Queue.sh", "Mail/files/x"] {
+    for path in
+        ["a.b/files/x", "mail/files/..x", "mail/files/a%2F..%2Fb", "mail/files/Queue.sh", "Mail/files/x"]
+    {
         assert_eq!(
             call(&world, "PUT", &format!("collections/{path}"), json!({ "content": "eA==" })).await.0,
             400,
@@ -334,6 +336,7 @@ async fn the_forms_keep_a_rejected_text_and_accept_files() {
         let body = [
             part("name=\"csrf\"", token),
             part("name=\"collection\"", "web"),
+            part("name=\"directory\"", "bin/"),
             part("name=\"file\"; filename=\"check.sh\"", "echo 3"),
         ];
         let headers = [("content-type", "multipart/form-data; boundary=B")];
@@ -342,7 +345,7 @@ async fn the_forms_keep_a_rejected_text_and_accept_files() {
             status
         );
     }
-    assert_eq!(web.get("/collections/web/files/check.sh?pending=true").await.text, "echo 3");
+    assert_eq!(web.get("/collections/web/files/bin%2Fcheck.sh?pending=true").await.text, "echo 3");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -427,4 +430,37 @@ async fn the_tab_updates_its_status_without_touching_the_editor() {
     driver.wait_in("#config-versions", "Version 2").await;
     let form = "return [...document.querySelectorAll('#config-text, [name=base_version]')].map(field => field.value)";
     assert_eq!(driver.run(form).await, json!(["1", expected]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn collections_have_directories_that_every_agent_can_create() {
+    let world = World::start().await;
+    add_agent(&world, "web").await;
+    save(&world, "web", STOCK).await;
+    upload(&world, "mail/files/lib%2FA.pm", "1;").await;
+    upload(&world, "mail/files/lib%2Fempty", "").await;
+    for name in ["lib", "lib/A.pm/b", "LIB/B.pm", "/a", "a/", "a//b", "../a", "a/./b", "a%5Cb", "c:/a"] {
+        let path = format!("collections/mail/files/{}", name.replace('/', "%2F"));
+        assert_eq!(call(&world, "PUT", &path, json!({ "content": "eA==" })).await.0, 400, "{name}");
+    }
+    let archives = "SELECT CAST(name AS CHAR) FROM tagent_file WHERE LOCATE('lib/A.pm1;', content)>0";
+    assert_eq!(world.db.rows(archives).await.unwrap(), ["mail.zip"]);
+    let files = Agent::enroll(&world, "web").await.offered(&world).await.files;
+    assert_eq!(files.iter().map(|file| &*file.name).collect::<Vec<_>>(), ["lib/A.pm", "lib/empty"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn approval_converts_latin_1_only_in_comments() {
+    let world = World::start().await;
+    add_agent(&world, "web").await;
+    for (line, status) in [("description caf", 400), ("# caf", 200)] {
+        store_stock_upload(&world, "web", &format!("{STOCK}{line}")).await;
+        let append = "UPDATE tagent_upload SET content=CONCAT(content, X'E90A'), sha256=SHA2(content, 256)";
+        world.db.execute(append).await.unwrap();
+        let request = json!({ "sha256": show(&world, "web").await["upload"]["sha256"] });
+        let response = call(&world, "POST", "agents/web/config/approve", request).await;
+        assert_eq!(response.0, status, "{}", response.1);
+    }
+    let shown = show(&world, "web").await;
+    assert!(shown["upload"].is_null() && shown["text"].as_str().unwrap().ends_with("# café\n"), "{shown}");
 }

@@ -124,7 +124,8 @@ fn show_agent(scope: &GlobalOptions, response: &Value, modules: &Value) -> Resul
     ));
     print_line("");
     for issue in &report_issues {
-        print_line(&format!("invalid data in its reports: {}: {}", issue.module, issue.text));
+        let separator = if issue.module.is_empty() { "" } else { ": " };
+        print_line(&format!("invalid data in its reports: {}{separator}{}", issue.module, issue.text));
     }
     let settings: Vec<String> = settings
         .iter()

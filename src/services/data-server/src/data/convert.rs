@@ -147,6 +147,14 @@ pub(super) fn parse_header(
         );
         remark("interval", text);
     }
+    for (token, remedy) in [("group_id", "name the group with `group`"), ("secondary_groups", "use tags")] {
+        if report.attribute(token).is_some_and(|value| !value.trim().is_empty()) {
+            remark(
+                token,
+                format!("`{token}` in the agent's configuration has no effect; remove it, and {remedy}"),
+            );
+        }
+    }
     let mode = match report.attribute("agent_mode").map(str::trim) {
         Some("0") => AgentMode::Normal,
         Some("2") => AgentMode::AutoDisable,
