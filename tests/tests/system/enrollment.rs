@@ -1,6 +1,8 @@
 //! An agent's life in a real cluster: installation with the console's command, signed reports, remote configuration
 //! and revocation. The steps share one cluster, because starting it takes longer than they do.
 
+mod takeover;
+
 use crate::support::debian::run;
 use crate::support::dev::{DevCluster, program};
 use serde_json::Value;

@@ -20,7 +20,7 @@ pub(crate) struct ConfigFile {
     pub(crate) path: Option<PathBuf>,
     /// The file's directory, against which relative paths are resolved.
     pub(crate) home: PathBuf,
-    text: String,
+    pub(crate) text: String,
     /// The version of the remote configuration that `config` includes.
     pub(crate) remote_version: Option<u32>,
 }
@@ -61,7 +61,7 @@ impl ConfigFile {
     }
 }
 
-fn parse(text: &str, remote: &str, home: &Path) -> Config {
+pub(crate) fn parse(text: &str, remote: &str, home: &Path) -> Config {
     let mut read_includes =
         |pattern: &str| read_matching(&home.join(from_config(pattern))).map_err(|error| format!("{error:#}"));
     elpis_agent_config::parse_with_remote(text, remote, &mut read_includes)

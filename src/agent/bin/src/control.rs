@@ -56,7 +56,7 @@ pub(crate) struct Control {
 }
 
 /// Runs `action` with each server until it succeeds. Returns that server's position and the result.
-fn try_each<T>(
+pub(crate) fn try_each<T>(
     servers: &[Endpoint],
     mut action: impl FnMut(&mut Session<'_>) -> Result<T>,
 ) -> Result<(usize, T)> {

@@ -5,7 +5,7 @@ use crate::delivery::connection::TcpServer;
 use crate::delivery::https::{self, Client, StatusError};
 use crate::delivery::tls::TlsSettings;
 use crate::enrollment::{Enrolled, EnrollmentFile, Keys, parse_server};
-use crate::{Paths, files, identity, log, process, state_file};
+use crate::{Paths, files, identity, log, process, state_file, takeover};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use elpis_agent_protocol::Pin;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 const PENDING_FILE: &str = "pending-enrollment.json";
 /// The user that the packages create.
-const SERVICE_USER: &str = "elpis-agent";
+pub(crate) const SERVICE_USER: &str = "elpis-agent";
 const MAX_TOKEN_BYTES: u64 = 1024;
 
 #[derive(Args, Debug)]
@@ -34,9 +34,9 @@ pub(crate) struct Options {
     /// File that contains the enrollment token, or - for standard input
     #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
-    /// Agent name [default: the name that the configuration sets, or else the host name]
+    /// Agent name [default: the name that the configuration sets, or that of a Pandora FMS agent, or else the host name]
     #[arg(long)]
-    name: Option<String>,
+    pub(crate) name: Option<String>,
 }
 
 /// Keys that the cluster may have registered although its response was lost. The next attempt uses them again.
@@ -113,7 +113,21 @@ fn register(
     Ok((pending.keys, result.map_err(explain)?))
 }
 
-pub(crate) fn enroll(options: &Options, paths: &Paths) -> Result<ExitCode> {
+pub(crate) fn run(mut options: Options, paths: &Paths) -> Result<ExitCode> {
+    let stock_name = options.name.is_none().then(|| takeover::name_to_continue(paths)).flatten();
+    options.name = options.name.or_else(|| stock_name.clone());
+    enroll(&options, paths)?;
+    writeln!(io::stdout(), "It takes effect when the agent starts or restarts.")?;
+    if stock_name.is_some() {
+        log::warn(
+            "this is the name of the Pandora FMS agent on this machine, whose reports the cluster now refuses; to take \
+             over its modules and stop it, repeat this command with `setup` instead of `enroll`",
+        );
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(crate) fn enroll(options: &Options, paths: &Paths) -> Result<()> {
     let token = read_token(&options.token_file)?;
     let ConfigFile { config, .. } = ConfigFile::load(paths.config.as_deref())?;
     let dir = paths.state_dir.as_path();
@@ -135,12 +149,12 @@ pub(crate) fn enroll(options: &Options, paths: &Paths) -> Result<ExitCode> {
     state_file::remove(&dir.join(PENDING_FILE)).with_context(|| format!("cannot delete {PENDING_FILE}"))?;
     let name = log::single_line(&file.registration.name);
     let mut stdout = io::stdout();
-    writeln!(stdout, "{result} as {name} at {server}. It takes effect when the agent starts or restarts.")?;
+    writeln!(stdout, "{result} as {name} at {server}.")?;
     if !config.delivery.primary.has_default_hosts {
         writeln!(
             stdout,
             "Reports still go to the configured server_ip. Remove it to send them to this cluster by HTTPS."
         )?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -64,6 +64,11 @@ impl EnrollmentFile {
         state_file::read(&state_dir.join(ENROLLMENT_FILE))
     }
 
+    pub(crate) fn remove(state_dir: &Path) -> Result<()> {
+        let path = state_dir.join(ENROLLMENT_FILE);
+        state_file::remove(&path).with_context(|| format!("cannot delete {}", path.display()))
+    }
+
     pub(crate) fn write(&self, state_dir: &Path) -> Result<()> {
         state_file::write(&state_dir.join(ENROLLMENT_FILE), self)
     }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use nix::unistd::{AccessFlags, access, geteuid};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
 const WORLD_WRITABLE: u32 = 0o002;
@@ -73,4 +73,28 @@ pub(crate) fn is_program(path: &Path) -> bool {
 
 pub(crate) fn is_owned_by_this_user(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.uid() == geteuid().as_raw())
+}
+
+/// Gives a copy the owner and mode of its original, without setuid. The group of `config` may read and execute it, and
+/// only the owner may write it.
+pub(crate) fn copy_access(original: &fs::Metadata, copy: &Path, config: &Path) -> io::Result<()> {
+    let owner = original.mode() & 0o700;
+    fs::set_permissions(
+        copy,
+        fs::Permissions::from_mode(owner | ((owner & 0o500) >> 3) | (original.mode() & 0o005)),
+    )?;
+    chown(copy, Some(original.uid()), Some(fs::metadata(config)?.gid()))
+}
+
+/// Copies a file that is not a link, with [`copy_access`].
+pub(crate) fn copy_file(from: &Path, to: &Path, config: &Path) -> io::Result<()> {
+    let mut source = File::options().read(true).custom_flags(nix::libc::O_NOFOLLOW).open(from)?;
+    io::copy(&mut source, &mut crate::state_file::create(to, 0o600)?)?;
+    copy_access(&source.metadata()?, to, config)
+}
+
+/// Copies a link. One that leaves its directory keeps pointing to the same file.
+pub(crate) fn copy_link(from: &Path, to: &Path) -> io::Result<()> {
+    let target = fs::read_link(from)?;
+    symlink(if target.starts_with("..") { from.with_file_name(target) } else { target }, to)
 }

@@ -18,7 +18,10 @@ mod log;
 mod process;
 mod remote;
 mod run;
+#[cfg(unix)]
+mod services;
 mod state_file;
+mod takeover;
 #[cfg(windows)]
 mod windows;
 
@@ -26,7 +29,7 @@ use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 #[cfg(windows)]
-use windows::{files, process};
+use windows::{files, process, services};
 
 /// Monitors this machine and reports to an Elpis cluster.
 #[derive(Debug, Parser)]
@@ -65,6 +68,20 @@ enum Command {
         #[command(flatten)]
         paths: Paths,
     },
+    /// Enroll this machine and start the service. Takes over a Pandora FMS agent, and stops it once the first report is stored
+    Setup {
+        #[command(flatten)]
+        enrollment: enroll::Options,
+        #[command(flatten)]
+        options: takeover::TakeoverOptions,
+        #[command(flatten)]
+        paths: Paths,
+    },
+    /// Undo a takeover: stop this agent, withdraw its enrollment, and start the Pandora FMS agent again
+    HandBack {
+        #[command(flatten)]
+        paths: Paths,
+    },
     /// Install, control or remove the Windows service
     #[cfg(windows)]
     #[command(subcommand)]
@@ -87,7 +104,11 @@ fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Run { paths, once, print } => run::run(&paths, once, print),
         Command::Check { paths, console_port } => check::check(&paths, console_port),
-        Command::Enroll { options, paths } => enroll::enroll(&options, &paths),
+        Command::Enroll { options, paths } => enroll::run(options, &paths),
+        Command::Setup { enrollment, options, paths } => {
+            takeover::setup(enrollment, &options, &paths).map(|()| ExitCode::SUCCESS)
+        }
+        Command::HandBack { paths } => takeover::hand_back(&paths).map(|()| ExitCode::SUCCESS),
         #[cfg(windows)]
         Command::Service(command) => windows::service_command(command),
     };

@@ -6,10 +6,10 @@ use crate::delivery::{self, Route, Sender};
 use crate::enrollment::{self, Enrolled};
 use crate::log::{self, LogFile};
 use crate::remote::{RemoteStore, trial};
-use crate::{Paths, files, identity, process};
+use crate::{Paths, files, identity, process, takeover};
 use anyhow::{Context as _, Result};
 use elpis_agent_collector::{Collector, Context, Cycle, Mode, ModuleFailure};
-use elpis_agent_config::Severity;
+use elpis_agent_config::{Severity, Source};
 use elpis_agent_system::paths::from_config;
 use std::collections::HashMap;
 use std::io::Write;
@@ -42,6 +42,8 @@ pub(crate) enum Event {
 struct Setup<'a> {
     paths: &'a Paths,
     print: bool,
+    /// Whether a Pandora FMS agent runs until this one has had a report stored.
+    is_taking_over: bool,
     enrolled: Option<Arc<Enrolled>>,
     remote: Option<Arc<RemoteStore>>,
     /// `None` if the agent is not enrolled, or must leave the state directory unchanged.
@@ -49,7 +51,7 @@ struct Setup<'a> {
 }
 
 impl Setup<'_> {
-    fn new(paths: &Paths, print: bool) -> Result<Setup<'_>> {
+    fn new(paths: &Paths, print: bool, is_taking_over: bool) -> Result<Setup<'_>> {
         let enrolled = match Enrolled::load(&paths.state_dir) {
             Err(error) if print => {
                 log::warn(format!("{error:#}; using only the configuration file"));
@@ -57,7 +59,8 @@ impl Setup<'_> {
             }
             loaded => loaded?.map(Arc::new),
         };
-        let mut setup = Setup { paths, print, enrolled: enrolled.clone(), remote: None, control: None };
+        let mut setup =
+            Setup { paths, print, is_taking_over, enrolled: enrolled.clone(), remote: None, control: None };
         let Some(enrolled) = enrolled else { return Ok(setup) };
         // Otherwise the service's user could have root run its commands, by editing the saved configuration.
         if !files::is_owned_by_this_user(&paths.state_dir) {
@@ -194,7 +197,14 @@ impl Agent {
             home: file.home.clone(),
             state_dir: (!print).then(|| paths.state_dir.clone()),
         };
-        let collector = Collector::new(&file.config, context);
+        let collector = if setup.is_taking_over {
+            // The Pandora FMS agent still runs the plugins, and two runs would share their positions in log files.
+            let mut config = file.config.clone();
+            config.modules.retain(|module| !matches!(module.source, Source::Plugin(_)));
+            Collector::new(&config, context)
+        } else {
+            Collector::new(&file.config, context)
+        };
         Ok(Agent {
             file,
             collector,
@@ -224,7 +234,8 @@ impl Agent {
         let remote = setup.remote.as_ref().filter(|_| is_trial);
         remote.inspect(|remote| remote.begin_trial());
         let errors = setup.control.iter().flat_map(Control::errors).chain(self.reload_error.clone());
-        self.collector.set_agent_errors(errors.collect());
+        let interrupted = setup.is_taking_over.then(|| takeover::interruption(&self.file.home)).flatten();
+        self.collector.set_agent_errors(errors.chain(interrupted).collect());
         let cycle = (!self.file.config.runtime.standby).then(|| self.collector.run_cycle(mode));
         if let Some(remote) = remote {
             let failures = cycle.as_ref().map_or(&[][..], |cycle| &cycle.failures);
@@ -315,8 +326,10 @@ pub(crate) fn run(paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
     if !print {
         configure_log(&file);
     }
-    let mut due = Instant::now() + if once { Duration::ZERO } else { runtime.delayed_startup };
-    let setup = Setup::new(paths, print)?;
+    let is_taking_over = takeover::is_pending(&file.home);
+    let mut due =
+        Instant::now() + if once || is_taking_over { Duration::ZERO } else { runtime.delayed_startup };
+    let setup = Setup::new(paths, print, is_taking_over)?;
     if is_single_run {
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
         return run_once(file, &setup);

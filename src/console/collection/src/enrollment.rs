@@ -6,6 +6,7 @@ mod identity_pages;
 mod install_page;
 mod installer;
 mod key_rotation;
+mod packages;
 pub(crate) mod recent_commands;
 mod service;
 mod token_pages;

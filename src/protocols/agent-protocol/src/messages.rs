@@ -18,6 +18,25 @@ pub const REPORTS_PREFIX: &str = "/agent/v1/reports/";
 pub const CONFIG_PATH: &str = "/agent/v1/config";
 /// `GET` a file of a collection from this prefix followed by its SHA-256 digest in hex.
 pub const FILES_PREFIX: &str = "/agent/v1/files/";
+/// `POST` an empty object. Returns [`ReportStatus`].
+pub const REPORT_STATUS_PATH: &str = "/agent/v1/report-status";
+/// `POST` an empty object to undo a recent enrollment, so that unsigned reports are accepted again. Returns an empty
+/// object, or status 409 if only an operator can delete the identity.
+pub const WITHDRAW_PATH: &str = "/agent/v1/withdraw";
+
+/// What the database holds about an agent's reports. Times are cluster time in Unix seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportStatus {
+    /// The current time.
+    pub time: i64,
+    /// When the last report in the agent's name was stored.
+    pub last_stored: Option<i64>,
+    /// The agent's group; `None` = the agent does not exist yet.
+    pub group: Option<String>,
+    /// Whether its reports are ignored, because an operator has disabled it.
+    pub is_disabled: bool,
+}
 
 /// The body of an error response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,9 @@ pub struct NewEnrollmentToken {
     pub description: String,
     /// Group of the agents that it enrolls. Defaults to the group Unknown.
     pub group: String,
+    /// A group whose existing agents, and those of its subgroups, it may also enroll; All = every group. They keep their group.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub take_over: String,
     /// Agent names that it may enroll, such as web-*; empty = any.
     pub names: String,
     /// Tags for the agents that it enrolls, such as env:prod, customer-a.
@@ -42,12 +45,28 @@ pub struct CreatedEnrollmentToken {
     pub server: String,
     /// A shell command that installs, enrolls and starts the agent.
     pub command: String,
+    /// The same for PowerShell on Windows.
+    pub windows_command: String,
     /// A shell command that enrolls an agent that is already installed.
     pub enroll_command: String,
     /// When the token expires.
     pub expires_at: i64,
+    /// The packages that this node serves.
+    pub packages: Vec<AgentPackage>,
     /// The packages that this node lacks, and that `command` therefore cannot install.
     pub missing_packages: Vec<String>,
+}
+
+/// A package of the agent that a node serves.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AgentPackage {
+    /// File name, below `/agent/packages/`.
+    pub name: String,
+    /// Size in bytes.
+    pub size: u64,
+    /// SHA-256 of the file, in hex.
+    pub sha256: String,
 }
 
 impl std::fmt::Debug for CreatedEnrollmentToken {
@@ -68,6 +87,8 @@ pub struct EnrollmentToken {
     pub state: String,
     /// Group of the agents that it enrolls; empty if the group was deleted.
     pub group: String,
+    /// The group whose existing agents, and those of its subgroups, it may also enroll; empty = none.
+    pub take_over: String,
     /// Agent names that it may enroll; empty = any.
     pub names: String,
     /// Tags of the agents that it enrolls.

@@ -15,8 +15,8 @@ pub use collections::{
 };
 pub(crate) use publish::{enrolled_agents as publish_for_enrolled_agents, md5_hex};
 pub use status::{AgentConfigRow, ConfigState, Recipient};
-pub(crate) use versions::identity_changed;
 pub use versions::{ConfigVersion, EnableAgentConfig, SaveAgentConfig};
+pub(crate) use versions::{identity_changed, resume_stock_version, stock_version};
 
 use crate::DbRole::Console;
 use crate::admin::approval::{ApprovalPolicy, ApprovalSubject};

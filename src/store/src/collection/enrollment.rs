@@ -5,6 +5,7 @@ mod commands;
 mod identities;
 mod identity_list;
 mod rotation;
+mod takeover;
 mod tokens;
 
 pub use authority::Authority;
@@ -16,6 +17,7 @@ pub use commands::{DeleteIdentity, EnrollAgent, RevokeIdentity};
 pub use identities::Identity;
 pub use identity_list::{IdentityFilter, IdentityRow};
 pub use rotation::{ActivateAgentKeys, KeyRotation, RotateAgentKeys};
+pub use takeover::WithdrawEnrollment;
 pub use tokens::{CreateToken, RevokeToken, Token, TokenState};
 
 use crate::DbRole::{Console, Data, Worker};
@@ -25,6 +27,7 @@ use crate::db::scoped::scoped_reads;
 use crate::db::statements::by_role;
 use crate::db::transaction::TxAbort;
 use crate::{AuditAction, AuditChange, ScopedStore, StoreError};
+use elpis_agent_protocol::messages::ReportStatus;
 
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[
@@ -34,7 +37,7 @@ pub(crate) const ENTITY: Entity = Entity {
     ],
     statements: by_role! {
         Console: authority::STATEMENTS, commands::STATEMENTS, identities::STATEMENTS,
-            identity_list::STATEMENTS, rotation::STATEMENTS, tokens::STATEMENTS;
+            identity_list::STATEMENTS, rotation::STATEMENTS, takeover::STATEMENTS, tokens::STATEMENTS;
     },
     ..Entity::EMPTY
 };
@@ -46,6 +49,7 @@ impl ScopedStore {
         enrollment_tokens() -> Result<Vec<Token>, StoreError>;
         identity(name: &str) -> Result<Option<Identity>, StoreError>;
         last_report_of_identity(name: &str) -> Result<Option<i64>, StoreError>;
+        report_status(name: &str, now: i64) -> Result<ReportStatus, StoreError>;
         identity_list(filter: &IdentityFilter) -> Result<(Vec<IdentityRow>, u64), StoreError>;
     }
 }

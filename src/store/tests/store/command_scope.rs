@@ -85,6 +85,7 @@ fn enrollment_token(secret: &str, group: &str) -> CreateToken {
         secret: Secret::new(secret.to_owned()),
         description: String::new(),
         group: group.into(),
+        take_over: String::new(),
         name_pattern: String::new(),
         tags: Default::default(),
         max_uses: 9,
@@ -697,6 +698,14 @@ async fn an_identity_follows_its_agent_to_another_group() {
     f.db.execute(&format!("UPDATE tagent SET id_group={} WHERE name='own'", f.secret.group)).await.unwrap();
     f.admin(&DeleteAgent(f.own.agent)).await;
     assert_eq!(group().await, f.secret.group);
+}
+
+#[tokio::test]
+async fn a_token_takes_over_no_more_than_its_creator_may() {
+    let f = Fixture::new().await;
+    let token = |group: &str| CreateToken { take_over: group.into(), ..enrollment_token(group, "own") };
+    f.assert_scoped(|t| token(t.name)).await;
+    assert_forbidden(f.run(&token("All")).await);
 }
 
 #[tokio::test]

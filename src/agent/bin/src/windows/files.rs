@@ -127,3 +127,13 @@ pub(crate) fn is_program(path: &Path) -> bool {
     let exists = |extension: &str| path.with_added_extension(extension.trim_start_matches('.')).is_file();
     path.is_file() || extensions.split(';').any(exists)
 }
+
+/// Copies a file's content. The copy inherits the permissions of its directory.
+pub(crate) fn copy_file(from: &Path, to: &Path, _config: &Path) -> io::Result<()> {
+    io::copy(&mut File::open(from)?, &mut File::create_new(to)?).map(drop)
+}
+
+/// Copies the file behind a link, because the data directory must not contain links.
+pub(crate) fn copy_link(from: &Path, to: &Path) -> io::Result<()> {
+    fs::copy(from, to).map(drop)
+}

@@ -24,7 +24,11 @@ pub(super) fn connect() -> Result<ServiceManager> {
 
 /// Returns the service if it is installed.
 pub(super) fn find() -> Result<Option<Service>> {
-    match connect()?.open_service(SERVICE_NAME, ServiceAccess::ALL_ACCESS).map_err(io_error) {
+    find_named(SERVICE_NAME)
+}
+
+pub(super) fn find_named(name: &str) -> Result<Option<Service>> {
+    match connect()?.open_service(name, ServiceAccess::ALL_ACCESS).map_err(io_error) {
         Err(error) if is_error(&error, &[ERROR_SERVICE_DOES_NOT_EXIST]) => Ok(None),
         result => result.map(Some).context("cannot open the service"),
     }
@@ -35,7 +39,7 @@ pub(super) fn open() -> Result<Service> {
 }
 
 /// Waits until the service is neither starting nor stopping.
-fn is_running(service: &Service) -> Result<bool> {
+pub(super) fn is_running(service: &Service) -> Result<bool> {
     let deadline = Instant::now() + TRANSITION_TIME;
     loop {
         match service.query_status().map_err(io_error).context("cannot query the service")?.current_state {
@@ -78,7 +82,7 @@ pub(super) fn stop(service: &Service) -> Result<bool> {
     // The service may report that it is running for a moment after it has accepted the request.
     let deadline = Instant::now() + TRANSITION_TIME;
     while is_running(service)? {
-        ensure!(Instant::now() < deadline, "the service did not stop; end elpis-agent.exe in Task Manager");
+        ensure!(Instant::now() < deadline, "the service did not stop; end its process in Task Manager");
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(true)

@@ -6,6 +6,7 @@ pub(crate) mod layout;
 mod manager;
 pub(crate) mod process;
 mod service;
+pub(crate) mod services;
 
 use anyhow::{Result, ensure};
 use clap::Subcommand;

@@ -1,11 +1,12 @@
 //! The agents' HTTPS API: enrollment, check-in and reports.
 
-use super::installer;
+use super::{installer, packages};
 use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use elpis_agent_protocol::messages::{
-    CHECK_IN_PATH, CheckInRequest, ClusterKeys, ENROLL_PATH, EnrollRequest, Enrollment, REPORTS_PREFIX,
+    CHECK_IN_PATH, CheckInRequest, ClusterKeys, ENROLL_PATH, EnrollRequest, Enrollment, REPORT_STATUS_PATH,
+    REPORTS_PREFIX, WITHDRAW_PATH,
 };
 use elpis_agent_protocol::report;
 use elpis_console_core::app::App;
@@ -32,8 +33,11 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route(ENROLL_PATH, post(enroll))
         .route(CHECK_IN_PATH, post(check_in))
         .route(&format!("{REPORTS_PREFIX}{{name}}"), put(receive_report))
+        .route(REPORT_STATUS_PATH, post(report_status))
+        .route(WITHDRAW_PATH, post(withdraw))
         .route(installer::SCRIPT_PATH, get(installer::script))
-        .route(&format!("{}{{name}}", installer::PACKAGES_PREFIX), get(installer::package))
+        .route(installer::WINDOWS_SCRIPT_PATH, get(installer::script))
+        .route(&format!("{}{{name}}", packages::PREFIX), get(packages::download))
 }
 
 /// Returns the Tentacle address of the node with this console. Development clusters listen on loopback, on Tentacle
@@ -103,6 +107,15 @@ async fn check_in(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResul
         })
         .await?;
     Ok(json_response(&enrollment))
+}
+
+async fn report_status(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
+    Ok(json_response(&agent.store().report_status(&agent.identity.name, app.now()).await?))
+}
+
+async fn withdraw(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
+    enrollment::withdraw(&app, &agent).await?;
+    Ok(json_response(&serde_json::json!({})))
 }
 
 /// Fails unless the report is this agent's own. Otherwise an enrolled agent could report for agents that are not

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs, enrolls and starts the Elpis agent. Arguments, such as --name NAME, are passed to `elpis-agent enroll`.
+# Installs, enrolls and starts the Elpis agent. Arguments, such as --name NAME, are passed to `elpis-agent setup`.
 set -eu
 
 server='@SERVER@'
@@ -76,6 +76,12 @@ main() {
       echo "$server does not have $package, so the installed version is kept."
       ;;
   esac
+  if elpis-agent help setup >/dev/null 2>&1; then
+    printf '%s\n' "$token" | elpis-agent setup --server "$server" --pin "$pin" --token-file - "$@"
+    return
+  fi
+  # Version 0.3.0 has no `setup`.
+  [ ! -e /etc/pandora/pandora_agent.conf ] || echo "This version of the agent does not take over the Pandora FMS agent."
   printf '%s\n' "$token" | elpis-agent enroll --server "$server" --pin "$pin" --token-file - "$@"
   if [ -d /run/systemd/system ]; then
     systemctl restart elpis-agent || fail "the service did not start; see journalctl -u elpis-agent"

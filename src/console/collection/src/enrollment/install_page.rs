@@ -1,7 +1,7 @@
 //! The Install page: the form that creates a token and its command.
 
 use super::recent_commands::RecentCommands;
-use super::{installer, service};
+use super::{packages, service};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_api::enrollment::NewEnrollmentToken;
@@ -14,37 +14,24 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
-use maud::{Markup, html};
+use maud::html;
 use std::sync::Arc;
-
-/// Renders the download links, and names the packages that this node lacks.
-pub(super) async fn package_list(app: &App) -> Markup {
-    let (available, missing) = installer::packages(app).await;
-    html! {
-        @if !available.is_empty() {
-            ul { @for name in available { li { a href={(installer::PACKAGES_PREFIX) (name)} download { (name) } } } }
-        }
-        @if !missing.is_empty() {
-            p {
-                strong { "Missing on this node: " } (missing.join(", ")) ". The command cannot install these. Build them with "
-                code { "make agent" } " and install them manually."
-            }
-        }
-    }
-}
 
 async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
     let groups = super::service::enrollable_groups(&view.caller, app).await?;
     let groups = groups.iter().map(|group| (group.as_str(), group_label(group)));
-    let packages = package_list(app).await;
+    let all = view.caller.may_in_all_groups(&super::CREATE_TOKEN).then_some(("All", "All groups"));
+    let takeover_groups = [("", "Only the group above")].into_iter().chain(all).chain(groups.clone());
+    let (available, missing) = packages::list(app).await;
     let body = html! {
         div.head {
-            h1 { "Install an agent" } span.sub { "one command for a Linux machine" }
+            h1 { "Install an agent" } span.sub { "one command for Linux or Windows" }
         }
         section.panel { form.pad method="post" action="/agents/install" {
             (view.csrf())
             (form.with_summary(&html! {
-                (form.field("group", "Group").hint("New agents are created in this group. An existing agent must already be in it.").select(groups))
+                (form.field("group", "Group").hint("New agents are created in this group.").select(groups))
+                (form.field("take_over", "Take over agents in").hint("The command replaces a Pandora FMS agent, which keeps its group and history. A group chosen here includes its subgroups.").select(takeover_groups))
                 (form.field("uses", "Machines").hint("How many agents the command can enroll.").required().number())
                 (form.field("expires", "Valid for").hint("Enrolled agents keep working after the command expires.").duration())
                 (form.field("server", "Cluster address").hint("The host name or IP address at which the machines reach this console, optionally with :PORT.").required().text())
@@ -59,7 +46,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
                 a.button.quiet href="/agents" { "Cancel" }
             }
         } }
-        section.panel.follows { header { h2 { "Packages" } } div.pad { (packages) } }
+        section.panel.follows { header { h2 { "Packages" } } div.pad { (packages::render(&available, &missing)) } }
     };
     Ok(view.render("Install an agent", &LiveUpdate::Refresh(0), &body))
 }
@@ -82,6 +69,7 @@ fn parse(form: &FormState) -> Result<NewEnrollmentToken, ApiError> {
     Ok(NewEnrollmentToken {
         description: form.get("description").to_owned(),
         group: form.get("group").to_owned(),
+        take_over: form.get("take_over").to_owned(),
         names: form.get("names").to_owned(),
         tags: form.get("tags").to_owned(),
         uses: Some(uses),

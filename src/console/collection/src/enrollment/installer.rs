@@ -1,11 +1,11 @@
-//! The install command, and the script and packages that it downloads.
+//! The install commands, and the scripts that they download.
 
+use super::packages;
 use super::service::parse_server;
 use axum::Extension;
-use axum::body::Body;
-use axum::extract::{Path, Query, State};
-use axum::http::HeaderMap;
-use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::extract::{Query, State};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use elpis_agent_protocol::SERVER_NAME;
 use elpis_console_core::app::App;
@@ -19,29 +19,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 pub(super) const SCRIPT_PATH: &str = "/agent/install.sh";
-pub(super) const PACKAGES_PREFIX: &str = "/agent/packages/";
-pub(super) const WINDOWS_PACKAGE: &str = "elpis-agent-windows-amd64.zip";
-const PACKAGES: [&str; 7] = [
-    "elpis-agent-amd64.deb",
-    "elpis-agent-amd64.rpm",
-    "elpis-agent-amd64.tar.gz",
-    "elpis-agent-arm64.deb",
-    "elpis-agent-arm64.rpm",
-    "elpis-agent-arm64.tar.gz",
-    WINDOWS_PACKAGE,
-];
-
-/// Returns the names of the packages that this node has, and of those that it lacks.
-pub(super) async fn packages(app: &App) -> (Vec<&'static str>, Vec<&'static str>) {
-    let (mut available, mut missing) = (Vec::new(), Vec::new());
-    for name in PACKAGES {
-        match tokio::fs::metadata(app.config.agent_packages.join(name)).await {
-            Ok(file) if file.is_file() => available.push(name),
-            _ => missing.push(name),
-        }
-    }
-    (available, missing)
-}
+pub(super) const WINDOWS_SCRIPT_PATH: &str = "/agent/install.ps1";
 
 /// Returns the command that installs and enrolls the agent. The token goes through a pipe, because other users can
 /// read a process's arguments.
@@ -61,13 +39,24 @@ pub(super) fn enroll_command(server: &str, pin: &str, token: &str) -> String {
     )
 }
 
-/// Returns the PowerShell commands that install, enroll and start the unpacked Windows agent.
-pub(super) fn windows_commands(server: &str, pin: &str, token: &str) -> [String; 3] {
-    [
-        r".\elpis-agent.exe service install".to_owned(),
-        format!(r"'{token}' | .\elpis-agent.exe enroll --server '{server}' --pin '{pin}' --token-file -"),
-        r".\elpis-agent.exe service start".to_owned(),
-    ]
+/// Returns the PowerShell command that installs and enrolls the agent, as one line.
+pub(super) fn windows_command(server: &str, pin: &str, token: &str) -> String {
+    let lines =
+        include_str!("install_command.ps1").lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    let script = format!("{WINDOWS_SCRIPT_PATH}?server={}", url_encode(server));
+    fill_in(&lines.collect::<String>(), server, pin, token).replace("@SCRIPT@", &script)
+}
+
+/// The values are safe in single quotes: the token is one that this cluster generated, and the address is validated.
+fn fill_in(template: &str, server: &str, pin: &str, token: &str) -> String {
+    let (host, port) = server.rsplit_once(':').unwrap_or_default();
+    template
+        .replace("@SERVER@", server)
+        .replace("@HOST@", host.trim_matches(['[', ']']))
+        .replace("@PORT@", port)
+        .replace("@SERVER_NAME@", SERVER_NAME)
+        .replace("@PIN@", pin)
+        .replace("@TOKEN@", token)
 }
 
 #[derive(Deserialize)]
@@ -75,52 +64,43 @@ pub(super) struct ScriptQuery {
     server: String,
 }
 
-async fn render_script(app: &App, secret: &str, server: &str, peer: Peer) -> Result<String, ApiError> {
+async fn render_script(
+    app: &App,
+    template: &str,
+    secret: &str,
+    server: &str,
+    peer: Peer,
+) -> Result<String, ApiError> {
     let state = find_token(app, &Secret::new(secret.to_owned()), peer.0).await?.state(app.now());
     if state != TokenState::Active {
         return Err(unusable_token(Some(state)));
     }
-    let (pin, available) = (agent_authorities(app).await?.0.pin, packages(app).await.0);
-    // The values are safe in shell quotes: the secret is one that this cluster generated, and the address is validated.
-    Ok(include_str!("install.sh")
-        .replace("@SERVER@", &parse_server(server)?)
-        .replace("@SERVER_NAME@", SERVER_NAME)
-        .replace("@PIN@", &pin)
-        .replace("@PACKAGES@", &available.join(" "))
-        .replace("@TOKEN@", secret))
+    let (pin, available) = (agent_authorities(app).await?.0.pin, packages::list(app).await.0);
+    let names: Vec<&str> = available.iter().map(|package| package.name.as_str()).collect();
+    let windows = available.iter().find(|package| package.name == packages::WINDOWS_PACKAGE);
+    Ok(fill_in(template, &parse_server(server)?, &pin, secret)
+        .replace("@PACKAGES@", &names.join(" "))
+        .replace("@WINDOWS_PACKAGE@", packages::WINDOWS_PACKAGE)
+        .replace("@WINDOWS_SHA256@", windows.map_or("", |package| package.sha256.as_str())))
 }
 
-/// Serves the install script. An error becomes a script that prints it and fails: with an error status, curl would hide
+/// Serves an install script. An error becomes a script that prints it and fails: with an error status, curl would hide
 /// the reason and the shell would report success.
 pub(super) async fn script(
     State(app): State<Arc<App>>,
     Extension(peer): Extension<Peer>,
     Query(query): Query<ScriptQuery>,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Response {
     let header = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let secret = header.strip_prefix("Bearer ").unwrap_or_default().trim();
-    let text = render_script(&app, secret, &query.server, peer).await.unwrap_or_else(|error| {
-        format!("echo 'elpis-agent: {}' >&2\nexit 1\n", error.message.replace('\'', r"'\''"))
-    });
-    ([(CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
-}
-
-/// Serves a package. Packages contain no secrets, so this needs no authentication.
-pub(super) async fn package(
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-) -> Result<Response, ApiError> {
-    let Some(name) = PACKAGES.into_iter().find(|package| *package == name) else {
-        return Err(ApiError::not_found(format!(
-            "there is no such package; use one of {}",
-            PACKAGES.join(", ")
-        )));
+    let is_windows = uri.path() == WINDOWS_SCRIPT_PATH;
+    let template = if is_windows { include_str!("install.ps1") } else { include_str!("install.sh") };
+    let text = match render_script(&app, template, secret, &query.server, peer).await {
+        Ok(script) => script,
+        Err(error) if is_windows => format!("throw 'elpis-agent: {}'\n", error.message.replace('\'', "''")),
+        Err(error) => format!("echo 'elpis-agent: {}' >&2\nexit 1\n", error.message.replace('\'', r"'\''")),
     };
-    let unreadable = |error| ApiError::not_found(format!("this node cannot serve {name}: {error}"));
-    let file = tokio::fs::File::open(app.config.agent_packages.join(name)).await.map_err(unreadable)?;
-    let length = file.metadata().await.map_err(unreadable)?.len();
-    let headers =
-        [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, length.to_string())];
-    Ok((headers, Body::from_stream(tokio_util::io::ReaderStream::new(file))).into_response())
+    ([(CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
 }

@@ -1,6 +1,6 @@
 //! Logic for tokens and identities that the API and the pages share.
 
-use super::installer;
+use super::{installer, packages};
 use elpis_api::enrollment::{AgentIdentity, CreatedEnrollmentToken, EnrollmentToken, NewEnrollmentToken};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::enrollment::install_endpoint_certificate;
@@ -62,6 +62,7 @@ pub(super) async fn create_token(
         secret: Secret::new(token.clone()),
         description: request.description,
         group: request.group,
+        take_over: request.take_over,
         name_pattern: request.names,
         tags: Tags::parse(&request.tags).map_err(|why| Invalid::field("tags", why))?,
         max_uses: request.uses.unwrap_or(1),
@@ -74,12 +75,15 @@ pub(super) async fn create_token(
     };
     let (stored, authority) = caller.execute(app, &command).await?.output;
     install_endpoint_certificate(app, &authority).await?;
+    let (packages, missing_packages) = packages::list(app).await;
     Ok(CreatedEnrollmentToken {
         id: stored.id,
         command: installer::install_command(&server, &authority.pin, &token),
         enroll_command: installer::enroll_command(&server, &authority.pin, &token),
         expires_at: stored.expires_at,
-        missing_packages: installer::packages(app).await.1.into_iter().map(str::to_owned).collect(),
+        windows_command: installer::windows_command(&server, &authority.pin, &token),
+        packages,
+        missing_packages,
         pin: authority.pin,
         token,
         server,
@@ -99,6 +103,7 @@ fn describe_token(token: Token, now: i64) -> EnrollmentToken {
         description: token.description,
         state: state.to_owned(),
         group: token.group_name.unwrap_or_default(),
+        take_over: token.takeover_group.map(|(_, name)| name).unwrap_or_default(),
         names: token.name_pattern,
         tags: token.tags.to_vec(),
         uses: token.max_uses,

@@ -1,7 +1,7 @@
 //! The list of enrollment tokens, and the page that shows a token's command and waits for its agents.
 
 use super::recent_commands::RecentCommands;
-use super::{identity_pages, install_page, installer, service};
+use super::{identity_pages, packages, service};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::enrollment::{AgentIdentity, CreatedEnrollmentToken, EnrollmentToken};
@@ -32,8 +32,13 @@ fn scope(token: &EnrollmentToken) -> String {
     let names = if token.names.is_empty() { "any name" } else { &token.names };
     let tags =
         if token.tags.is_empty() { String::new() } else { format!("; tags {}", token.tags.join(", ")) };
+    let take_over = match token.take_over.as_str() {
+        "" => String::new(),
+        "All" => "; takes over agents in all groups".to_owned(),
+        group => format!("; takes over agents in {}", group_label(group)),
+    };
     format!(
-        "{}, {names}{tags}",
+        "{}, {names}{tags}{take_over}",
         if token.group.is_empty() { "deleted group" } else { group_label(&token.group) }
     )
 }
@@ -92,30 +97,28 @@ pub(super) async fn list(
     Ok(view.render("Enrollment tokens", &LiveUpdate::Refresh(10), &body))
 }
 
-fn commands(created: &CreatedEnrollmentToken, packages: &Markup) -> Markup {
+fn commands(created: &CreatedEnrollmentToken) -> Markup {
     html! {
         p { "Run this on a Linux machine. Copy it now: it contains a secret, and is shown only to you and only for 15 minutes." }
         p { code.command #install-command { (created.command) } }
         @if !created.missing_packages.is_empty() {
             p.muted { "This node lacks " (created.missing_packages.join(", ")) ", so the command cannot install them." }
         }
+        p.muted {
+            "A Pandora FMS agent on the machine is " a href="/manual/how-to/install-agent#replace-a-pandora-fms-agent" { "taken over" }
+            ", and stopped once the first report is stored."
+        }
+        details.advanced #windows {
+            summary { "Windows" }
+            p { "Run this in PowerShell as administrator. See " a href="/manual/how-to/windows-agent" { "the manual" } " for details." }
+            p { code.command { (created.windows_command) } }
+        }
         details.advanced #without-curl {
             summary { "Without curl, or with the agent already installed" }
             p { "Copy a package to the machine and install it, if necessary. Then run:" }
             p { code.command { (created.enroll_command) } }
-            (packages)
-        }
-        details.advanced #windows {
-            summary { "Windows" }
-            p {
-                @if created.missing_packages.iter().any(|name| name == installer::WINDOWS_PACKAGE) { "Build the Windows package" }
-                @else { a href={(installer::PACKAGES_PREFIX) (installer::WINDOWS_PACKAGE)} download { "Download the Windows package" } }
-                " and unpack it on the machine. In that folder, run these commands in PowerShell as administrator. See "
-                a href="/manual/how-to/windows-agent" { "the manual" } " for details."
-            }
-            @for command in installer::windows_commands(&created.server, &created.pin, &created.token) {
-                p { code.command { (command) } }
-            }
+            p { "To take over a Pandora FMS agent, write " code { "setup" } " instead of " code { "enroll" } "." }
+            (packages::render(&created.packages, &created.missing_packages))
         }
     }
 }
@@ -165,7 +168,7 @@ pub(super) async fn show(
     let command = match created
         .filter(|_| is_active && service::may_manage(&view.caller, &enrollable, &token.group))
     {
-        Some(created) => commands(&created, &install_page::package_list(&app).await),
+        Some(created) => commands(&created),
         None if is_active => {
             html! { p { "The command is not stored. If you have lost it, revoke this token and create another." } }
         }

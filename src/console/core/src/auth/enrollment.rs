@@ -1,6 +1,6 @@
 //! Requests that an enrollment token authorizes, and the cluster's keys for enrolled agents.
 
-use super::enrolled_agent::{SignedRequest, unauthorized};
+use super::enrolled_agent::{EnrolledAgent, SignedRequest, unauthorized};
 use super::secret_file::write_if_changed;
 use super::{Caller, Principal};
 use crate::app::App;
@@ -9,13 +9,14 @@ use crate::http::operation::Operation;
 use axum::http::StatusCode;
 use elpis_access::{Access, Permission};
 use elpis_store::Secret;
-use elpis_store::enrollment::{Authority, EnrollAgent, Identity, Token, TokenState};
+use elpis_store::enrollment::{Authority, EnrollAgent, Identity, Token, TokenState, WithdrawEnrollment};
 use elpis_tasks::Next;
 use std::net::IpAddr;
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_millis(1500);
 static ENROLL: Operation = Operation::without_api("agent enroll", Permission::EnrollAgents);
+static WITHDRAW: Operation = Operation::without_api("agent withdraw", Permission::EnrollAgents);
 
 /// Explains why a token cannot be used. `None` stands for an unknown token.
 pub fn unusable_token(state: Option<TokenState>) -> ApiError {
@@ -50,17 +51,27 @@ pub async fn find_token(app: &App, secret: &Secret, address: Option<IpAddr>) -> 
     Err(unusable_token(None))
 }
 
+fn caller(token: u32, request: &SignedRequest, operation: &'static Operation) -> Caller {
+    let principal = Principal {
+        name: format!("enrollment token {token}"),
+        auth_method: "token",
+        address: request.address.map_or_else(String::new, |ip| ip.to_string()),
+        access: Access::in_all_groups(&[operation.permission]).into(),
+        token: None,
+    };
+    Caller { principal, operation }
+}
+
+/// Undoes an agent's own enrollment. The audit log names the token that enrolled it.
+pub async fn withdraw(app: &App, agent: &EnrolledAgent) -> Result<(), ApiError> {
+    let command = WithdrawEnrollment(agent.identity.public_key);
+    caller(agent.identity.token, &agent.request, &WITHDRAW).execute(app, &command).await.map(drop)
+}
+
 /// Enrolls the agent that sent `request`. The audit log names the token as the user.
 pub async fn enroll(app: &App, request: &SignedRequest, command: &EnrollAgent) -> Result<Identity, ApiError> {
     let token = find_token(app, &command.token, request.address).await?;
-    let principal = Principal {
-        name: format!("enrollment token {}", token.id),
-        auth_method: "token",
-        address: request.address.map_or_else(String::new, |ip| ip.to_string()),
-        access: Access::in_all_groups(&[ENROLL.permission]).into(),
-        token: None,
-    };
-    let result = Caller { principal, operation: &ENROLL }.execute(app, command).await;
+    let result = caller(token.id, request, &ENROLL).execute(app, command).await;
     result.and_then(|result| result.output.map_err(unusable_token)).inspect_err(|error| {
         tracing::warn!(token = token.id, address = ?request.address, why = error.message, "refused an enrollment");
     })

@@ -169,14 +169,21 @@ fn describe_problems(row: &AgentSummary) -> String {
     if has_no_data { "no data".to_owned() } else { parts.join(", ") }
 }
 
-fn columns<'a>(view: &'a View, all: &'a AgentList<'_>) -> Vec<Column<'a, AgentSummary>> {
+fn columns<'a>(
+    view: &'a View,
+    all: &'a AgentList<'_>,
+    configured: &'a [u32],
+) -> Vec<Column<'a, AgentSummary>> {
     type Row = AgentSummary;
     let groups = &all.groups;
     let mut columns = vec![
         Column::new("worst", "State", |row: &Row| AgentState::of(row).label().to_owned()).markup(|row| state::cell(view, row)),
         Column::new("name", "Agent", |row: &Row| row.agent.alias.clone())
             .primary()
-            .markup(|row| html! { a href={"/agents/id:" (row.agent.id)} title=(row.agent.name) { (row.agent.alias) } }),
+            .markup(|row| html! {
+                a href={"/agents/id:" (row.agent.id)} title=(row.agent.name) { (row.agent.alias) }
+                @if configured.contains(&row.agent.id.0) { " " span.remote-config.muted title="Has a remote configuration" { "remote config" } }
+            }),
         Column::new("problems", "Problems", describe_problems).markup(|row| html! { span.over { (describe_problems(row)) } }),
         Column::new("group", "Group", |row: &Row| groups.label(row.agent.group).to_owned()).hide_on_phone(),
         Column::new("modules", "Modules", |row: &Row| row.counts.total().to_string()).hide_on_phone().numeric(),
@@ -204,6 +211,8 @@ pub(crate) async fn list(
     let (total, offset) = (matching.len() as u64, query.offset() as usize);
     let rows = all.sorted(matching, offset + query.limit() as usize);
     let page = ListPage { rows: rows.into_iter().skip(offset).cloned().collect(), total };
+    let shown: Vec<u32> = page.rows.iter().map(|row| row.agent.id.0).collect();
+    let configured = store.remotely_configured_agents(&shown).await?;
     let rejected = rejected_agents(&view, &app).await?;
     let pending = store.count_undecided_agents().await?;
     let group = id_filter(&query, "group")?.map(GroupId);
@@ -223,7 +232,7 @@ pub(crate) async fn list(
     };
     let actions =
         BULK_ACTIONS.into_iter().filter(|(_, route, form)| view.may_open(route) && view.may_open(form));
-    let list = List::new("agent", columns(&view, &all))
+    let list = List::new("agent", columns(&view, &all, &configured))
         .filters(html! {
             (tags::filter_input(&query))
             (query.select("state", "State", "Any state", states)) (query.select("group", "Group", "All groups", groups)) (query.hidden("parent"))

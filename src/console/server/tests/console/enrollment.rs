@@ -2,10 +2,13 @@
 
 use crate::alerts::sign_in_viewer;
 use crate::downtimes::{call, input_value, ok};
+use crate::graph_layers::take_screenshots;
 use crate::support::console_process::wait_until;
+use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::{Response, WebClient};
-use elpis_agent_protocol::messages::{CHECK_IN_PATH, ENROLL_PATH, Enrollment, REPORTS_PREFIX};
+use elpis_agent_protocol::messages::{CHECK_IN_PATH, ENROLL_PATH, Enrollment, REPORTS_PREFIX, WITHDRAW_PATH};
+use elpis_agent_protocol::sha256_hex;
 use elpis_agent_protocol::{DecryptionKey, SigningKey, report, request};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -272,7 +275,7 @@ async fn the_install_page_shows_the_command_and_waits_for_data() {
     let created = web.post("/agents/install", &format!("{form}127.0.0.1:1")).await;
     let path = created.header("location");
     let page = web.get(path).await.text;
-    assert!(page.contains("No machine has enrolled yet") && page.contains(".exe enroll"), "{page}");
+    assert!(page.contains("No machine has enrolled yet") && page.contains("/agent/install.ps1"), "{page}");
     let secret = page.split_once("Bearer ").unwrap().1.split_once('&').unwrap().0;
     let mut viewer = sign_in_viewer(&world).await;
     assert!(!viewer.get(path).await.text.contains(secret));
@@ -401,4 +404,91 @@ async fn a_key_rotation_waits_for_every_active_agent() {
     let audit = world.db.rows("SELECT detail FROM taudit").await.unwrap();
     assert_eq!(audit.iter().filter(|detail| detail.contains(&next.pin.to_string())).count(), 2, "{audit:?}");
     assert!(audit.iter().any(|detail| detail.contains(r#""locked out","","web-1""#)), "{audit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_token_takes_over_only_agents_within_its_scope() {
+    let world = World::start().await;
+    ok(&world, "POST", "groups", json!({ "name": "Shop", "parent": "Servers" })).await;
+    for (name, group) in [("inside", "Shop"), ("outside", "Network")] {
+        ok(&world, "POST", "agents", json!({ "name": name, "settings": { "group": group } })).await;
+    }
+    let plain = create_token(&world, json!({ "group": "Servers" })).await;
+    assert_response(&Agent::new().enroll(&world, &plain, "inside").await, 409, "takes over");
+    let token = create_token(&world, json!({ "uses": 9, "take_over": "Servers" })).await;
+    assert_response(&Agent::new().enroll(&world, &token, "outside").await, 409, "outside this token's");
+    assert_response(&Agent::new().enroll(&world, &token, "inside").await, 200, "");
+    let all = create_token(&world, json!({ "uses": 9, "take_over": "all" })).await;
+    assert_response(&Agent::new().enroll(&world, &all, "outside").await, 200, "");
+    assert_response(&Agent::new().enroll(&world, &all, "inside").await, 409, "already enrolled");
+    let groups = "SELECT g.name FROM tagent_identity i JOIN tgroup g USING (id_group) ORDER BY i.agent_name";
+    assert_eq!(world.db.rows(groups).await.unwrap(), ["Shop", "Network"]);
+    let tokens = ok(&world, "GET", "enrollment/tokens", Value::Null).await;
+    assert_eq!([0, 1, 2].map(|index| tokens[index]["take_over"].as_str().unwrap()), ["All", "Servers", ""]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_withdrawal_restores_only_what_a_recent_enrollment_replaced() {
+    let world = World::start().await;
+    ok(&world, "POST", "agents", json!({ "name": "web" })).await;
+    let token = create_token(&world, json!({ "uses": 9 })).await;
+    let enroll = async || {
+        let agent = Agent::new();
+        assert_response(&agent.enroll(&world, &token, "web").await, 200, "");
+        agent
+    };
+    let withdraw = async |agent: Agent| agent.send(&world, "POST", WITHDRAW_PATH, "{}").await.status;
+    let state = async || ok(&world, "GET", "agents/web/config", Value::Null).await["state"].clone();
+    ok(&world, "PUT", "agents/web/config", json!({ "text": "server_ip a\n" })).await;
+    assert_eq!(withdraw(enroll().await).await, 200);
+    assert_eq!(state().await, "served");
+
+    let agent = enroll().await;
+    ok(&world, "PUT", "agents/web/config", json!({ "text": "description secret\n" })).await;
+    assert_eq!(withdraw(agent).await, 200);
+    assert_eq!(state().await, "withheld");
+
+    let agent = enroll().await;
+    world.db.execute("UPDATE tagent_identity SET enrolled_at=enrolled_at-3601").await.unwrap();
+    assert_eq!(withdraw(agent).await, 409);
+    ok(&world, "POST", "enrollment/identities/web/revoke", Value::Null).await;
+    assert_eq!(withdraw(enroll().await).await, 409);
+    assert_eq!(ok(&world, "GET", "enrollment/tokens", Value::Null).await[0]["used"], 4);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_pages_show_package_hashes_and_the_windows_command_in_the_browser() {
+    let driver = Driver::start("agent-install").await;
+    let world = World::start().await;
+    crate::agent_config::add_configuration(&world).await;
+    let (packages, base) = (world.dir.path().join("packages"), format!("https://{}", world.listen));
+    std::fs::create_dir_all(&packages).unwrap();
+    std::fs::write(packages.join("elpis-agent-amd64.deb"), "deb").unwrap();
+    for content in ["old", "updated"] {
+        std::fs::write(packages.join("elpis-agent-windows-amd64.zip"), content).unwrap();
+        let (token, sha256) = (create_token(&world, json!({})).await, sha256_hex(content.as_bytes()));
+        assert_eq!(token["packages"][1]["sha256"], sha256);
+        let command = token["windows_command"].as_str().unwrap();
+        assert!(
+            command.contains(token["pin"].as_str().unwrap()) && !command.contains(['\n', '#']),
+            "{command}"
+        );
+        let download = token["command"].as_str().unwrap().replace("install.sh", "install.ps1");
+        assert!(download_script(&download).await.contains(&format!("$sha256 = '{sha256}'")));
+        assert!(download_script(&download.replace("Bearer ", "Bearer x")).await.starts_with("throw '"));
+    }
+    driver.goto(&format!("{base}/agents/install")).await;
+    driver.sign_in(&world.password().await).await;
+    driver.wait_in(".agent-packages", &sha256_hex(b"updated")).await;
+    take_screenshots(&driver, "form").await;
+    let submit = "const form = document.querySelector('main form'); form.take_over.value = 'All'; \
+        form.server.value = '127.0.0.1:1'; form.requestSubmit()";
+    driver.run(submit).await;
+    driver.wait_text("takes over agents in all groups").await;
+    driver.run("document.querySelector('#windows summary').click()").await;
+    driver.wait_in("#windows", "install.ps1").await;
+    take_screenshots(&driver, "command").await;
+    driver.goto(&format!("{base}/agents")).await;
+    driver.wait_in(".remote-config", "remote config").await;
+    take_screenshots(&driver, "badge").await;
 }

@@ -37,6 +37,12 @@ pub(crate) enum TokenCommand {
         /// Group of the agents that the token enrolls. Defaults to the group Unknown
         #[arg(long)]
         group: Option<String>,
+        /// Also enroll the existing agents of this group and its subgroups, or of All. They keep their group
+        #[arg(long, value_name = "GROUP")]
+        take_over: Option<String>,
+        /// Print the command for PowerShell on Windows
+        #[arg(long)]
+        windows: bool,
         /// Enroll only agent names that match this pattern, such as "web-*"
         #[arg(long, value_name = "PATTERN")]
         names: Option<String>,

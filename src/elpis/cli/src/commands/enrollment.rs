@@ -45,10 +45,21 @@ fn print_notes(created: &CreatedEnrollmentToken) {
 
 async fn token(cluster: &ClusterClient, scope: &GlobalOptions, command: TokenCommand) -> Result<()> {
     match command {
-        TokenCommand::Create { group, names, tags, uses, expires, server, description } => {
+        TokenCommand::Create {
+            group,
+            take_over,
+            windows,
+            names,
+            tags,
+            uses,
+            expires,
+            server,
+            description,
+        } => {
             let request = NewEnrollmentToken {
                 description: description.unwrap_or_default(),
                 group: group.unwrap_or_default(),
+                take_over: take_over.unwrap_or_default(),
                 names: names.unwrap_or_default(),
                 tags: tags.unwrap_or_default(),
                 uses,
@@ -60,7 +71,11 @@ async fn token(cluster: &ClusterClient, scope: &GlobalOptions, command: TokenCom
             if !scope.json {
                 print_notes(&created);
             }
-            print_outcome(scope, &response, &created.command);
+            print_outcome(
+                scope,
+                &response,
+                if windows { &created.windows_command } else { &created.command },
+            );
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use super::publish::encrypted_file_name;
 use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
-use crate::db::scoped::reads;
+use crate::db::scoped::{BindScope, in_scope, reads, scoped_reads};
 use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::{CommitError, ScopedStore, Store, StoreError, Writer, boxed};
@@ -14,6 +14,9 @@ use sqlx::mysql::MySqlConnection;
 statements! {
     CONFIG = "SELECT version, disabled, stock, offer_sha256, status, status_utimestamp FROM tagent_config \
         WHERE agent_name=?";
+    CONFIGURED = concat!("SELECT a.id_agent FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) j \
+        STRAIGHT_JOIN tagent a ON a.id_agent=j.id STRAIGHT_JOIN tagent_config c ON c.agent_name=a.name \
+        WHERE c.version>0 AND c.disabled=0 AND ", in_scope!("a.id_group"));
     IDENTITY_STATE = "SELECT revoked FROM tagent_identity WHERE agent_name=?";
     OFFER = "SELECT content FROM tagent_file WHERE name=? AND agent_name=?";
     SAVE_STATUS = "INSERT INTO tagent_config (agent_name, status, status_utimestamp) VALUES (?,?,?) \
@@ -130,6 +133,15 @@ fn failure_event(agent: &str, previous: &ConfigStatus, status: &ConfigStatus) ->
 }
 
 impl Store {
+    /// Returns those of these agent IDs that have a remote configuration which is switched on in the console.
+    #[boxed]
+    pub async fn remotely_configured_agents(&self, agents: &[u32]) -> Result<Vec<u32>, StoreError> {
+        read!(self, "listing the agents with a remote configuration", |c| {
+            let query = sqlx::query_scalar::<_, u32>(CONFIGURED).bind(json!(agents).to_string());
+            Ok(or_default_before_migration(query.bind_scope(self.scope()).fetch_all(c).await)?)
+        })
+    }
+
     /// Returns the state of an agent's remote configuration.
     #[boxed]
     pub async fn agent_config(&self, agent: &str) -> Result<AgentConfigRow, StoreError> {
@@ -167,6 +179,10 @@ impl Store {
 }
 
 impl ScopedStore {
+    scoped_reads! {
+        Store, |store| store;
+        remotely_configured_agents(agents: &[u32]) -> Result<Vec<u32>, StoreError>;
+    }
     reads! {
         Store, |store| store;
         encrypted_agent_config(agent: &str) -> Result<Option<String>, StoreError>;

@@ -32,6 +32,8 @@ statements! {
     SET_CONFIG = "INSERT INTO tagent_config (agent_name, version, disabled, stock) VALUES (?,?,?,?) \
         ON DUPLICATE KEY UPDATE version=VALUES(version), disabled=VALUES(disabled), stock=VALUES(stock)";
     FORGET_RECIPIENT = "UPDATE tagent_config SET stock=0, status='', status_utimestamp=0 WHERE agent_name=?";
+    /// Version numbers start again after a deletion.
+    FORGET_STOCK_VERSION = "UPDATE tagent_identity SET stock_version=0 WHERE agent_name=? AND stock_version>0";
     DELETE_UNUSED = "DELETE FROM tagent_config WHERE agent_name=? AND version=0 AND disabled=0 AND offer_sha256=''";
     USED_COLLECTIONS = "SELECT CAST(collection AS CHAR) FROM tagent_collection WHERE agent_name=?";
     CLEAR_COLLECTIONS = "DELETE FROM tagent_collection WHERE agent_name=?";
@@ -259,6 +261,29 @@ pub(crate) async fn identity_changed(c: &mut MySqlConnection, agent: &str, now: 
     Ok(())
 }
 
+/// Returns the version that was saved for a Pandora FMS agent; 0 = none.
+pub(crate) async fn stock_version(c: &mut MySqlConnection, agent: &str) -> Result<u32, sqlx::Error> {
+    status::read(c, agent).await.map(|row| if row.is_stock { row.version } else { 0 })
+}
+
+/// Serves an earlier [`stock_version`] in clear text again, unless a newer one was saved for the enrolled agent. The
+/// caller holds the lock.
+pub(crate) async fn resume_stock_version(
+    c: &mut MySqlConnection,
+    agent: &str,
+    version: u32,
+    now: i64,
+) -> Result<(), TxAbort> {
+    let row = status::read(c, agent).await?;
+    if version == 0 || row.version != version {
+        return Ok(());
+    }
+    set_config(c, agent, version, (row.is_disabled, true)).await?;
+    let collections = used_collections(c, agent).await?;
+    publish::archives(c, &collections).await?;
+    publish::agents(c, &[agent], now).await
+}
+
 /// Deletes an agent's configuration. An enrolled agent then returns to its own file.
 pub(crate) async fn delete_agent(c: &mut MySqlConnection, agent: &str, now: i64) -> Result<(), TxAbort> {
     if lock_if_migrated(c).await?.is_none() {
@@ -268,6 +293,9 @@ pub(crate) async fn delete_agent(c: &mut MySqlConnection, agent: &str, now: i64)
     let collections = used_collections(c, agent).await?;
     sqlx::query(CLEAR_COLLECTIONS).bind(agent).execute(&mut *c).await?;
     sqlx::query(DELETE_VERSIONS).bind(agent).bind(u32::MAX).execute(&mut *c).await?;
+    or_default_before_migration(
+        sqlx::query(FORGET_STOCK_VERSION).bind(agent).execute(&mut *c).await.map(drop),
+    )?;
     set_config(c, agent, 0, (false, false)).await?;
     if was_stock {
         publish::archives(c, &collections).await?;

@@ -1,8 +1,8 @@
 //! Changes of identities: enrollment, check-in, revocation and deletion.
 
-use super::authority;
 use super::identities::{Identity, read_by_key, read_identity};
 use super::tokens::{self, Token, TokenState};
+use super::{authority, takeover};
 use crate::SettingsUpdate;
 use crate::collection::agent_config::identity_changed;
 use crate::db::bulk::truncate;
@@ -11,6 +11,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::monitoring::agents::commands::update_agents;
+use crate::monitoring::alerts::rules::subtree;
 use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer, boxed,
 };
@@ -63,6 +64,8 @@ struct Existing {
     agent_group: Option<GroupId>,
     /// Whether the name belongs to a pending agent that the token may not take.
     is_reserved: bool,
+    /// Whether the agent is within the token's takeover group.
+    may_take_over: bool,
 }
 
 /// Returns why a token may not enroll this name, if it may not.
@@ -92,9 +95,10 @@ fn conflict(token: &Token, name: &str, existing: &Existing) -> Option<String> {
         ));
     }
     let group = existing.agent_group.or(existing.with_name.as_ref().map(|identity| identity.group));
-    group.is_some_and(|group| group != token.group).then(|| {
+    group.is_some_and(|group| group != token.group && !existing.may_take_over).then(|| {
         format!(
-            "an agent named {name:?} exists outside this token's group; create a token for that agent's group"
+            "an agent named {name:?} exists outside this token's group; create a token for that agent's group, or one \
+             that takes over the agents in it"
         )
     })
 }
@@ -140,12 +144,12 @@ impl Command for EnrollAgent {
         let reserved =
             sqlx::query(RESERVED_NAME).bind(&self.name).bind(token.id).fetch_optional(&mut *c).await;
         let is_reserved = or_default_before_migration(reserved)?.is_some();
-        let existing = Existing {
-            with_name,
-            with_key,
-            agent_group: agent.map(|(_, group)| GroupId(group)),
-            is_reserved,
+        let agent_group = agent.map(|(_, group)| GroupId(group));
+        let may_take_over = match (agent_group, &token.takeover_group) {
+            (Some(group), Some((root, _))) => *root == 0 || subtree(c, *root).await?.contains(&group),
+            _ => false,
         };
+        let existing = Existing { with_name, with_key, agent_group, may_take_over, is_reserved };
         if let Some(text) = conflict(&token, &self.name, &existing) {
             return Err(StoreError::Conflict(text).into());
         }
@@ -154,7 +158,7 @@ impl Command for EnrollAgent {
             public_key: self.public_key,
             encryption_key: self.encryption_key,
             is_revoked: false,
-            group: token.group,
+            group: agent_group.unwrap_or(token.group),
             token: token.id,
             enrolled_at: now,
             certificate_expires: self.certificate_expires,
@@ -163,6 +167,10 @@ impl Command for EnrollAgent {
             last_check_in: now,
         };
         replace(c, &identity).await?;
+        // A withdrawal must not lift a revocation.
+        if existing.with_name.is_none() {
+            takeover::allow_withdrawal(c, &identity.name).await?;
+        }
         identity_changed(c, &identity.name, now).await?;
         sqlx::query(tokens::COUNT_USE).bind(token.id).execute(&mut *c).await?;
         let summary = format!("token {}, key {}", token.id, self.public_key);

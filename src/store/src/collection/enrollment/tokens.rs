@@ -20,6 +20,8 @@ use sqlx::mysql::{MySqlConnection, MySqlRow};
 const KIND: &str = "enrollment token";
 /// The ID of the group for agents that name none.
 const DEFAULT_GROUP: u32 = 10;
+/// The name of group 0, which contains every group.
+const ALL_GROUPS: &str = "All";
 /// Maximum number of stored tokens. Beyond it, the oldest unusable ones are deleted.
 const MAX_TOKENS: usize = 1_000;
 const MAX_USES: u32 = 100_000;
@@ -38,12 +40,16 @@ statements! {
     ALL = concat!(select_tokens!(), " ORDER BY t.id DESC");
     BY_HASH = concat!(select_tokens!(), " WHERE t.token_hash=?");
     GROUPS = "SELECT id_group, name FROM tgroup ORDER BY name";
+    GROUP_NAMED = "SELECT id_group FROM tgroup WHERE name=?";
     INSERT = "INSERT INTO tenrollment_token (token_hash, description, id_group, name_pattern, max_uses, created_by, \
         created_at, expires_at) VALUES (?,?,?,?,?,?,?,?)";
     MARK_GROUP_LIMITED = "UPDATE tenrollment_token SET group_limited=1 WHERE id=?";
     /// The column is missing until the schema is migrated, so it has statements of its own.
     TAGS = "SELECT id, tags FROM tenrollment_token WHERE tags<>''";
     SET_TAGS = "UPDATE tenrollment_token SET tags=? WHERE id=?";
+    TAKEOVER_GROUPS = "SELECT t.id, t.takeover_group, g.name FROM tenrollment_token t \
+        LEFT JOIN tgroup g ON g.id_group=t.takeover_group WHERE t.takeover_group=0 OR g.id_group IS NOT NULL";
+    SET_TAKEOVER_GROUP = "UPDATE tenrollment_token SET takeover_group=? WHERE id=?";
     COUNT_USE = "UPDATE tenrollment_token SET uses=uses+1 WHERE id=?";
     REVOKE = "UPDATE tenrollment_token SET revoked=1 WHERE id=?";
     PURGE = "DELETE FROM tenrollment_token WHERE expires_at<? OR id=?";
@@ -76,6 +82,8 @@ pub struct Token {
     pub is_revoked: bool,
     /// The tags of the agents that it enrolls.
     pub tags: Tags,
+    /// The ID and name of a group whose existing agents, and those of its subgroups, it may also enroll.
+    pub takeover_group: Option<(u32, String)>,
 }
 
 /// Whether a token can enroll agents.
@@ -121,16 +129,24 @@ fn token(row: &MySqlRow) -> Result<Token, sqlx::Error> {
         expires_at: r.take()?,
         is_revoked: r.flag()?,
         tags: Tags::default(),
+        takeover_group: None,
     })
 }
 
-/// Converts rows to tokens, and adds their tags.
-async fn with_tags(c: &mut MySqlConnection, rows: Vec<MySqlRow>) -> Result<Vec<Token>, sqlx::Error> {
+/// Converts rows to tokens, and adds the columns that an older schema lacks.
+async fn with_details(c: &mut MySqlConnection, rows: Vec<MySqlRow>) -> Result<Vec<Token>, sqlx::Error> {
     let mut tokens: Vec<Token> = rows.iter().map(token).collect::<Result<_, _>>()?;
     if !tokens.is_empty() {
-        let tags: Vec<(u32, String)> = or_default_before_migration(sqlx::query_as(TAGS).fetch_all(c).await)?;
+        let tags: Vec<(u32, String)> =
+            or_default_before_migration(sqlx::query_as(TAGS).fetch_all(&mut *c).await)?;
         let mut tags: std::collections::HashMap<u32, String> = tags.into_iter().collect();
+        let groups: Vec<(u32, u32, Option<String>)> =
+            or_default_before_migration(sqlx::query_as(TAKEOVER_GROUPS).fetch_all(c).await)?;
         for token in &mut tokens {
+            token.takeover_group = groups
+                .iter()
+                .find(|(id, ..)| *id == token.id)
+                .map(|(_, group, name)| (*group, name.as_deref().unwrap_or(ALL_GROUPS).to_owned()));
             token.tags = Tags::from_stored(tags.remove(&token.id).unwrap_or_default());
         }
     }
@@ -143,7 +159,7 @@ fn hash(secret: &Secret) -> String {
 
 async fn read_all(c: &mut MySqlConnection) -> Result<Vec<Token>, sqlx::Error> {
     let rows = or_default_before_migration(sqlx::query(ALL).fetch_all(&mut *c).await)?;
-    with_tags(c, rows).await
+    with_details(c, rows).await
 }
 
 pub(super) async fn read_by_secret(
@@ -151,7 +167,7 @@ pub(super) async fn read_by_secret(
     secret: &Secret,
 ) -> Result<Option<Token>, sqlx::Error> {
     let rows = or_default_before_migration(sqlx::query(BY_HASH).bind(hash(secret)).fetch_all(&mut *c).await)?;
-    Ok(with_tags(c, rows).await?.pop())
+    Ok(with_details(c, rows).await?.pop())
 }
 
 impl Store {
@@ -159,7 +175,11 @@ impl Store {
     #[boxed]
     pub async fn enrollment_tokens(&self) -> Result<Vec<Token>, StoreError> {
         let tokens: Vec<Token> = read!(self, "reading the enrollment tokens", |c| Ok(read_all(c).await?))?;
-        Ok(tokens.into_iter().filter(|token| self.scope().contains(token.group.0)).collect())
+        let hide_group = |mut token: Token| {
+            token.takeover_group.take_if(|(group, _)| *group != 0 && !self.scope().contains(*group));
+            token
+        };
+        Ok(tokens.into_iter().filter(|token| self.scope().contains(token.group.0)).map(hide_group).collect())
     }
 
     /// Returns the token with this secret, whatever its state.
@@ -178,6 +198,8 @@ pub struct CreateToken {
     pub description: String,
     /// The name of the group; empty = the default group.
     pub group: String,
+    /// The name of [`Token::takeover_group`]; empty = none.
+    pub take_over: String,
     /// The agent names that it may enroll; empty = any.
     pub name_pattern: String,
     /// The tags of the agents that it enrolls.
@@ -192,20 +214,43 @@ pub struct CreateToken {
     pub new_authority: Authority,
 }
 
+/// Finds a visible group by its name or `id:N`.
+async fn named_group(c: &mut MySqlConnection, field: &str, name: &str) -> Result<(u32, String), TxAbort> {
+    let (wanted, scope) = (normalize_name(name), CommandScope::current());
+    let groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(c).await?;
+    let found = groups.into_iter().find(|(id, stored)| {
+        scope.view.contains(*id)
+            && (normalize_name(stored) == wanted || Some(*id) == parse_id_reference(name))
+    });
+    let text = || format!("{field}: there is no group {name:?}; `elpis group list` shows them");
+    found.ok_or_else(|| StoreError::invalid(text()).into())
+}
+
 impl CreateToken {
     async fn find_group(&self, c: &mut MySqlConnection) -> Result<(u32, String), TxAbort> {
-        let (wanted, scope) = (normalize_name(&self.group), CommandScope::current());
-        if wanted.is_empty() && !scope.write.contains(DEFAULT_GROUP) {
-            return top_group(c, "group: choose one of your groups").await.map(|(id, name)| (id.0, name));
+        if !self.group.trim().is_empty() {
+            named_group(c, "group", &self.group).await
+        } else if CommandScope::current().write.contains(DEFAULT_GROUP) {
+            named_group(c, "group", &format!("id:{DEFAULT_GROUP}")).await
+        } else {
+            top_group(c, "group: choose one of your groups").await.map(|(id, name)| (id.0, name))
         }
-        let mut groups: Vec<(u32, String)> = sqlx::query_as(GROUPS).fetch_all(c).await?;
-        groups.retain(|(id, _)| scope.view.contains(*id));
-        let found = groups.into_iter().find(|(id, name)| match wanted.is_empty() {
-            true => *id == DEFAULT_GROUP,
-            false => normalize_name(name) == wanted || Some(*id) == parse_id_reference(&self.group),
-        });
-        let text = || format!("group: there is no group {:?}; `elpis group list` shows them", self.group);
-        found.ok_or_else(|| StoreError::invalid(text()).into())
+    }
+
+    /// A permission for a group includes its subgroups, so the token reaches no further than its creator.
+    async fn find_takeover_group(&self, c: &mut MySqlConnection) -> Result<Option<(u32, String)>, TxAbort> {
+        let group = match self.take_over.trim() {
+            "" => return Ok(None),
+            // An ordinary group can have this name too.
+            name if name.eq_ignore_ascii_case(ALL_GROUPS)
+                && sqlx::query(GROUP_NAMED).bind(name).fetch_optional(&mut *c).await?.is_none() =>
+            {
+                (0, ALL_GROUPS.to_owned())
+            }
+            name => named_group(c, "take_over", name).await?,
+        };
+        CommandScope::current().require_write(group.0)?;
+        Ok(Some(group))
     }
 }
 
@@ -256,6 +301,7 @@ impl Command for CreateToken {
             group_name: Some(group_name.clone()),
             name_pattern: self.name_pattern.trim().to_owned(),
             tags: self.tags.clone(),
+            takeover_group: self.find_takeover_group(c).await?,
             max_uses: self.max_uses,
             created_by: self.created_by.clone(),
             created_at: now,
@@ -279,6 +325,10 @@ impl Command for CreateToken {
                 sqlx::query(SET_TAGS).bind(self.tags.as_str()).bind(token.id).execute(&mut *c).await,
             )?;
             scope = format!("{scope}, tags {}", self.tags.as_str());
+        }
+        if let Some((group, name)) = &token.takeover_group {
+            require_table(sqlx::query(SET_TAKEOVER_GROUP).bind(group).bind(token.id).execute(&mut *c).await)?;
+            scope = format!("{scope}, takes over agents in {name}");
         }
         let change = AuditChange::new(AuditAction::Added, KIND, token.id, &token.id.to_string());
         Ok(Applied::single((token, authority), change.with_summary(scope)))

@@ -1,0 +1,207 @@
+//! `elpis-agent setup` and `hand-back`: starts the service, in the place of a Pandora FMS ("stock") agent if there is one.
+//!
+//! The stock agent's files are never changed, and it runs until the cluster has stored a report from the service. The
+//! cluster refuses its reports from the enrollment on, so a failed takeover withdraws the enrollment.
+
+mod cluster;
+mod convert;
+mod home;
+mod stock;
+
+pub(crate) use home::{interruption, is_pending};
+
+use crate::config_file::ConfigFile;
+use crate::enroll::{self, SERVICE_USER};
+use crate::enrollment::EnrollmentFile;
+use crate::{Paths, files, log, services};
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use home::{Home, Record};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+use stock::StockAgent;
+
+const MAX_WAIT_S: u64 = 600;
+const STILL_ENROLLED: &str = "the cluster refuses the Pandora FMS agent's reports until you run `elpis agent identity delete` for its name";
+
+#[derive(Args, Debug)]
+pub(crate) struct TakeoverOptions {
+    /// The Pandora FMS agent's pandora_agent.conf, if it is not in the usual place
+    #[arg(long, value_name = "FILE")]
+    pandora_config: Option<PathBuf>,
+    /// Leave a Pandora FMS agent alone, and run beside it
+    #[arg(long, conflicts_with_all = ["pandora_config", "user", "force"])]
+    no_takeover: bool,
+    /// The service's account after a takeover; elpis-agent has no privileges [default: that of the Pandora FMS agent]
+    #[arg(long)]
+    user: Option<String>,
+    /// Take over even if some of the Pandora FMS agent's modules or functions are lost
+    #[arg(long)]
+    force: bool,
+    /// How long a takeover waits for the first report to be stored
+    #[arg(long, value_name = "SECONDS", default_value_t = 180, value_parser = clap::value_parser!(u64).range(1..=MAX_WAIT_S))]
+    wait: u64,
+}
+
+fn say(text: &str) {
+    // A closed terminal must not interrupt a takeover.
+    let _ = writeln!(io::stdout(), "{}", log::single_line(text));
+}
+
+fn own_config(paths: &Paths) -> PathBuf {
+    paths.config.clone().unwrap_or_else(|| files::default_config_files().swap_remove(0))
+}
+
+/// Whether this agent has a configuration or a name of its own, which a takeover would destroy.
+fn is_in_use(paths: &Paths, name: Option<&str>) -> Result<bool> {
+    let config = ConfigFile::load(Some(&own_config(paths)))?.config;
+    let enrolled_as = EnrollmentFile::read(&paths.state_dir)?.map(|file| file.registration.name);
+    Ok(!config.modules.is_empty()
+        || !config.delivery.primary.has_default_hosts
+        || config.identity.name_command.is_some()
+        || enrolled_as.or(config.identity.name).is_some_and(|own| Some(own.as_str()) != name))
+}
+
+/// Returns the name of this machine's stock agent, if the service has none of its own.
+pub(crate) fn name_to_continue(paths: &Paths) -> Option<String> {
+    let path = services::stock_config().filter(|_| paths.config.is_none() && own_config(paths).exists())?;
+    let find = || -> Result<Option<String>> {
+        let name = stock::name(&ConfigFile::load(Some(&path))?)?;
+        Ok((!is_in_use(paths, Some(&name))?).then_some(name))
+    };
+    find()
+        .inspect_err(|error| log::warn(format!("the Pandora FMS agent's name is not used: {error:#}")))
+        .ok()
+        .flatten()
+}
+
+/// Returns the stock agent to take over, or fails if it cannot be replaced. Changes nothing.
+fn find_stock(name: Option<String>, options: &TakeoverOptions, paths: &Paths) -> Result<Option<StockAgent>> {
+    let Some(path) = options.pandora_config.clone().or_else(services::stock_config) else { return Ok(None) };
+    let file = ConfigFile::load(Some(&path))?;
+    let name = name.map_or_else(|| stock::name(&file), Ok);
+    if is_in_use(paths, name.as_deref().ok())? {
+        say(
+            "The Pandora FMS agent is left alone, because this agent already has its own name or configuration.",
+        );
+        return Ok(None);
+    }
+    StockAgent::examine(file, name?, options).map(Some)
+}
+
+pub(crate) fn setup(mut enrollment: enroll::Options, options: &TakeoverOptions, paths: &Paths) -> Result<()> {
+    let home = Home::of(&own_config(paths))?;
+    let mut record = home.record()?;
+    let mut keeps_enrollment = EnrollmentFile::read(&paths.state_dir)?.is_some();
+    if let Some(interrupted) = record.take_if(|_| is_pending(&home.dir)) {
+        say("Undoing a takeover that was interrupted.");
+        restore(&home, &interrupted)?;
+        keeps_enrollment = false;
+    }
+    if record.is_none()
+        && !options.no_takeover
+        && let Some(stock) = find_stock(enrollment.name.clone(), options, paths).context(
+            "the Pandora FMS agent is not taken over, and stays as it is (--no-takeover installs beside it)",
+        )?
+    {
+        enrollment.name = Some(stock.name.clone());
+        home.begin(&stock.record)?;
+        return take_over(&stock, &home, &enrollment, Duration::from_secs(options.wait), paths).or_else(|error| {
+            log::error(format!("{error:#}"));
+            roll_back(&home, &stock.record, keeps_enrollment, paths)?;
+            bail!("the takeover was undone, and the Pandora FMS agent is as it was; fix the error above, and try again")
+        });
+    }
+    enroll::enroll(&enrollment, paths)?;
+    if services::is_available() {
+        services::restart()?;
+        say("The agent is running. Its data will appear in the console within seconds.");
+    } else {
+        say(
+            "systemd is not running. Have your init system start this as the user elpis-agent: elpis-agent run",
+        );
+    }
+    Ok(())
+}
+
+fn take_over(
+    stock: &StockAgent,
+    home: &Home,
+    enrollment: &enroll::Options,
+    wait: Duration,
+    paths: &Paths,
+) -> Result<()> {
+    let Record { stock_home, service, account } = &stock.record;
+    say(&format!("Taking over the Pandora FMS agent {} in {}.", stock.name, stock_home.display()));
+    services::stop()?;
+    home.write_config(&stock.text)?;
+    home.copy_plugins(stock_home)?;
+    services::set_account(&home.dir, account)?;
+    enroll::enroll(enrollment, paths)?;
+    let before = cluster::status_before_start(paths)?;
+    say(&match &before.group {
+        Some(group) => format!("The agent and its history continue in the group {group}."),
+        None => "The cluster has no agent of this name yet, and creates it in the token's group.".to_owned(),
+    });
+    services::enable()?;
+    services::restart()?;
+    say("Waiting for the first report to be stored.");
+    cluster::wait_for_report(paths, before.time, wait)?;
+    service.disable(stock_home).context("cannot stop the Pandora FMS agent")?;
+    services::stop()?;
+    // A plugin may keep its position in a file beside itself.
+    home.copy_plugins(stock_home)?;
+    home.finish()?;
+    services::restart()?;
+    say(
+        "The first report is stored. The Pandora FMS agent is stopped and disabled, and reports to no server any more.",
+    );
+    if account != SERVICE_USER {
+        say(&format!("The service runs as {account}, so that modules and plugins keep their access."));
+    }
+    say("The module \"Agent errors\" lists any module that fails. To go back, run: elpis-agent hand-back");
+    Ok(())
+}
+
+/// Returns the machine to its state before the takeover, apart from the enrollment.
+fn restore(home: &Home, record: &Record) -> Result<()> {
+    // Monitoring must resume even if this agent does not stop.
+    let stopped = services::stop();
+    record.service.restore(&record.stock_home).context("cannot start the Pandora FMS agent")?;
+    stopped?;
+    if record.account != SERVICE_USER {
+        services::reset_account(&home.dir)?;
+    }
+    home.restore()
+}
+
+fn roll_back(home: &Home, record: &Record, keeps_enrollment: bool, paths: &Paths) -> Result<()> {
+    let restored = restore(home, record).context("cannot undo the takeover; run `elpis-agent hand-back`");
+    if keeps_enrollment {
+        return restored.and_then(|()| services::restart());
+    }
+    // If this fails, the keys remain, so that the next attempt can use the same identity.
+    let withdrawn = cluster::withdraw(paths)
+        .context(STILL_ENROLLED)
+        .and_then(|()| EnrollmentFile::remove(&paths.state_dir));
+    restored.and(withdrawn)
+}
+
+pub(crate) fn hand_back(paths: &Paths) -> Result<()> {
+    let home = Home::of(&own_config(paths))?;
+    let record = home
+        .record()?
+        .context("this agent has not taken over a Pandora FMS agent, so there is nothing to undo")?;
+    ensure!(
+        record.stock_home.exists(),
+        "{} no longer exists; install the Pandora FMS agent again first",
+        record.stock_home.display()
+    );
+    restore(&home, &record)?;
+    // The way back must not depend on the cluster.
+    let withdrawn = cluster::withdraw(paths).context(STILL_ENROLLED);
+    EnrollmentFile::remove(&paths.state_dir)?;
+    say("This agent is stopped, and the Pandora FMS agent is as it was before the takeover.");
+    withdrawn
+}
