@@ -35,7 +35,7 @@ async fn serve(db: &TestDb) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_previews_imports_and_reports() {
-    let source = TestDb::empty().await.unwrap();
+    let source = TestDb::mariadb().await.unwrap();
     let (url, dev) = (serve(&source).await, DevCluster::up(&["--nodes", "1"]));
     let expect = |arguments: &[&str], succeeds: bool, texts: &[&str]| {
         let (succeeded, output) = dev.try_run(&[&["import"][..], arguments].concat());
@@ -52,7 +52,8 @@ async fn the_command_previews_imports_and_reports() {
     std::fs::write(&file, "wrong\n").unwrap();
     expect(&preview, false, &["the password is wrong"]);
     std::fs::write(&file, "source-secret\n").unwrap();
-    expect(&preview, true, &["Skipped:", "Old and 1 more", "Nothing was imported"]);
+    source.execute("INSERT INTO pandora.tagente_datos VALUES (1, 0.1, 1000000000)").await.unwrap();
+    expect(&preview, true, &["Warning: ", "retention", "Skipped:", "Old and 1 more", "Nothing was imported"]);
     assert_eq!(agents(), 0);
 
     source.execute("ALTER TABLE pandora.tagente_datos RENAME COLUMN datos TO damaged").await.unwrap();

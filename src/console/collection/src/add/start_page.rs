@@ -147,6 +147,7 @@ pub(super) async fn render(view: &View, app: &App, mut form: FormState) -> Resul
                 @if view.may_open(url.split('?').next().unwrap_or(url)) { li { a.panel href=(url) { strong { (label) } small { (description) } } } }
             }
         }
+        @if view.may_open("/import") { p.muted.import-offer { "Moving from Pandora FMS? " a href="/import" { "Import its configuration and history" } "." } }
     };
     Ok(super::render(
         view,

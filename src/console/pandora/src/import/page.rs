@@ -38,7 +38,11 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
     if status.state == ImportState::None {
         return source_page::show(view, State(app)).await;
     }
-    let seconds = if status.state == ImportState::Running { 2 } else { 60 };
+    let seconds = match status.state {
+        ImportState::Running if view.now - status.started_at < 30 => 2,
+        ImportState::Running => 5,
+        _ => 60,
+    };
     Ok(view.render(TITLE, &LiveUpdate::Refresh(seconds), &content(&view, &status, "")))
 }
 

@@ -5,6 +5,7 @@ use elpis_api::import::{ImportReportQuery, ImportReportRow};
 use elpis_console_core::http::csv;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::ApiResult;
+use elpis_console_core::http::paging::with_total;
 use elpis_store::ScopedStore;
 use elpis_store::pandora::runs::{ReportFilter, ReportRow};
 
@@ -46,6 +47,7 @@ pub(super) async fn page(
 
 pub(super) async fn download(store: &ScopedStore, query: &ImportReportQuery) -> ApiResult {
     let mut filter = filter(store, query).await?;
+    let total = store.import_report_size(&filter).await?;
     let mut text = "kind,source_id,label,name,outcome,notes,is_new,count\r\n".to_owned();
     loop {
         let rows = store.import_report(&filter).await?;
@@ -64,5 +66,5 @@ pub(super) async fn download(store: &ScopedStore, query: &ImportReportQuery) -> 
         let text = "a new import has replaced the report; download it when that has finished";
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
-    Ok(csv::response("pandora-import.csv", &text))
+    Ok(with_total(csv::response("pandora-import.csv", &text), total))
 }

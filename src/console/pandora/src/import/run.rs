@@ -179,8 +179,10 @@ impl Run {
         let by_kind = std::mem::take(&mut *self.reasons.lock());
         let mut reasons: Vec<ImportReason> = by_kind.into_values().flat_map(BTreeMap::into_values).collect();
         reasons.sort_by_key(|reason| Reverse(reason.count));
-        let (skipped, different): (Vec<_>, Vec<_>) = reasons.into_iter().partition(|one| one.outcome == "skipped");
-        self.progress.lock().reasons = [skipped, different].into_iter().flat_map(|list| list.into_iter().take(MAX_REASONS)).collect();
+        let (skipped, different): (Vec<_>, Vec<_>) =
+            reasons.into_iter().partition(|one| one.outcome == "skipped");
+        self.progress.lock().reasons =
+            [skipped, different].into_iter().flat_map(|list| list.into_iter().take(MAX_REASONS)).collect();
     }
 
     pub(super) fn progress_json(&self) -> String {

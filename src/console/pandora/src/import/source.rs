@@ -32,11 +32,15 @@ pub(super) fn requested(
     if has_history_url {
         Address::parse(&history_url).map_err(|error| Invalid::field("history_from", error.to_string()))?;
     }
+    // Otherwise the source's settings would decide where the stored password goes.
+    if !has_history_url && request.history_password.as_ref().is_some_and(|password| !password.is_empty()) {
+        return Err(Invalid::field("history_from", "is required with a password for the history database"));
+    }
     if history_days > Some(MAX_HISTORY_DAYS) {
         return Err(Invalid::field("history_days", format!("must be at most {MAX_HISTORY_DAYS}")));
     }
     let (is_same, is_same_history) = (url == stored.url, history_url == stored.history_url);
-    // A history database without a password of its own gets the main one.
+    // A history database on the same server may get the main password, but with another TLS mode.
     let keeps_password = is_same && (is_same_history || !has_history_url);
     let password =
         choose("password", request.password.as_ref(), stored.password.clone().filter(|_| keeps_password))?;

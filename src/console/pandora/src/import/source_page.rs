@@ -130,7 +130,7 @@ fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_do
         (form::advanced("Samples and events", &html! {
             (form.field("history_days", "Days to import").hint("Leave empty to import what retention keeps. 0 imports none.").number())
             (form.field("history_from", "History database").placeholder("mysql://USER@HOST:PORT/DATABASE")
-                .hint("Leave empty to use the one configured in Pandora FMS, with the account above. Enter none to omit it.").text())
+                .hint("Leave empty to use the one configured in Pandora FMS. Enter none to omit it.").text())
             (form.field("history_password", "Password of the history database").secret())
         }))
     };

@@ -34,7 +34,12 @@ pub(super) fn totals(status: &ImportStatus) -> Markup {
         ("Samples", &["numeric sample", "text sample"]),
     ];
     let count = |kinds: &[&str], outcome: &str| -> u64 {
-        status.counts.iter().filter(|one| kinds.contains(&one.kind.as_str()) && one.outcome == outcome).map(|one| one.count).sum()
+        status
+            .counts
+            .iter()
+            .filter(|one| kinds.contains(&one.kind.as_str()) && one.outcome == outcome)
+            .map(|one| one.count)
+            .sum()
     };
     html! { @if status.state == ImportState::Finished {
         dl.tell.import-totals { @for (label, kinds) in TILES {

@@ -139,6 +139,7 @@ async fn the_source_is_tested_protected_and_recognized() {
     assert_refused(&world, json!({ "from": other.url }), 400, "none is stored for this address").await;
     assert_refused(&world, json!({ "history_from": other.url }), 400, "none is stored for this address")
         .await;
+    assert_refused(&world, json!({ "history_password": "x" }), 400, "is required with a password").await;
 
     api(&world, "DELETE", "/import/source", Value::Null).await;
     assert_eq!(world.db.rows("SELECT LENGTH(password) FROM timport").await.unwrap(), ["0"]);
