@@ -60,7 +60,7 @@ async fn load_steps(
     let is_enabled = |id: u32| channels.iter().any(|channel| channel.id == id && !channel.disabled);
     let notifies = rules
         .iter()
-        .filter(|rule| !rule.disabled)
+        .filter(|rule| rule.notifies())
         .flat_map(|rule| &rule.channels)
         .any(|one| is_enabled(one.channel));
     let step = |title, url, hint: &str, is_done| Step { title, url, hint: hint.to_owned(), is_done };

@@ -18,6 +18,7 @@ mod payload;
 mod rename;
 mod rotation;
 mod rule;
+mod schedule;
 mod scope;
 mod sms;
 mod smtp_relay;

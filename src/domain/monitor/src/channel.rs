@@ -6,7 +6,7 @@ mod webhook;
 pub use mailbox::{Mailbox, ascii_host};
 pub use webhook::{SERVICES, Service, Webhook, parse_url, validate_url};
 
-use crate::alert::{CommandTarget, Rotation, SmsGateway, SmsTarget, SyslogSnmpTarget, parse_rule_channels};
+use crate::alert::{CommandTarget, Rotation, SmsGateway, SmsTarget, SyslogSnmpTarget};
 use crate::format::ellipsize;
 
 /// Where a channel delivers notifications.
@@ -96,24 +96,6 @@ impl Target {
             _ => None,
         }
     }
-}
-
-/// Checks that a rule's list of channels can refer to this name.
-///
-/// # Errors
-/// If a rule would parse part of the name as a separator, a delay or a range of notifications.
-pub fn validate_channel_name(name: &str) -> Result<(), String> {
-    let is_intact = |list: &str| {
-        parse_rule_channels(list).is_ok_and(|parsed| matches!(&parsed[..], [(one, _)] if one == name))
-    };
-    // A name such as `Pager from` breaks only when a delay follows it.
-    if is_intact(name) && is_intact(&format!("{name} after 1 min")) {
-        return Ok(());
-    }
-    Err(format!(
-        "a rule could not refer to a channel named {name:?}: in a rule, a comma separates channels, and \"after\" and \
-         \"from\" start an escalation. Choose a name without them"
-    ))
 }
 
 /// Returns a target without its secrets, for viewers and the audit log. URL paths and command arguments often contain keys.
@@ -237,18 +219,6 @@ mod tests {
         ] {
             let Ok(Target::Webhook(webhook)) = Target::validate(to, "auto", "") else { panic!("{to}") };
             assert_eq!(webhook.key(""), "7");
-        }
-    }
-
-    #[test]
-    fn a_channel_name_must_be_usable_in_a_rule() {
-        for name in ["Pager", "On call", "After hours", "Kim's phone", "Afternoon shift"] {
-            assert_eq!(validate_channel_name(name), Ok(()), "{name}");
-        }
-        for name in
-            ["Pager from Ops", "Kim, Robin", "Desk after hours", "Boss from 3", "Kim after 5", "Pager from"]
-        {
-            assert!(validate_channel_name(name).is_err(), "{name}");
         }
     }
 }

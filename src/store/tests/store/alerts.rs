@@ -217,6 +217,7 @@ async fn rule_settings_round_trip_and_invalid_ones_are_rejected() {
         ("recovery_field1", "a"),
         ("recovery_field2", "b"),
         ("recovery_field3", "c"),
+        ("standby", "yes"),
         ("disabled", "yes"),
     ];
     let put = |list: &[(&str, &str)]| PutRule { name: "Disks".into(), values: setting_values(list) };
@@ -236,7 +237,7 @@ async fn rule_settings_round_trip_and_invalid_ones_are_rejected() {
         (&[("tell", "Nobody")][..], "existing channels: Kim, Phone"),
         (&[("when", "soon")], "when: \"soon\" is not a valid condition"),
         (&[("group", "Nowhere")], "the existing groups are"),
-        (&[("tell", "")], "specify at least one channel"),
+        (&[("tell", ""), ("standby", "no")], "specify at least one channel"),
     ] {
         let error = store.run_command(w, &put(list), NOW).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");

@@ -69,6 +69,7 @@ fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
         Column::new("name", "Rule", |one: &RuleSettings| one.rule.template.name.clone()).primary().markup(move |one| html! {
             (name_link(view.may_in(&SET_RULE, GroupId(limiting_group(&one.rule.scope))), &one.rule.template.name, &url("/settings/rule", &one.rule.template.name)))
             @if one.rule.disabled { small { (labelled_badge("not_init", "disabled")) } }
+            @else if one.rule.standby { small { (labelled_badge("not_init", "standby")) } }
             @if !one.rule.description.is_empty() { small { (ellipsize(&one.rule.description, 120)) } }
         }),
         Column::new("scope", "Applies to", describe_scope).hide_on_phone(),

@@ -53,9 +53,15 @@ fn initial_form(settings: &RuleSettings) -> FormState {
     form.set_duration("gather", rule.group_wait_s);
     form.set_duration("period", u32::try_from(rule.template.limits.period_s).unwrap_or(0));
     form.set("enabled", format_bool(!rule.disabled));
-    form.set("has_hours", format_bool(window.days != Window::default().days || window.from != window.to));
+    form.set(
+        "has_hours",
+        format_bool(window.days != Window::default().days || !window.format_hours().is_empty()),
+    );
     form.set_weekdays("days", window.days);
     editor::set_hours(&mut form, window);
+    if window.schedule.is_none() {
+        form.set("hours", "");
+    }
     let initial = read_settings(&mut FormState::new(form.values().clone()));
     editor::set_initial(&mut form, initial);
     form
@@ -83,7 +89,11 @@ fn read_settings(form: &mut FormState) -> SettingValues {
             form.add_error("days", "select at least one day");
         }
         set("days", days);
-        set("hours", editor::read_hours(form));
+        let (range, schedule) = (editor::read_hours(form), form.get("hours").to_owned());
+        if !range.is_empty() && !schedule.is_empty() {
+            form.add_error("hours", "clear either this list or the times above");
+        }
+        set("hours", if schedule.is_empty() { range } else { schedule });
     } else if form.values().contains_key("has_hours") {
         set("days", String::new());
         set("hours", String::new());
@@ -228,8 +238,10 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
                 (form.field("days", "Active days").weekdays())
                 (editor::hours_fields(form, zone))
                 p.muted.small { "Leave the times empty for the whole day. An overnight range belongs to the day on which it starts." }
+                (form.field("hours", "Several ranges").hint("Instead of the times above. Example: mon-thu 09:00-14:00, 15:00-18:00; fri 08:00-15:00").text())
             }))
             (form.field("enabled", "Rule is enabled").checkbox())
+            (form.field("standby", "Standby: record an event instead of notifying").checkbox())
         }
         div.pad { (advanced("Advanced settings", &advanced_fields(form))) }
         div.pad.tools {

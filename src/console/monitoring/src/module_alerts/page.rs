@@ -31,7 +31,7 @@ fn row(view: &View, module: ModuleId, group: GroupId, alert: &ModuleAlert) -> Ma
         small { "When " (ellipsize(&rule.template.condition.format(), 80)) " · " (rule.priority_name()) " priority" }
         @if !rule.description.is_empty() { small { (ellipsize(&rule.description, 300)) } }
         @match alert.mode {
-            AlertMode::Enabled => {}
+            AlertMode::Enabled => { @if alert.rule.standby { small { strong { "On standby" } " for all modules: it fires, but sends no notifications." } } }
             AlertMode::Standby => { small { strong { "On standby" } " for this module: it fires, but sends no notifications." } }
             AlertMode::Disabled => { small { strong { "Disabled" } " for this module." } }
         }
@@ -53,7 +53,7 @@ fn buttons(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
             @for (mode, label) in modes.into_iter().filter(|(mode, _)| *mode != alert.mode) {
                 button.button name="mode" value=(mode.name()) disabled[!view.writable] aria-label={(label) " " (name) " for this module"} { (label) }
             }
-            @if alert.mode != AlertMode::Standby && may_edit_rule(view, alert) {
+            @if alert.mode != AlertMode::Standby && !alert.rule.standby && may_edit_rule(view, alert) {
                 button.button formaction={"/modules/" (module) "/alerts/force"} disabled[!view.writable]
                     aria-label={"Fire now: " (name)} title="Notifies all channels of the rule once, whatever the module's state" { "Fire now" }
             }

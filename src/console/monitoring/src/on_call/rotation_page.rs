@@ -12,7 +12,6 @@ use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_re
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_monitor::SettingValues;
-use elpis_monitor::channel::validate_channel_name;
 use elpis_monitor::time::{format_time_of_day, offset_at, parse_time_of_day, zone_name};
 use elpis_store::SaveRotation;
 use maud::{Markup, html};
@@ -98,13 +97,14 @@ fn read(form: &mut FormState) -> Option<SaveRotation> {
     let is_new = form.get("existing").is_empty();
     let name = form.get(if is_new { "name" } else { "existing" }).to_owned();
     if is_new {
-        form.check(
-            "name",
-            if name.is_empty() { Err("enter a name".to_owned()) } else { validate_channel_name(&name) },
-        );
+        form.check("name", if name.is_empty() { Err("enter a name".to_owned()) } else { Ok(()) });
     }
     let handover = parse_time_of_day(form.get("handover"));
     let handover = form.check("handover", handover);
+    if let Some(field) = (0..MAX_MEMBERS).map(member_field).find(|field| form.get(field).contains(',')) {
+        return form
+            .check(&field, Err("a member's name cannot contain a comma; choose another channel".to_owned()));
+    }
     let mut members: Vec<String> = members(form).into_iter().map(str::to_owned).collect();
     let is_first_repeated = members.iter().skip(1).any(|member| Some(member) == members.first());
     let Some(first) = members.first_mut() else {

@@ -343,3 +343,31 @@ async fn lists_are_paged_with_exact_totals() {
         assert!(page.contains(expected), "{query}: {page}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_leaves_standby_with_its_schedule_and_a_quoted_channel() {
+    let world = World::start().await;
+    fixtures::fill(&world, 2).await;
+    put(&world, "channels/Desk,%20after%20hours", &json!({ "to": "desk@example.org" })).await;
+    let hours = "mon-thu 09:00-14:00, 15:00-18:00; fri 08:00-15:00";
+    put(&world, "rules/Office", &json!({ "hours": hours, "standby": true })).await;
+    assert_eq!(
+        api(&world, "PUT", "rules/Office", &json!({ "standby": false })).await.0,
+        400,
+        "it has no channel"
+    );
+    let driver = Driver::start("alert-forms").await;
+    sign_in(&driver, &world).await;
+    driver.wait_in("main", "standby").await;
+    open(&driver, &world, "/settings/rule?name=Office").await;
+    driver.wait_in("main", "the rule is on standby").await;
+    check_layout(&driver, "rule-schedule").await;
+    choose(&driver, "step.0.channel", "Desk, after hours").await;
+    driver.click("input[type=checkbox][name=standby]").await;
+    driver.click("button.main[value=save]").await;
+    driver.wait_in("h1", "Alert rules").await;
+    let rule = api(&world, "GET", "rules", &json!({})).await.1[0].clone();
+    assert_eq!(json!([rule["hours"], rule["tell"]]), json!([hours, "exact:\"Desk, after hours\""]));
+    put(&world, "rules/Office", &json!({ "hours": "" })).await;
+    assert_eq!(world.db.rows("SELECT disabled, schedule FROM talert_templates").await.unwrap(), ["0|"]);
+}

@@ -187,7 +187,19 @@ pub fn pattern_for(parts: &[&str]) -> String {
     if is_ambiguous { quoted_entry(parts, None) } else { plain }
 }
 
-pub(super) fn quoted_entry(parts: &[&str], agent: Option<&str>) -> String {
+/// Returns the entry that selects exactly this name, including its case.
+pub fn exact(name: &str) -> String {
+    quoted_entry(&[name], None)
+}
+
+/// Reads what [`exact`] has written, and returns the name with what follows.
+pub(super) fn read_exact_name(input: &str) -> Option<(String, &str)> {
+    read_quoted(input.strip_prefix(EXACT_PREFIX)?)
+}
+
+/// Returns a quoted entry with a wildcard between each two parts. `agent` limits it to the modules of the agent with
+/// that name.
+pub fn quoted_entry(parts: &[&str], agent: Option<&str>) -> String {
     let quote = |text: &str| {
         if text.is_empty() { String::new() } else { format!("\"{}\"", text.replace('"', "\"\"")) }
     };

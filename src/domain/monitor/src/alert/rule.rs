@@ -22,6 +22,8 @@ pub struct Rule {
     pub id: u32,
     /// Whether the rule is disabled. A disabled rule applies to no module.
     pub disabled: bool,
+    /// Whether the rule fires without notifying, and records an event instead.
+    pub standby: bool,
     /// The rule's purpose, or what to do when it fires.
     pub description: String,
     /// The modules that the rule applies to.
@@ -84,6 +86,7 @@ impl Default for Rule {
         Rule {
             id: 0,
             disabled: false,
+            standby: false,
             description: String::new(),
             scope: Scope::default(),
             template: Template {
@@ -106,6 +109,11 @@ impl Default for Rule {
 }
 
 impl Rule {
+    /// Returns whether the rule is neither disabled nor on standby.
+    pub fn notifies(&self) -> bool {
+        !self.disabled && !self.standby
+    }
+
     /// Returns the number of consecutive samples that must meet the condition before the rule fires.
     pub fn required_samples(&self) -> u32 {
         self.template.limits.min_alerts.saturating_add(1)

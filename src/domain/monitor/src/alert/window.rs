@@ -16,7 +16,7 @@ pub struct Window {
     pub from: u32,
     /// End, in seconds since midnight.
     pub to: u32,
-    /// Time ranges for each weekday. If set, they override the other fields.
+    /// Time ranges for each weekday. If set, they replace `from` and `to`.
     pub schedule: Option<[Vec<TimeRange>; 7]>,
 }
 
@@ -118,9 +118,10 @@ impl Window {
             DayKind::Holiday => return false,
         };
         if let Some(schedule) = &self.schedule {
-            return schedule
-                .get(weekday)
-                .is_some_and(|slots| slots.iter().any(|slot| slot.contains(at.second)));
+            return self.days.get(weekday) == Some(&true)
+                && schedule
+                    .get(weekday)
+                    .is_some_and(|slots| slots.iter().any(|slot| slot.contains(at.second)));
         }
         let (from, to, now) = (self.from, self.to, at.second);
         let is_within = match from.cmp(&to) {

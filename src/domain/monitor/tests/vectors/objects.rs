@@ -177,7 +177,8 @@ fn window(input: &Input<'_>) -> Result<Window, String> {
         if let Some(path) = schedule.unread().first() {
             return Err(format!("the schedule's {path} is not applied"));
         }
-        window.schedule = Some(days);
+        // In Pandora FMS, a schedule also replaces the weekdays.
+        (window.schedule, window.days) = (Some(days), [true; 7]);
     }
     Ok(window)
 }

@@ -101,7 +101,7 @@ impl ScopedStore {
         let is_visible = self.scope.contains(agent.group.0);
         rules.retain(|rule| {
             is_visible
-                && !rule.disabled
+                && rule.notifies()
                 && modules.iter().any(|module| rule.scope.covers(agent, module.to_ref()))
         });
         let describe = |mut rule: Rule| {

@@ -17,7 +17,7 @@ statements! {
         WHERE cascade_protection=1 AND id_parent>0 \
         AND (SELECT 1 FROM talert_template_modules WHERE internal_counter>0 LIMIT 1) IS NOT NULL) p \
         STRAIGHT_JOIN talert_template_modules w ON w.id_agent=p.id_parent \
-        STRAIGHT_JOIN talert_templates t ON t.id=w.id_alert_template AND t.priority=4 AND t.disabled=0 \
+        STRAIGHT_JOIN talert_templates t ON t.id=w.id_alert_template AND t.priority=4 AND t.disabled IN (0, 2) \
         STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=w.id_agent_module AND s.status IN (1, 3) \
         STRAIGHT_JOIN tagent_module m ON m.id_agent_module=w.id_agent_module AND m.disabled=0 AND m.quiet=0 AND m.delete_pending=0 \
         STRAIGHT_JOIN tagent a ON a.id_agent=w.id_agent AND a.disabled=0 AND a.quiet=0 \

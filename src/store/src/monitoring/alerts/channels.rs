@@ -21,7 +21,7 @@ use crate::monitoring::on_call::rotation;
 use crate::{NewNotification, Secret, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window};
-use elpis_monitor::channel::{SERVICES, Target, validate_channel_name};
+use elpis_monitor::channel::{SERVICES, Target};
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{
     FieldType, Invalid, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
@@ -330,11 +330,8 @@ impl Command for PutChannel {
     }
 
     fn check(&self) -> Result<(), StoreError> {
-        let is_valid_name =
-            parse_line(&self.name, 100).is_ok_and(|name| !name.is_empty() && !name.contains(','));
-        let invalid_name = || {
-            format!("{:?} is not a valid channel name: use 1 to 100 characters, without commas", self.name)
-        };
+        let is_valid_name = parse_line(&self.name, 100).is_ok_and(|name| !name.is_empty());
+        let invalid_name = || format!("{:?} is not a valid channel name: use 1 to 100 characters", self.name);
         if is_valid_name { Ok(()) } else { Err(StoreError::invalid(invalid_name())) }
     }
 
@@ -373,9 +370,6 @@ impl Command for PutChannel {
         }
         if CommandScope::current().is_limited() && after.channel.runs_command() {
             return Err(denied("a channel that runs a command requires a role for all groups").into());
-        }
-        if existing.is_none() {
-            validate_channel_name(name).map_err(StoreError::invalid)?;
         }
         after.channel.fallback = match after.fallback.as_str() {
             "" => 0,

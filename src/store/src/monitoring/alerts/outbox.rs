@@ -43,7 +43,7 @@ statements! {
     OBSOLETE = "SELECT m.id, IF(m.kind='recovered', 2, p.id_agent_module IS NULL) \
         FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tmessage m ON m.id=v.id \
         LEFT JOIN (talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template \
-        AND t.disabled=0 JOIN tagent_module d ON d.id_agent_module=w.id_agent_module AND d.delete_pending=0) \
+        AND t.disabled IN (0, 2) JOIN tagent_module d ON d.id_agent_module=w.id_agent_module AND d.delete_pending=0) \
         ON m.later=1 AND w.id_agent_module=m.id_agent_module AND w.id_alert_template=m.id_alert_template \
         AND w.internal_counter>0 AND w.standby=0 AND w.disabled=0 AND w.begin=m.reference \
         LEFT JOIN tproblem p ON p.id_agent_module=m.id_agent_module AND (p.until=0 OR p.until>?) \

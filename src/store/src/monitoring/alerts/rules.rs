@@ -17,6 +17,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub(crate) const AGENTS_PREFIX: &str = "policy:";
 
+/// The bits of `talert_templates.disabled`. Version 0.3.0 takes either for a disabled rule, and so sends nothing.
+const DISABLED: u8 = 1;
+const STANDBY: u8 = 2;
+
 /// Increments the revision. Must run with every change to the data that this module reads.
 pub(crate) const BUMP_REVISION: &str = "INSERT INTO tconfig (token, value) VALUES ('alerts_revision', '1') \
     ON DUPLICATE KEY UPDATE value=CAST(value AS UNSIGNED)+1";
@@ -30,6 +34,8 @@ statements! {
         FROM tplanned_downtime ORDER BY id";
     RULE_FIELDS = "SELECT id_alert_template, description, field1, field2, field3, field1_recovery, field2_recovery, \
         field3_recovery FROM talert_template_fields";
+    /// A rule with a schedule has no single range, unless version 0.3.0 has given it one since.
+    RULE_SCHEDULES = "SELECT id, schedule FROM talert_templates WHERE schedule<>'' AND time_from=time_to";
     MIN_INTERVALS = "SELECT id_alert_action, action_threshold FROM talert_action_intervals";
     GROUP_TREE = "SELECT id_group, parent, disabled FROM tgroup";
     POLICY_AGENTS = "SELECT p.name, CAST(a.name AS CHAR) FROM tpolicy p STRAIGHT_JOIN tpolicy_agent m ON m.id_policy=p.id \
@@ -74,7 +80,7 @@ fn parse_scope(r: &mut Reader<'_>, groups: &[(u32, u32, u8)]) -> Result<Scope, s
 
 fn parse_rule(row: &MySqlRow, groups: &[(u32, u32, u8)]) -> Result<Rule, StoreError> {
     let mut r = Reader::new(row);
-    let (id, name, disabled): (u32, String, bool) = (r.take()?, r.take()?, r.flag()?);
+    let (id, name, mode): (u32, String, u8) = (r.take()?, r.take()?, r.take()?);
     let scope = parse_scope(&mut r, groups)?;
     let condition = Condition::from_stored(&r.take::<String>()?);
     let (min_alerts, max_alerts) = (r.take()?, r.take()?);
@@ -102,7 +108,8 @@ fn parse_rule(row: &MySqlRow, groups: &[(u32, u32, u8)]) -> Result<Rule, StoreEr
     let (group_wait_s, description) = (r.take()?, String::new());
     Ok(Rule {
         id,
-        disabled,
+        disabled: mode & DISABLED != 0,
+        standby: mode & STANDBY != 0,
         description,
         scope,
         template,
@@ -123,6 +130,20 @@ async fn add_fields(c: &mut MySqlConnection, rules: &mut [Rule]) -> Result<(), s
             rule.description = r.take()?;
             let fired = vec![r.take()?, r.take()?, r.take()?];
             rule.template.fields = AlertFields { fired, recovered: vec![r.take()?, r.take()?, r.take()?] };
+        }
+    }
+    Ok(())
+}
+
+/// Adds the active hours of the rules that have several ranges.
+async fn add_schedules(c: &mut MySqlConnection, rules: &mut [Rule]) -> Result<(), sqlx::Error> {
+    let rows: Vec<(u32, String)> =
+        or_default_before_migration(sqlx::query_as(RULE_SCHEDULES).fetch_all(c).await)?;
+    for (id, schedule) in rows {
+        if let Some(rule) = rules.iter_mut().find(|rule| rule.id == id)
+            && let Err(why) = rule.template.window.set_schedule(&schedule)
+        {
+            tracing::warn!(rule = id, %why, "a rule is active all day, because its stored hours are invalid");
         }
     }
     Ok(())
@@ -162,6 +183,7 @@ pub(crate) async fn load_alerting(
         Err(error) if is_schema_outdated(&error) => {}
         added => added?,
     }
+    add_schedules(c, &mut rules).await?;
     resolve_policy_agents(c, &mut rules).await?;
     Ok(Some(AlertingConfig {
         revision,

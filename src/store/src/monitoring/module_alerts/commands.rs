@@ -184,9 +184,9 @@ impl Command for ForceAlert {
             force(rule, &subject, (*mode == AlertMode::Standby, *times_fired), self.now_ms);
         if notifications.is_empty() {
             let text = format!(
-                "the rule {} is on standby for this module, so it sends no notifications; enable it \
-                 first",
-                rule.template.name
+                "the rule {} is on standby{}, so it sends no notifications; enable it first",
+                rule.template.name,
+                if rule.standby { "" } else { " for this module" }
             );
             return Err(StoreError::invalid(text).into());
         }

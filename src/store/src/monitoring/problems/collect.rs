@@ -14,8 +14,8 @@ statements! {
     NOT_NORMAL = concat!("SELECT ", packed!("id_agent_module, id_agent, status, last_status_change"),
         " FROM tmodule_state WHERE status IN (1, 2, 3) GROUP BY status");
     /// Alerts that have fired, or that will fire when their downtime ends.
-    FIRED_ALERTS = concat!("SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, w.standby, w.firings>0 \
-        FROM talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled=0 \
+    FIRED_ALERTS = concat!("SELECT w.id_agent_module, t.name, t.priority, t.type, w.begin, CAST(w.standby+t.disabled AS UNSIGNED), w.firings>0 \
+        FROM talert_template_modules w JOIN talert_templates t ON t.id=w.id_alert_template AND t.disabled IN (0, 2) \
         WHERE w.internal_counter>0 AND (w.firings>0 OR w.internal_counter>t.min_alerts) AND w.disabled=0 AND ",
         agent_in_scope!("w.id_agent"));
     /// Modules that are a problem only because of an alert.
@@ -93,7 +93,8 @@ impl Collector {
         let is_paused = safe_mode::is_paused(status, remark);
         let is_late =
             agent.last_contact > 0 && agent.last_contact + 2 * i64::from(agent.interval_s) < self.now;
-        let has_no_data = is_late && status == Status::Unknown && !is_paused;
+        let is_awaited = agent.last_contact == 0 && remark == elpis_monitor::ModuleState::IMPORTED;
+        let has_no_data = (is_late || is_awaited) && status == Status::Unknown && !is_paused;
         let next = self.problems.len();
         let index = if has_no_data { *self.by_agent.entry(agent.id).or_insert(next) } else { next };
         self.by_module.insert(id, (!is_muted).then_some(index));
@@ -108,7 +109,7 @@ impl Collector {
                 group_id: agent.group,
                 module: if has_no_data { String::new() } else { module.name.clone() },
                 status,
-                since: if has_no_data { agent.last_contact } else { since },
+                since: if has_no_data && is_late { agent.last_contact } else { since },
                 changed_at: since,
                 suppressed_by: if is_paused { "safe mode".to_owned() } else { String::new() },
                 ..Problem::default()

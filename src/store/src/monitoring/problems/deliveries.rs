@@ -6,7 +6,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::monitoring::notifications::scope::NotificationScope;
 use crate::{Store, StoreError};
-use elpis_monitor::alert::{AlertingConfig, Condition, Rule, Sample};
+use elpis_monitor::alert::{AlertingConfig, Condition, Rule, RuleIndex, Sample};
 use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::{Agent, AgentId, ModuleId, Status};
 use std::collections::{HashMap, HashSet};
@@ -213,6 +213,7 @@ impl Store {
             .into_iter()
             .map(|(id, name, info, quiet, _)| (ModuleId(id), (name, info, quiet != 0)))
             .collect();
+        let index = RuleIndex::new(&alerting.rules);
         for problem in problems {
             let Some(agent) = agents.get(&problem.agent) else { continue };
             let is_agent_muted = agent.quiet || alerting.muted_groups.contains(&agent.group);
@@ -224,7 +225,9 @@ impl Store {
                         && rule.scope.covers(agent, ModuleRef { name, extended_info })
                         && would_fire(rule, problem)
                 };
-                Some(coverage(alerting.rules.iter().filter(applies), is_agent_muted || *is_muted))
+                let candidates = index.candidates(agent, ModuleRef { name, extended_info });
+                let rules = candidates.iter().filter_map(|position| alerting.rules.get(*position as usize));
+                Some(coverage(rules.filter(applies), is_agent_muted || *is_muted))
             };
             problem.coverage = problem.modules.iter().filter_map(of_module).max().unwrap_or_default();
         }

@@ -194,7 +194,7 @@ impl TrapRuleRow {
         };
         let notifying = alert_rules.iter().map(|one| &one.rule);
         let notifying =
-            notifying.filter(|one| !one.disabled && covers(&one.scope) && fires(&one.template.condition));
+            notifying.filter(|one| one.notifies() && covers(&one.scope) && fires(&one.template.condition));
         TrapRuleRow { notified_by: notifying.map(|one| one.template.name.clone()).collect(), rule }
     }
 }

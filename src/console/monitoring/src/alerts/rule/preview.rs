@@ -138,6 +138,9 @@ impl Preview {
         if rule.disabled {
             return html! { p.note { "Nobody: the rule is disabled." } };
         }
+        if rule.standby {
+            return html! { p.note { "Nobody: the rule is on standby." } };
+        }
         if draft.recipients.is_empty() {
             return html! { p.muted { "Choose a channel to see its notifications." } };
         }

@@ -71,6 +71,10 @@ pub(super) fn read(form: &mut FormState) -> Option<String> {
 
 fn read_step(form: &mut FormState, step: usize) -> Option<(String, RuleChannel)> {
     let name = Some(form.get(&input(step, "channel")).to_owned()).filter(|name| !name.is_empty());
+    // A rule on standby needs no channel.
+    if name.is_none() && form.is_checked("standby") {
+        return None;
+    }
     let name = form.check(&input(step, "channel"), name.ok_or_else(|| "choose a channel".to_owned()));
     let after = input(step, "after");
     let after_s = if form.get(&after).is_empty() { Some(0) } else { form.duration(&after, 0..=MAX_DELAY_S) };

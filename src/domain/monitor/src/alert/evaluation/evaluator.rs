@@ -2,6 +2,7 @@
 
 use super::notification::{event, notifications};
 use super::observation::Verdict;
+use super::rule_index::RuleIndex;
 use super::suppression::Suppressions;
 use super::transition::{Inputs, transition};
 use super::{AgentAlerts, AlertKey, AlertState, Cause, NoDataRole, Notification, Subject};
@@ -82,6 +83,7 @@ pub struct Evaluator {
     indexes: HashMap<u32, usize>,
     /// The highest rule id seen so far. A higher id belongs to a rule that has not been loaded yet.
     max_rule_id: u32,
+    by_scope: RuleIndex,
     suppressions: Suppressions,
     timers: BTreeSet<(i64, AgentId, ModuleId)>,
     timer_of: HashMap<ModuleId, i64>,
@@ -111,6 +113,7 @@ impl Evaluator {
             != (&alerting.rules, &alerting.muted_groups, &alerting.min_intervals);
         self.indexes = alerting.rules.iter().enumerate().map(|(index, rule)| (rule.id, index)).collect();
         self.max_rule_id = self.indexes.keys().copied().fold(self.max_rule_id, u32::max);
+        self.by_scope = RuleIndex::new(&alerting.rules);
         self.alerting = alerting;
         self.suppressions.update(&self.alerting, ctx, zone);
         self.wake_waiting(ctx.now);
@@ -146,8 +149,9 @@ impl Evaluator {
     /// Returns the indexes of the enabled rules that apply to a module. They are valid until the
     /// configuration changes.
     pub fn rules_for(&self, agent: &Agent, module: &crate::Module) -> Box<[u32]> {
-        let applies = |(_, rule): &(u32, &Rule)| !rule.disabled && rule.scope.covers(agent, module.to_ref());
-        (0..).zip(&self.alerting.rules).filter(applies).map(|(index, _)| index).collect()
+        let applies = |rule: &Rule| !rule.disabled && rule.scope.covers(agent, module.to_ref());
+        let candidates = self.by_scope.candidates(agent, module.to_ref()).into_iter();
+        candidates.filter(|index| self.alerting.rules.get(*index as usize).is_some_and(applies)).collect()
     }
 
     /// Evaluates a module. `rules` is the result of [`Evaluator::rules_for`].

@@ -92,6 +92,10 @@ pub(super) fn event(next: &Transition, inputs: &Inputs<'_>, now: i64) -> Option<
         (Change::Resolved, Some(reason)) => {
             (EventType::AlertCeased, Severity::Informational, format!("{}: {reason}", text("ceased")))
         }
+        (Change::Withheld, _) => {
+            let text = format!("Alert ({name}) of ({subject_name}) was suppressed: the rule is on standby");
+            (EventType::AlertSuppressed, Severity::Informational, text)
+        }
         (Change::Suppressed, _) => {
             let text = format!("Alert ({name}) of ({subject_name}) was suppressed: {}", inputs.suppression?);
             (EventType::AlertSuppressed, Severity::Informational, text)
@@ -132,7 +136,7 @@ pub fn force(
     (is_standby, times_fired): (bool, u32),
     now_ms: i64,
 ) -> (Vec<Notification>, Option<Event>) {
-    let channels = if is_standby { Vec::new() } else { rule.all_channels() };
+    let channels = if is_standby || rule.standby { Vec::new() } else { rule.all_channels() };
     let now = now_ms.div_euclid(1000);
     let state = ModuleState { data: "N/A".to_owned(), ..subject.state.clone() };
     let subject = &Subject { state: &state, ..*subject };

@@ -140,7 +140,8 @@ impl Suppressions {
             counting.any(|((_, rule_id), alert)| {
                 let Some(index) = indexes.get(rule_id) else { return false };
                 let Some(its) = alerting.rules.get(*index) else { return false };
-                rule.channels.iter().all(|one| its.channels.contains(one))
+                (rule.standby || !its.standby)
+                    && rule.channels.iter().all(|one| its.channels.contains(one))
                     && (alert.is_open() || delay_s(its, &other) - delay_s(rule, subject) <= MAX_EXTRA_DELAY_S)
                     && self.find(alerting, *index, &other, now).is_none()
             })

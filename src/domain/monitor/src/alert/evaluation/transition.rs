@@ -28,6 +28,8 @@ pub(super) struct Inputs<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Fired,
+    /// The alert would have fired, but its rule is on standby.
+    Withheld,
     Suppressed,
     Resolved,
     /// The alert ended with its repeat interval, and the rule has recovery disabled.
@@ -147,7 +149,9 @@ impl Transition {
                 self.resolves.push(recipient.channel);
             }
         }
-        let is_announced = !self.state.standby && !inputs.rule.channels_for(self.state.firings).is_empty();
+        let is_announced = !self.state.standby
+            && !inputs.rule.standby
+            && !inputs.rule.channels_for(self.state.firings).is_empty();
         self.change = (was_notified || is_announced).then_some(Change::Resolved);
     }
 
@@ -284,15 +288,16 @@ impl Transition {
         self.state.firings = self.state.firings.saturating_add(1);
         self.detail.suppression_logged = false;
         let is_muted = self.state.standby || inputs.is_acknowledged;
-        if !is_muted && !inputs.rule.channels_for(self.state.firings).is_empty() {
-            self.change = Some(Change::Fired);
+        let (rule, has_channels) = (inputs.rule, !inputs.rule.channels_for(self.state.firings).is_empty());
+        if !is_muted && (has_channels || (rule.standby && rule.channels.is_empty())) {
+            self.change = Some(if rule.standby { Change::Withheld } else { Change::Fired });
         }
     }
 
     /// Sends a firing to its channels. Between firings, sends it to channels that missed it: those added to
     /// the rule since, those whose minimum interval has passed, and all of them when standby ends.
     fn notify(&mut self, inputs: &Inputs<'_>, has_fired: bool, ctx: &Context<'_>) {
-        if self.state.standby || inputs.is_acknowledged {
+        if self.state.standby || inputs.rule.standby || inputs.is_acknowledged {
             return;
         }
         self.times_fired = self.state.counters.fired;

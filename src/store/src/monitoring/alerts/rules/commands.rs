@@ -1,9 +1,12 @@
 //! Commands that create, change and delete alert rules, and the default rules for a new cluster.
 
+use super::{DISABLED, STANDBY};
 use crate::db::command::{
     Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets, denied, json_ids, lookup,
     name_unavailable, setting,
 };
+use crate::db::entity::Cascade;
+use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::channels::{self, PutChannel};
@@ -26,6 +29,7 @@ statements! {
     UPDATE_RULE = "UPDATE talert_templates SET disabled=?, modules=?, agents=?, id_group=?, type=?, min_alerts=?, max_alerts=?, \
         time_threshold=?, monday=?, tuesday=?, wednesday=?, thursday=?, friday=?, saturday=?, sunday=?, time_from=?, time_to=?, \
         recovery_notify=?, priority=?, field1=?, field1_recovery=?, tells=?, gather=? WHERE id=?";
+    SET_RULE_SCHEDULE = "UPDATE talert_templates SET schedule=? WHERE id=?";
     DELETE_RULE = "DELETE FROM talert_templates WHERE id=?";
     /// Open alerts remain if the rule has recovery notifications enabled, so that the outbox can resolve
     /// them.
@@ -124,7 +128,7 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "Notify",
         FieldType::Text,
         "Channels, separated by commas. To escalate, add a delay: \"Primary, Secondary after 15 min\" \
-         notifies Secondary if the problem is still unacknowledged after 15 minutes",
+         notifies Secondary if the problem is still unacknowledged after 15 minutes. exact:\"NAME\" = a name with any characters",
         |r| format_rule_channels(&r.recipients),
         |r, input| r.recipients = parse_rule_channels(&parse_line(input, 1000)?)?
     ),
@@ -174,9 +178,9 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "Active hours",
         FieldType::Text,
         "Active hours in the cluster's time zone, such as 08:00-18:00; empty = always. An overnight range belongs to the day on which it \
-         starts: fri with 22:00-06:00 lasts until Saturday 06:00",
+         starts: fri with 22:00-06:00 lasts until Saturday 06:00. Several ranges: mon-thu 09:00-14:00, 15:00-18:00; fri 08:00-15:00",
         |r| r.rule.template.window.format_hours(),
-        |r, input| r.rule.template.window.set_hours(input)?
+        |r, input| r.rule.template.window.set_schedule(&check_length(input, 2000)?)?
     ),
     setting!(
         "priority",
@@ -240,6 +244,14 @@ pub static RULE_SETTINGS: &[Setting<RuleSettings>] = &[
         "Field 3 on recovery",
         recovered[2],
         "The value of _field3_ in a recovery notification; empty = field 3 after [RECOVER]"
+    ),
+    setting!(
+        "standby",
+        "Standby",
+        FieldType::Boolean,
+        "The rule fires, but records an event instead of notifying. Problems that are open when standby ends are notified then",
+        |r| format_bool(r.rule.standby),
+        |r, input| r.rule.standby = parse_bool(input)?
     ),
     setting!(
         "disabled",
@@ -353,6 +365,12 @@ async fn put_fields(c: &mut MySqlConnection, id: u32, rule: &Rule) -> Result<(),
     Ok(())
 }
 
+async fn put_schedule(c: &mut MySqlConnection, id: u32, window: &Window) -> Result<(), sqlx::Error> {
+    let text = if window.schedule.is_some() { window.format_hours() } else { String::new() };
+    let result = sqlx::query(SET_RULE_SCHEDULE).bind(&text).bind(id).execute(c).await.map(drop);
+    if text.is_empty() { or_default_before_migration(result) } else { result }
+}
+
 #[async_trait]
 impl Command for PutRule {
     /// The rule's ID.
@@ -415,7 +433,7 @@ impl Command for PutRule {
         if existing.is_some() && changed.is_empty() {
             return Ok(Applied { output: after.rule.id, affected: Vec::new() });
         }
-        if recipients.is_empty() {
+        if recipients.is_empty() && !after.rule.standby {
             return Err(StoreError::invalid(format!(
                 "rule {name}: specify at least one channel to notify (`--notify`; the setting `tell`)"
             ))
@@ -428,10 +446,13 @@ impl Command for PutRule {
                 (u32::try_from(created.last_insert_id()).unwrap_or(0), AuditAction::Added)
             }
         };
-        let Rule { disabled, scope, template, group_wait_s, .. } = &after.rule;
+        let Rule { disabled, standby, scope, template, group_wait_s, .. } = &after.rule;
+        if !standby && existing.is_some_and(|rule| rule.standby) {
+            Cascade::StandbyEnded { ids: &[id], now }.run(c).await?;
+        }
+        let mode = u8::from(*disabled) * DISABLED + u8::from(*standby) * STANDBY;
         let (limits, window) = (&template.limits, &template.window);
-        let mut query =
-            sqlx::query(UPDATE_RULE).bind(u8::from(*disabled)).bind(&scope.modules).bind(&scope.agents);
+        let mut query = sqlx::query(UPDATE_RULE).bind(mode).bind(&scope.modules).bind(&scope.agents);
         query = query
             .bind(group)
             .bind(template.condition.format())
@@ -453,6 +474,9 @@ impl Command for PutRule {
         // the table exists.
         if changed.iter().any(|one| one.name == "description" || one.name.contains("field")) {
             put_fields(c, id, &after.rule).await?;
+        }
+        if changed.iter().any(|one| one.name == "hours") {
+            put_schedule(c, id, window).await?;
         }
         let before = existing.iter().flat_map(|rule| &rule.channels).map(|recipient| recipient.channel);
         let removed: Vec<u32> = before

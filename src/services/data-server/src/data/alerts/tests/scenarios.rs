@@ -74,6 +74,26 @@ fn new_rule_fires_for_already_critical_module() {
 }
 
 #[test]
+fn rule_on_standby_records_its_firing_and_notifies_when_standby_ends() {
+    let mut world = World::with_rule("critical");
+    world.db.alerting.rules[0].standby = true;
+    world.fail_over();
+    for value in [95, 5, 95, 96] {
+        world.sample(0, value);
+    }
+    assert_eq!(world.sent(), []);
+    assert_eq!(
+        world.events(EventType::AlertSuppressed),
+        ["Alert (critical) of (m0) was suppressed: the rule is on standby"; 2]
+    );
+    world.db.alerting.rules[0].standby = false;
+    world.db.alerting.revision += 1;
+    assert_eq!(world.sent(), [(Fired, 1)]);
+    world.sample(0, 5);
+    assert_eq!(world.sent(), [(Recovered, 1)]);
+}
+
+#[test]
 fn channel_minimum_interval_delays_next_problem_across_failover() {
     let mut world = World::with_rule("critical");
     let (channel, seconds) = MIN_INTERVAL;

@@ -69,7 +69,7 @@ impl Configuration<'_> {
     /// never.
     fn fires_from(&self, rule: &Rule, now: i64) -> Option<i64> {
         let down = Sample { value: "0", previous: Some("1"), status: Status::Critical, aggregate: None };
-        if rule.disabled || !rule.template.condition.is_met(&down) {
+        if !rule.notifies() || !rule.template.condition.is_met(&down) {
             return None;
         }
         let zone = zone(self.settings);
