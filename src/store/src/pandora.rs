@@ -7,7 +7,6 @@ pub mod compare;
 pub mod history;
 pub mod objects;
 pub mod runs;
-pub mod users;
 
 use crate::db::entity::Entity;
 
@@ -19,5 +18,4 @@ pub(crate) const ENTITIES: &[Entity] = &[
     history::ENTITY,
     objects::ENTITY,
     runs::ENTITY,
-    users::ENTITY,
 ];

@@ -353,8 +353,8 @@ DELETE /groups/Shop
 POST /password {"current": "$PASSWORD", "new": "correct-horse"}
 DELETE /sessions/$SESSION
 POST /import/pandora {"from": "$PANDORA", "password": "$SOURCE_PASSWORD"}
-POST /import/cancel
 GET /import/comparison
+POST /import/cancel
 POST /import/enable/checks
 POST /import/enable/rules
 DELETE /import/source
@@ -436,11 +436,13 @@ async fn every_operation_matches_its_schemas() {
     crate::audit_integrity::add_break(&world).await;
     let history = TestDb::empty().await.unwrap();
     let snmpd = crate::snmpd::Snmpd::start("rocommunity public 127.0.0.1");
+    let source = pandora::Pandora::new(&world).await;
+    source.db.execute("INSERT INTO tagente (id_agente, nombre) VALUES (1, 'imported')").await.unwrap();
     let constants = [
         ("$SNMPD", format!("127.0.0.1:{}", snmpd.port)),
         ("$HISTORY", history.endpoint().url.replace("mysql://", "mysql://root@")),
         ("$PEM", Value::from(add_certificate(&world, "n9").await).to_string()),
-        ("$PANDORA", pandora::Pandora::new(&world).await.url),
+        ("$PANDORA", source.url),
         ("$SOURCE_PASSWORD", pandora::PASSWORD.to_owned()),
         ("$DATA_KEY", "5a".repeat(32)),
         ("$SERVER", serve_image().await),
@@ -479,6 +481,9 @@ async fn every_operation_matches_its_schemas() {
         } else {
             socket_request(&world.api_socket(), method, &path, body).await
         };
+        if path.ends_with("/import/pandora") {
+            pandora::wait_for_report(&world).await;
+        }
         previous = serde_json::from_str(&text).unwrap_or_default();
         if !(200..300).contains(&status) {
             failures.push(format!("{request}: {status} {text}"));

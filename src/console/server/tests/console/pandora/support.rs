@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, UnixStream};
 pub(crate) const PASSWORD: &str = "source-secret-4711";
 
 /// The columns that statements name, and the first column of each table, which orders its rows. Tests add the others.
-const TABLES: &str = "
+const TABLES: &str = "/*!80000 SET sql_require_primary_key=OFF */;
     CREATE TABLE tconfig (id_config INT AUTO_INCREMENT PRIMARY KEY, token VARCHAR(100), value TEXT);
     CREATE TABLE tgrupo (id_grupo INT PRIMARY KEY, nombre TEXT);
     CREATE TABLE tagente (id_agente INT PRIMARY KEY, nombre TEXT, modo INT DEFAULT 1, intervalo INT DEFAULT 300);
