@@ -30,7 +30,7 @@ fn list(view: &View) -> List<'_, UnsupportedCall> {
             .hide_on_phone(),
         Column::new("last", "Last request", move |row: &UnsupportedCall| view.export_time(row.last_time))
             .rank(|row| row.last_time)
-            .markup(move |row| view.relative_time(row.last_time)),
+            .markup(move |row| view.timestamp(row.last_time)),
     ];
     List::new("call", columns).empty(html! {
         strong { "No unsupported calls" }

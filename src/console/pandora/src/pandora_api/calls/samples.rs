@@ -125,3 +125,16 @@ pub(super) async fn send(cx: &Context) -> CallResult {
         module.description,
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_empty_before_the_first_sample_and_while_unknown() {
+        let samples =
+            Samples { rows: vec![(10, Value::Number(1.0)), (35, Value::Number(2.0))], ..Samples::default() };
+        let rows = expand(&samples, &[(25, 35)], (0, 50), 10).unwrap();
+        assert_eq!(Table::new(rows, "=").csv(), "0=\n10=1\n20=1\n25=\n30=\n35=2\n35=2\n40=2\n");
+    }
+}

@@ -5,13 +5,13 @@ mod calls;
 mod recorded;
 
 use super::support::api;
+use crate::sign_in::PASSWORD;
 use crate::support::node::World;
 use crate::support::web::{Response, WebClient};
 use elpis_api::url_encode;
 use serde_json::json;
 
 const PATH: &str = "/pandora_console/include/api.php";
-const PASSWORD: &str = "violet-anchor-Mango-71";
 const API_PASSWORD: &str = "shared-Quince-58";
 const DENIED: &str = "The user has not enough permissions for perform this action.";
 /// What is added to the ID of an object that was not imported.

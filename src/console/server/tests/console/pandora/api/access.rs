@@ -2,11 +2,11 @@
 
 use super::{API_PASSWORD, DENIED, PASSWORD, PATH, Script, start};
 use crate::accessibility::{check_page, load_axe};
-use crate::api_tokens::{create_token, sign_in, with_token};
+use crate::api_tokens::{create_token, with_token};
 use crate::graph_layers::take_screenshots;
 use crate::pandora::support::{api, config};
 use crate::second_factor::add_app;
-use crate::support::console_process::{ConsoleProcess, wait_until};
+use crate::support::console_process::{ConsoleProcess, elpis, wait_until};
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -51,7 +51,8 @@ async fn needs_an_allowed_address_and_credentials_in_the_request() {
     assert!(response.header("content-security-policy").starts_with("sandbox; default-src 'none'"));
     assert_eq!((response.header("referrer-policy"), response.header("set-cookie")), ("no-referrer", ""));
 
-    let (mut browser, _) = sign_in(&world, "kim").await;
+    let mut browser = WebClient::open(&world).await;
+    assert_eq!(browser.post("/sign-in", &format!("name=kim&password={PASSWORD}")).await.status, 303);
     let test = format!("{PATH}?op=get&op2=test");
     assert_eq!(browser.get(&format!("{test}&apipass={API_PASSWORD}&user=kim")).await.text, REFUSED);
 
@@ -131,7 +132,7 @@ async fn passwords_reach_no_log_and_calls_have_the_rate_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_list_of_unsupported_calls_is_bounded() {
+async fn commands_show_the_settings_and_the_latest_unsupported_calls() {
     let world = start().await;
     let old: Vec<String> =
         (1..=1000).map(|n| format!("('get old_{n}', 'kim', '127.0.0.1', 1, {n})")).collect();
@@ -140,6 +141,24 @@ async fn the_list_of_unsupported_calls_is_bounded() {
     let list = async || api(&world, "GET", "/pandora-api/unsupported", Value::Null).await;
     wait_until("the call is counted", async || list().await[0]["call"] == "get policies").await;
     assert_eq!(list().await.as_array().unwrap().last().unwrap()["call"], "get old_2");
+
+    let console = ConsoleProcess::start(&world, &[]).await;
+    for (line, expected) in [
+        ("set --addresses 10.1.*", "10.1.*"),
+        ("show", "true true 10.1.*"),
+        ("unsupported --limit 1", "get policies kim 127.0.0.1 1"),
+        ("clear", "cleared"),
+        ("unsupported", "no unsupported calls"),
+    ] {
+        let mut command = elpis();
+        command.arg("pandora-api").args(line.split(' ')).env("ELPIS_DEV_DIR", console.dir.path());
+        let output = tokio::task::block_in_place(|| command.output()).unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            output.status.success() && Vec::from_iter(text.split_whitespace()).join(" ").contains(expected),
+            "{line}: {text}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

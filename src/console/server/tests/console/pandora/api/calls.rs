@@ -110,7 +110,7 @@ async fn changes_agents_checks_and_samples() {
         (named(&kiosk["modules"], "Ping"), json!({ "disabled": null, "target": "127.0.0.9" })),
         (
             named(&kiosk["modules"], "Uptime"),
-            json!({ "warning": "10..20", "critical": "20..", "consecutive_samples": "2", "port": 1161, "module_group": "Uplinks", "multiply_by": "0.01", "disabled": true }),
+            json!({ "warning": "10..20", "critical": "20..", "values_in_a_row": "2", "port": 1161, "module_group": "Uplinks", "multiply_by": "0.01", "disabled": true }),
         ),
     ] {
         for (key, value) in expected.as_object().unwrap() {

@@ -24,6 +24,14 @@ enum Difference {
     Accepted,
     /// Rules in standby do not fire.
     NoFiredAlert,
+    /// Paused checks, and the last contact in the source, do not count for an agent's status.
+    ReportedStatus,
+    /// The import has skipped a module.
+    SkippedModule,
+    /// Elpis has events of its own, and imports none from the future or of skipped modules.
+    EventTotal,
+    /// A downtime disables no agent, so its agents are listed.
+    InDowntime,
     /// No agent and no module is listed twice.
     NoDuplicates,
     /// Events have no images.
@@ -40,13 +48,27 @@ const DIFFERENCES: &[(Difference, &[usize])] = &[
     (Difference::Defect, &[17, 26]),
     (Difference::Accepted, &[52, 59]),
     (Difference::NoFiredAlert, &[11, 12, 13, 14, 15, 18]),
+    (Difference::ReportedStatus, &[11, 14, 16]),
+    (Difference::SkippedModule, &[23, 41]),
+    (Difference::EventTotal, &[45]),
+    (Difference::InDowntime, &[11]),
     (Difference::NoDuplicates, &[11, 16, 35]),
     (Difference::NoImages, &[43, 44, 48]),
     (Difference::WithheldGrant, &[20, 41, 42, 48]),
     (Difference::FutureSample, &[60]),
 ];
 
+/// Selects each agent's ID with the status of its reported modules.
+const REPORTED_STATUS: &str = "SELECT a.id_agente, COALESCE(ELT(MAX(FIELD(s.estado, 0, 3, 2, 1)), 0, 3, 2, 1), 5) FROM tagente a \
+    LEFT JOIN tagente_modulo m ON m.id_agente=a.id_agente AND m.id_modulo=1 AND m.disabled=0 AND m.delete_pending=0 \
+    LEFT JOIN tagente_estado s ON s.id_agente_modulo=m.id_agente_modulo GROUP BY a.id_agente";
+
 struct Replay {
+    source: Pandora,
+    /// The IDs of the skipped modules, separated by commas.
+    skipped: String,
+    /// The last list of agents that was expected.
+    agents: String,
     world: World,
     web: WebClient,
     /// The import leaves the administrator of Elpis unchanged, so these replace the recorded ones.
@@ -80,7 +102,7 @@ impl Replay {
         }
     }
 
-    /// Applies a difference to the expected body, or replaces the response with that after the documented remedy.
+    /// Removes one difference between the expected body and the response.
     async fn allow(
         &mut self,
         difference: Difference,
@@ -107,6 +129,57 @@ impl Replay {
             }
             Difference::NoFiredAlert => {
                 *body = body.replace(";100", ";1").replace(",100", ",1").replace(":100", ":1")
+            }
+            Difference::ReportedStatus if exchange["params"].to_string().contains("critical") => {
+                *body = self
+                    .agents
+                    .split_inclusive('\n')
+                    .filter(|row| row.ends_with(";1\n"))
+                    .collect::<String>()
+                    .replace(';', ",");
+            }
+            Difference::ReportedStatus => {
+                let rows = self.source.db.rows(REPORTED_STATUS).await.unwrap();
+                let statuses: HashMap<&str, &str> =
+                    rows.iter().filter_map(|row| row.split_once('|')).collect();
+                let replace = |row: &str| {
+                    [row.rsplit_once(';').unwrap().0, ";", statuses[row.split_once(';').unwrap().0], "\n"]
+                        .concat()
+                };
+                self.agents = body.lines().map(replace).collect();
+                body.clone_from(&self.agents);
+            }
+            Difference::SkippedModule => {
+                let sql =
+                    format!("SELECT nombre FROM tagente_modulo WHERE id_agente_modulo IN ({})", self.skipped);
+                let names = self.source.db.rows(&sql).await.unwrap();
+                let is_skipped =
+                    |row: &str| names.iter().any(|name| row.replace(' ', "&#x20;").contains(name));
+                *body = body.split_inclusive('\n').filter(|row| !is_skipped(row)).collect();
+            }
+            Difference::EventTotal => {
+                let own = self
+                    .world
+                    .db
+                    .rows("SELECT 1 FROM tevent WHERE source NOT LIKE 'pandora:%'")
+                    .await
+                    .unwrap();
+                let sql = format!(
+                    "SELECT 1 FROM tevento WHERE id_agentmodule IN ({}) OR utimestamp>{RECORDED_AT}",
+                    self.skipped
+                );
+                let skipped = self.source.db.rows(&sql).await.unwrap();
+                *body = format!("{}\n", body.trim().parse::<usize>().unwrap() + own.len() - skipped.len());
+            }
+            Difference::InDowntime => {
+                let ids = self
+                    .source
+                    .db
+                    .rows("SELECT CONCAT(id_agente, ';') FROM tagente WHERE disabled=1 AND disabled_by_downtime=1")
+                    .await
+                    .unwrap();
+                let rows = response.text.split_inclusive('\n');
+                response.text = rows.filter(|row| !ids.iter().any(|id| row.starts_with(id))).collect();
             }
             Difference::NoDuplicates => {
                 // The first row's ID and the last row's status remain.
@@ -161,11 +234,22 @@ async fn responses_are_the_recorded_ones() {
     let password = world.password().await;
     start_data_server(&world);
     api(&world, "PATCH", "/settings", json!({ "timezone": expected()["timezone"] })).await;
-    Pandora::dump(&world, "776").await.import(&world).await;
+    let source = Pandora::dump(&world, "776").await;
+    let report = source.import(&world).await;
+    let skipped = report.of_kind("module").filter(|row| row["outcome"] == "skipped");
+    let skipped = Vec::from_iter(skipped.map(|row| row["source_id"].as_str().unwrap())).join(",");
     api(&world, "PATCH", "/pandora-api", json!({ "enabled": true })).await;
     let token = create_token(&world, json!({ "name": "replay", "user": "admin" })).await;
-    let mut replay =
-        Replay { web: WebClient::open(&world).await, world, password, token, ids: HashMap::new() };
+    let mut replay = Replay {
+        web: WebClient::open(&world).await,
+        source,
+        skipped,
+        agents: String::new(),
+        world,
+        password,
+        token,
+        ids: HashMap::new(),
+    };
 
     let (lines, mut identical, mut wrong) =
         (std::fs::read_to_string(case_file("api-exchanges.jsonl")).unwrap(), 0, Vec::new());
@@ -192,5 +276,5 @@ async fn responses_are_the_recorded_ones() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert_eq!((identical, lines.lines().count()), (55, 81));
+    assert_eq!((identical, lines.lines().count()), (53, 81));
 }
