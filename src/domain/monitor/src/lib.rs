@@ -74,6 +74,6 @@ pub use rollup::{RollupStatus, StatusCounts};
 pub use sample_sink::{SampleRun, SampleSink};
 pub use setting::{AgentOverrides, AgentSettings, SettingValues};
 pub use shard::{SHARDS, Shard, data_file_prefix};
-pub use threshold::parse_status_tag;
+pub use threshold::{evaluate as evaluate_thresholds, parse_status_tag};
 pub use threshold_parse::{RangeBound, is_legacy_parsable, parse_threshold_bound};
 pub use threshold_preview::{ThresholdPreview, preview_counts};

@@ -43,6 +43,19 @@ pub struct Outcome {
 }
 
 impl ModuleState {
+    /// The remark in `last_error` of a state that an import has copied. The module's first own value removes it.
+    pub const IMPORTED: &'static str = "Last value imported from Pandora FMS; Elpis has received none yet";
+
+    /// Returns whether the state was copied from another system. It times out, but raises no event or alert.
+    pub fn is_imported(&self) -> bool {
+        self.last_error == Self::IMPORTED
+    }
+
+    /// Returns whether Elpis itself has processed a reading or a failure of the module.
+    pub fn is_measured(&self) -> bool {
+        self.increment.is_some() || (!self.is_imported() && self.timestamp.max(self.last_execution_try) > 0)
+    }
+
     /// Returns the state of a newly created module.
     pub fn new(module: &Module) -> ModuleState {
         let status = if module.expects_no_value() { Status::Normal } else { Status::NotInit };
@@ -228,7 +241,7 @@ fn apply(
     let (text, number, base) = match normalized {
         Normalized::Value { text, number, base } => (text, number, base),
         Normalized::Discarded { reason, base, .. }
-            if is_check && state.status == Status::NotInit && !reason.is_empty() =>
+            if is_check && (state.status == Status::NotInit || state.is_imported()) && !reason.is_empty() =>
         {
             // A check whose results are all rejected must not look as if it were still waiting for its first
             // value.
@@ -388,7 +401,9 @@ fn discarded_outcome(
     if alive {
         next.utimestamp = now;
     }
-    next.last_error.clone_from(&reason);
+    if !(reason.is_empty() && next.is_imported()) {
+        next.last_error.clone_from(&reason);
+    }
     let rejection = (!reason.is_empty()).then_some(reason);
     Outcome { state: next, increment_changed, rejection, state_row_changed: true, ..Outcome::default() }
 }
@@ -415,7 +430,10 @@ pub fn process_error(
         && !(agent.ignore_unknown || module.ignore_unknown);
     // A check that has never succeeded and reports an error becomes unknown, rather than appearing to
     // wait for its first value.
-    if state.status == Status::NotInit || (is_conclusive && state.status != Status::Unknown) {
+    if state.status == Status::NotInit
+        || state.is_imported()
+        || (is_conclusive && state.status != Status::Unknown)
+    {
         let unknown = Status::Unknown;
         (next.status, next.last_status, next.last_unknown_update) = (unknown, unknown, ctx.now);
         let event = status_change_event(agent, module, state.status, unknown, true, reason, ctx);
@@ -450,7 +468,8 @@ pub fn detect_unknown(
     if state.utimestamp + timeout_s >= ctx.now {
         return None;
     }
-    if keep_alive {
+    let ctx = &Context { mute: ctx.mute || state.is_imported(), ..*ctx };
+    if keep_alive && !state.is_imported() {
         let is_overdue = state.last_execution_try + i64::from(state.current_interval) < ctx.now;
         let reading = Reading { time: ctx.now, raw: "0".to_owned(), given_status: None };
         // If 0 is already recorded, nothing changes until the agent reports again.

@@ -16,7 +16,7 @@ pub fn parse_status_tag(word: &str) -> Option<Status> {
 ///
 /// # Errors
 /// If a pattern that is needed for the decision cannot be evaluated, so that the status is unknown.
-pub(crate) fn evaluate(
+pub fn evaluate(
     module: &Module,
     text: &str,
     number: Option<f64>,

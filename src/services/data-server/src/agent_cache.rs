@@ -190,7 +190,9 @@ impl CachedAgent {
         // raised the "no data" event.
         let gap_start = agent.last_contact + 2 * i64::from(agent.interval_s);
         let went_unknown_in_gap = |cached: &CachedModule| {
-            cached.state.status == Status::Unknown && cached.state.last_status_change >= gap_start
+            cached.state.status == Status::Unknown
+                && !cached.state.is_imported()
+                && cached.state.last_status_change >= gap_start
         };
         let no_data_event_at =
             if gap_start < since && modules.iter().any(went_unknown_in_gap) { gap_start } else { 0 };
@@ -267,7 +269,7 @@ impl CachedAgent {
     pub(crate) fn safe_mode_trigger(&self) -> Option<ModuleId> {
         let safe = self.safe_mode_module?;
         let cached = self.modules.get(self.module_index(safe)?)?;
-        (cached.state.status == Status::Critical).then_some(safe)
+        (cached.state.status == Status::Critical && !cached.state.is_imported()).then_some(safe)
     }
 
     /// Returns whether the agent has sent no report for more than twice its interval.
@@ -375,7 +377,7 @@ impl AgentCache {
     }
 
     /// Inserts an agent that was read from the database. Settings are replaced, but an already cached module
-    /// keeps its state, because memory is ahead of the database.
+    /// keeps its state, because memory is ahead of the database, unless an import has set it.
     pub(crate) fn upsert(&mut self, loaded: LoadedAgent, ctx: &Context<'_>) -> AgentChanges {
         let since = ctx.now;
         let mut fresh = CachedAgent::new(loaded, since, &mut self.interner);
@@ -422,8 +424,13 @@ impl AgentCache {
                                 || before.disabled
                                 || before.check != after.check
                                 || interval_s != effective_interval(&cached.agent, before));
-                        (new.state, new.report_state, new.recorded) =
-                            (old.state, old.report_state, old.recorded);
+                        (new.report_state, new.recorded) = (old.report_state, old.recorded);
+                        let is_newly_imported = new.state.is_imported()
+                            && !old.state.is_measured()
+                            && new.state.timestamp > old.state.timestamp;
+                        if !is_newly_imported {
+                            new.state = old.state;
+                        }
                         if is_rescheduled {
                             elpis_monitor::check::push::expect_from_now(&mut new.state);
                         }

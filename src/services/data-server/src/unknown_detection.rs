@@ -151,7 +151,8 @@ impl UnknownDetector {
             }
             // After a takeover, the agent's report may still be waiting in the spool.
             if since + i64::from(cached.agent.interval_s) < ctx.now {
-                let modules = cached.modules.iter().map(|one| (&*one.settings, one.state.status));
+                let modules = cached.modules.iter().filter(|one| !one.state.is_imported());
+                let modules = modules.map(|one| (&*one.settings, one.state.status));
                 findings.auto_disabled.extend(auto_disable(&cached.agent, modules, ctx.now));
             }
         }

@@ -24,10 +24,10 @@ mod tests;
 
 pub(crate) use change::Edit;
 pub(crate) use compact::{compact_buckets, convert, next_bucket, seal};
-pub(crate) use edit::{delete, edit, lock, write};
+pub(crate) use edit::{backfill, delete, edit, lock, write};
 pub use layout::Layout;
 pub(crate) use layout::layout;
-pub(crate) use read::{count, first, last, last_each, next_module, read};
+pub(crate) use read::{count, first, first_time_each, last, last_each, next_module, read};
 pub(crate) use series::{Segment, Series};
 
 use elpis_monitor::ModuleId;

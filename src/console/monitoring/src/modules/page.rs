@@ -196,7 +196,7 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
             }
         }
         @if !row.state.last_error.is_empty() {
-            @if module.is_derived || module.module_type == ModuleType::SERIES { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
+            @if module.is_derived || module.module_type == ModuleType::SERIES || row.state.is_imported() { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
             @else { p.note.bad[row.state.status == Status::Critical] { strong { "Last error: " } (row.state.last_error) } }
         }
         @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }

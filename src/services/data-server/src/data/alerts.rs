@@ -250,6 +250,9 @@ impl Alerts {
         eval: EvalContext<'_>,
         batch: &mut BatchBuilder,
     ) {
+        if agent.modules.get(index).is_some_and(|cached| cached.state.is_imported()) {
+            return;
+        }
         let is_sample = matches!(cause, Cause::Sample { .. });
         self.evaluate_rules(agent, index, cause, eval, batch);
         self.track_problem(agent, index, is_sample, eval.0.now, batch);

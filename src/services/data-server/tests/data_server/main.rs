@@ -15,6 +15,7 @@ mod expensive_reports;
 mod fake_node;
 mod fake_snmp_agent;
 mod handover;
+mod imported_states;
 mod ingest;
 mod late_samples;
 mod minimal_source;

@@ -15,6 +15,28 @@ pub(super) struct Cutoffs {
 }
 
 impl Store {
+    /// Returns the times from which numeric samples, text samples and events are kept, in either database; 0 = forever.
+    #[crate::boxed]
+    pub async fn retained_since(&self, now: i64) -> Result<[i64; 3], StoreError> {
+        let Cutoffs { clock, history, numbers, texts, events, .. } = self.retention_cutoffs(now).await?;
+        let mut since = [numbers, texts, events].map(|expired| expired.map_or(0, |range| range.end));
+        let is_archived = history.retention_starts().map(|start| start.is_none());
+        if is_archived.contains(&true) {
+            let found =
+                crate::admin::history::inspect_history(&history, crate::admin::history::TOTAL_TIMEOUT).await;
+            if !found.reachable {
+                let text =
+                    format!("cannot read the retention of Elpis's history database: {}", found.problem);
+                return Err(StoreError::Conflict(text));
+            }
+            let days = [found.retention.numeric_days, found.retention.text_days, found.retention.event_days];
+            for kind in (0..3).filter(|kind| is_archived[*kind] && days[*kind] > 0) {
+                since[kind] = clock.cutoff_days(days[kind]);
+            }
+        }
+        Ok(since)
+    }
+
     pub(super) async fn retention_cutoffs(&self, now: i64) -> Result<Cutoffs, StoreError> {
         let (clock, retention) = (self.clock(now).await?, self.retention().await?);
         // Data that must be archived first is deleted by the `history` job instead.

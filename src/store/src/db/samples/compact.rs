@@ -20,7 +20,7 @@ const SEAL_AFTER_S: i64 = 2 * 3600;
 const OPEN_BLOCKS: &str = "SELECT day, id_agent_module FROM tsample_block FORCE INDEX (PRIMARY) WHERE is_open=1 AND day<? \
     ORDER BY day, id_agent_module LIMIT 512";
 
-fn insertions(samples: Vec<(ModuleId, Sample)>) -> Changes {
+pub(super) fn insertions(samples: Vec<(ModuleId, Sample)>) -> Changes {
     combine(by_module(samples).into_iter().map(|(module, insert)| Edit {
         module,
         remove: Vec::new(),

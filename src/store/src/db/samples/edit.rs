@@ -81,6 +81,17 @@ pub(crate) async fn edit(c: &mut MySqlConnection, edits: Vec<Edit>) -> Result<u6
     apply(c, layout, &changes).await
 }
 
+/// Stores samples directly in blocks. The layout must have blocks, and no other table may have their keys.
+#[boxed]
+pub(crate) async fn backfill(
+    c: &mut MySqlConnection,
+    new: Vec<(ModuleId, Sample)>,
+) -> Result<(), sqlx::Error> {
+    let changes = super::compact::insertions(new);
+    lock(c, &Vec::from_iter(changes.keys().copied())).await?;
+    rewrite_blocks(c, &changes, i64::MAX).await.map(drop)
+}
+
 /// Deletes the samples in `range`, but stops after `max_rows` blocks and rows of the row table.
 #[boxed]
 pub(crate) async fn delete(

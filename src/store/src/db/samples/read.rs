@@ -128,6 +128,50 @@ pub(crate) async fn last_each(
     Ok(newest)
 }
 
+/// Returns the time of each module's oldest sample from its own start on.
+#[boxed]
+pub(crate) async fn first_time_each(
+    c: &mut MySqlConnection,
+    starts: &BTreeMap<ModuleId, i64>,
+) -> Result<BTreeMap<ModuleId, i64>, sqlx::Error> {
+    let layout = layout(c).await?;
+    let table = row_table::in_use(c, layout).await?;
+    let mut oldest = BTreeMap::new();
+    let mut visit = |module: ModuleId, sample: Sample| {
+        if sample.at >= starts[&module] {
+            let at = oldest.entry(module).or_insert(sample.at);
+            *at = sample.at.min(*at);
+        }
+    };
+    let range = |module: ModuleId| starts[&module]..i64::MAX;
+    for modules in Vec::from_iter(starts.keys().copied()).chunks(SUBQUERIES) {
+        if let Some(table) = table {
+            let select = |module| {
+                row_table::select(table, &row_table::within(&[module], &range(module)), Order::OldestFirst, 1)
+            };
+            let union = sql::join(modules.iter().copied().map(select), " UNION ALL ");
+            for (module, sample) in row_table::fetch(c, union).await? {
+                visit(module, sample);
+            }
+        }
+        if layout != Layout::Rows {
+            visit_logged(c, modules, &(0..i64::MAX), &mut visit).await?;
+            let select = |module| {
+                block_table::select(
+                    &block_table::overlapping(&[module], &range(module)),
+                    Order::OldestFirst,
+                    1,
+                )
+            };
+            let union = sql::join(modules.iter().copied().map(select), " UNION ALL ");
+            for row in block_table::fetch(c, union).await? {
+                row.block.iter().for_each(|sample| visit(row.module, sample));
+            }
+        }
+    }
+    Ok(oldest)
+}
+
 /// Returns each module's last block that overlaps `range`.
 async fn last_blocks(
     c: &mut MySqlConnection,

@@ -20,3 +20,7 @@ pub(crate) fn writing() -> Vec<String> {
         [delete_samples_sql("tsample_row"), log_table::DELETE.to_owned(), block_table::DELETE.to_owned()];
     [inserts, deletes].concat()
 }
+
+pub(crate) fn backfilling() -> Vec<String> {
+    vec![edit::LOCK.sql(1), block_table::UPSERT.sql(1), block_table::DELETE.to_owned()]
+}

@@ -67,6 +67,13 @@ fn implied_periods(module: &Module, state: Option<CurrentState>, outages: &[(i64
     outages.iter().map(period).filter(|(begin, end)| begin < end).chain(ongoing).collect()
 }
 
+/// Adds the end of a period that is over but has no recovery event, such as one that began before an import.
+fn with_recovery(events: &[(i64, String)], state: Option<CurrentState>) -> Vec<(i64, String)> {
+    let last = events.last().map_or(OPEN_END, |event| event.0);
+    let recovered = state.filter(|state| !state.is_unknown && state.since > last);
+    events.iter().cloned().chain(recovered.map(|state| (state.since, String::new()))).collect()
+}
+
 impl Store {
     /// Returns each module's unknown periods within a range, in ascending order.
     #[boxed]
@@ -89,8 +96,9 @@ impl Store {
                 let [own, of_agent] = [of_modules.get(&module.id.0), of_agents.get(&module.agent.0)]
                     .map(|events| events.map(Vec::as_slice).unwrap_or_default());
                 let outages = unknown_periods(of_agent, &[], (0, OPEN_END));
-                let implied = implied_periods(module, states.get(&module.id.0).copied(), &outages);
-                periods.push(unknown_periods(own, &implied, range));
+                let state = states.get(&module.id.0).copied();
+                let implied = implied_periods(module, state, &outages);
+                periods.push(unknown_periods(&with_recovery(own, state), &implied, range));
             }
         }
         Ok((periods, history_unavailable))
