@@ -97,6 +97,7 @@ pub(crate) fn setup(mut enrollment: enroll::Options, options: &TakeoverOptions, 
     if let Some(interrupted) = record.take_if(|_| is_pending(&home.dir)) {
         say("Undoing a takeover that was interrupted.");
         restore(&home, &interrupted)?;
+        unenroll(paths).unwrap_or_else(|error| log::warn(format!("{error:#}")));
         keeps_enrollment = false;
     }
     if record.is_none()
@@ -157,8 +158,12 @@ fn take_over(
     say(
         "The first report is stored. The Pandora FMS agent is stopped and disabled, and reports to no server any more.",
     );
-    if account != SERVICE_USER {
-        say(&format!("The service runs as {account}, so that modules and plugins keep their access."));
+    if account == SERVICE_USER {
+        say(
+            "The service has no privileges. Give it the plugins' position files, and check the modules' values.",
+        );
+    } else {
+        say(&format!("The service runs as {account}, with all of that account's access."));
     }
     say("The module \"Agent errors\" lists any module that fails. To go back, run: elpis-agent hand-back");
     Ok(())
@@ -181,11 +186,13 @@ fn roll_back(home: &Home, record: &Record, keeps_enrollment: bool, paths: &Paths
     if keeps_enrollment {
         return restored.and_then(|()| services::restart());
     }
-    // If this fails, the keys remain, so that the next attempt can use the same identity.
-    let withdrawn = cluster::withdraw(paths)
-        .context(STILL_ENROLLED)
-        .and_then(|()| EnrollmentFile::remove(&paths.state_dir));
-    restored.and(withdrawn)
+    restored.and(unenroll(paths))
+}
+
+/// If this fails, the keys remain, so that the next attempt can use the same identity.
+fn unenroll(paths: &Paths) -> Result<()> {
+    cluster::withdraw(paths).context(STILL_ENROLLED)?;
+    EnrollmentFile::remove(&paths.state_dir)
 }
 
 pub(crate) fn hand_back(paths: &Paths) -> Result<()> {

@@ -6,8 +6,9 @@
     $s=[Net.Security.SslStream]::new([Net.Sockets.TcpClient]::new('@HOST@',@PORT@).GetStream(),$false,{$true});
     $s.ReadTimeout=60000;
     $s.AuthenticateAsClient('@SERVER_NAME@',$null,'Tls12',$false);
-    # The pin covers the key's SubjectPublicKeyInfo, which starts with these bytes for the curve P-256.
-    $k=[Convert]::FromBase64String('MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgA=')+$s.RemoteCertificate.GetPublicKey();
+    $c=$s.RemoteCertificate;
+    # The pin covers the SubjectPublicKeyInfo: the curve and the key, in the DER framing of a 256-bit elliptic curve key.
+    $k=[Convert]::FromBase64String('MFkwEwYHKoZIzj0CAQ==')+$c.GetKeyAlgorithmParameters()+(3,66,0)+$c.GetPublicKey();
     if('sha256//'+[Convert]::ToBase64String([Security.Cryptography.SHA256]::Create().ComputeHash([byte[]]$k)) -cne '@PIN@'){
       throw 'The server does not have the pinned key'
     };

@@ -106,7 +106,7 @@ fn commands(created: &CreatedEnrollmentToken) -> Markup {
         }
         p.muted {
             "A Pandora FMS agent on the machine is " a href="/manual/how-to/install-agent#replace-a-pandora-fms-agent" { "taken over" }
-            ", and stopped once the first report is stored."
+            ", and stopped once the first report is stored. The new agent runs under its account, usually root."
         }
         details.advanced #windows {
             summary { "Windows" }
