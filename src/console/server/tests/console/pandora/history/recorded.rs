@@ -85,7 +85,11 @@ async fn the_history_of_776_has_the_expected_counts_and_facts() {
         for (key, order) in [("first_sample", "ASC"), ("last_sample", "DESC")] {
             if let Some(sample) = expect.get(key) {
                 let sql = format!("SELECT utimestamp, data FROM tsample {module} ORDER BY 1 {order}");
-                assert_eq!(one(sql).await, format!("{}|{}", sample[0], sample[1].as_f64().unwrap()), "{fact}");
+                assert_eq!(
+                    one(sql).await,
+                    format!("{}|{}", sample[0], sample[1].as_f64().unwrap()),
+                    "{fact}"
+                );
             }
         }
         if let Some(value) = expect.get("last_value") {
