@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, UnixStream};
 pub(crate) const PASSWORD: &str = "source-secret-4711";
 
 /// The columns that statements name, and the first column of each table, which orders its rows. Tests add the others.
-const TABLES: &str = "/*!80000 SET sql_require_primary_key=OFF */;
+const TABLES: &str = "SET autocommit=1 /*!80000 , sql_require_primary_key=OFF */;
     CREATE TABLE tconfig (id_config INT AUTO_INCREMENT PRIMARY KEY, token VARCHAR(100), value TEXT);
     CREATE TABLE tgrupo (id_grupo INT PRIMARY KEY, nombre TEXT);
     CREATE TABLE tagente (id_agente INT PRIMARY KEY, nombre TEXT, modo INT DEFAULT 1, intervalo INT DEFAULT 300);
@@ -73,7 +73,10 @@ impl Pandora {
                 tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
             }
         });
-        Pandora { db, port, url: format!("mysql://reader@127.0.0.1:{port}/{name}?ssl-mode=disabled") }
+        // On a socket, MySQL accepts no RSA-encrypted password.
+        let is_mysql = world.db.rows("SELECT 0 /*!80000 +1 */").await.unwrap() == ["1"];
+        let options = if is_mysql { "" } else { "?ssl-mode=disabled" };
+        Pandora { db, port, url: format!("mysql://reader@127.0.0.1:{port}/{name}{options}") }
     }
 
     /// Inserts a list of rows, and creates the table and columns that they need. A new table keeps the order of its rows.
