@@ -9,7 +9,7 @@ const OBJECTS: [(&str, &str, &str); 10] = [
     ("group", "tgrupo", "id_grupo"),
     ("tag", "ttag", "id_tag"),
     ("agent", "tagente", "id_agente"),
-    ("module", "tagente_modulo WHERE delete_pending=0", "id_agente_modulo"),
+    ("module", "tagente_modulo", "id_agente_modulo"),
     ("alert", "talert_template_modules", "id"),
     ("trap rule", "talert_snmp", "id_as"),
     ("downtime", "tplanned_downtime", "id"),
