@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 const MAX_TAGS: usize = 20;
 const MAX_TAG_CHARS: usize = 64;
 const SEPARATOR: &str = ", ";
+/// Starts a tag that assigns an alert rule to one module.
+pub const ALERT_PREFIX: &str = "alert:";
 
 /// A sorted set of tags in lower case. It is stored as one line, such as `customer-a, env:prod`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,12 +76,28 @@ impl Tags {
     /// # Errors
     /// If a tag is invalid, there are too many, or only some have a sign.
     pub fn edited(&self, input: &str) -> Result<Tags, String> {
+        self.edited_keeping(input, |_| false)
+    }
+
+    /// Like [`Tags::edited`], but a list leaves the alert tags in place, so that labelling a module cannot silence it.
+    pub(crate) fn edited_keeping_alerts(&self, input: &str) -> Result<Tags, String> {
+        self.edited_keeping(input, |tag| tag.starts_with(ALERT_PREFIX))
+    }
+
+    /// Returns the tags that a check passes on to the modules that it creates.
+    #[must_use]
+    pub fn without_alerts(&self) -> Tags {
+        Tags::from_set(&self.iter().filter(|tag| !tag.starts_with(ALERT_PREFIX)).collect())
+    }
+
+    fn edited_keeping(&self, input: &str, is_kept: fn(&str) -> bool) -> Result<Tags, String> {
         let is_change = |word: &str| word.starts_with(['+', '-']);
         let has_changes = words(input).any(is_change);
         if has_changes && !words(input).all(is_change) {
             return Err("list either all tags, or only changes such as +env:prod, -env:test".to_owned());
         }
-        let mut tags: BTreeSet<String> = self.iter().filter(|_| has_changes).map(str::to_owned).collect();
+        let mut tags: BTreeSet<String> =
+            self.iter().filter(|tag| has_changes || is_kept(tag)).map(str::to_owned).collect();
         for word in words(input) {
             match word.strip_prefix('-') {
                 Some(tag) => tags.remove(&parse_tag(tag, false)?),
@@ -146,6 +164,15 @@ mod tests {
             assert_eq!(edited.as_str(), expected);
             assert_eq!(Tags::parse(expected).unwrap(), edited);
         }
+    }
+
+    #[test]
+    fn alert_tags_stay_with_their_module() {
+        let tags = Tags::parse("alert:down, db").unwrap();
+        for (input, expected) in [("", "alert:down"), ("web", "alert:down, web"), ("-alert:down", "db")] {
+            assert_eq!(tags.edited_keeping_alerts(input).unwrap().as_str(), expected);
+        }
+        assert_eq!(tags.without_alerts().as_str(), "db");
     }
 
     #[test]

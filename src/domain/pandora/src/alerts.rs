@@ -13,8 +13,10 @@ mod rules;
 mod smtp;
 pub(crate) mod template;
 
-use crate::{Item, Stage};
+use crate::{Context, Item, Kind, Stage};
 use elpis_monitor::format::ellipsize;
+use serde_json::Value;
+use std::collections::HashSet;
 
 /// The private section that tags modules. An entry has the keys `agent`, `module`, `rule`, `tag` and `mode`.
 pub const ASSIGNMENTS_SECTION: &str = "alert_assignments";
@@ -65,6 +67,13 @@ pub(crate) fn limited(item: &mut Item, what: &str, value: i64, (min, max): (i64,
         item.differs(format!("{what} is {accepted} instead of {value}, which Elpis does not accept."));
     }
     accepted
+}
+
+/// Returns the enabled items of a section that no import has brought. An import must not silence them.
+pub(crate) fn own_items<'a>(context: Context<'a>, kind: Kind, section: &str) -> Vec<&'a Value> {
+    let imported: HashSet<&str> = context.catalog.all(kind).map(|(_, object)| object.name.as_str()).collect();
+    let enabled = context.catalog.existing_items(section).iter().filter(|item| item["disabled"] != true);
+    enabled.filter(|item| !item["name"].as_str().is_some_and(|name| imported.contains(name))).collect()
 }
 
 /// Returns an ID for a variant of a row. It is stored, so the hash (FNV-1a) must never change.

@@ -554,6 +554,10 @@ async fn failing_parent_suppresses_problems_of_dependent_agents() {
     let suppression =
         |module| problems.iter().find(|one| one.modules == [module]).unwrap().suppressed_by.as_str();
     assert_eq!((suppression(disk.id), suppression(switch.id)), ("the parent agent 10.0.0.1 is down", ""));
+    world.db.execute("UPDATE talert_templates SET disabled=2").await.unwrap();
+    let ancestors = world.store.cascade().await.unwrap();
+    assert_eq!(find_suppressing_ancestor(server, &ancestors), None, "the rule is on standby");
+    assert_eq!(ancestors[&switch.agent].fired_on_standby.len(), 1);
     // A parent in quiet mode no longer suppresses anything, because no one is notified about it.
     world.db.execute("UPDATE tagent SET quiet=1").await.unwrap();
     assert!(world.store.cascade().await.unwrap().is_empty());

@@ -61,6 +61,15 @@ fn describe_scope(settings: &RuleSettings) -> String {
     format!("{} on {}{group}", or(&scope.modules, "all modules"), or(&scope.agents, "all agents"))
 }
 
+/// Lists the channels with their escalation, but without the quotes that input needs.
+fn describe_channels(settings: &RuleSettings) -> String {
+    let entries = settings
+        .recipients
+        .iter()
+        .map(|(name, step)| format!("{name}{}", format_rule_channels(&[(String::new(), *step)])));
+    entries.collect::<Vec<_>>().join(", ")
+}
+
 fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
     let priority_rank = |one: &RuleSettings| {
         PRIORITIES.iter().take_while(|(name, _)| *name != one.rule.priority_name()).count() as i64
@@ -81,7 +90,7 @@ fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
             let name = one.rule.priority_name();
             labelled_badge(if ["critical", "warning", "normal"].contains(&name) { name } else { "not_init" }, name)
         }),
-        Column::new("channels", "Notifies", |one: &RuleSettings| format_rule_channels(&one.recipients)),
+        Column::new("channels", "Notifies", describe_channels),
     ]
 }
 

@@ -368,6 +368,8 @@ async fn a_rule_leaves_standby_with_its_schedule_and_a_quoted_channel() {
     driver.wait_in("h1", "Alert rules").await;
     let rule = api(&world, "GET", "rules", &json!({})).await.1[0].clone();
     assert_eq!(json!([rule["hours"], rule["tell"]]), json!([hours, "exact:\"Desk, after hours\""]));
-    put(&world, "rules/Office", &json!({ "hours": "" })).await;
+    put(&world, "rules/Office", &json!({ "hours": "", "tell": "exact:\"Desk, after hours\" from 2" })).await;
+    open(&driver, &world, "/settings/alerts").await;
+    driver.wait_in("main", "Desk, after hours from 2").await;
     assert_eq!(world.db.rows("SELECT disabled, schedule FROM talert_templates").await.unwrap(), ["0|"]);
 }

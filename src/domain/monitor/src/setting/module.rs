@@ -79,12 +79,13 @@ static COMMON: &[Setting<Module>] = &[
     Setting {
         name: "tags",
         label: "Tags",
-        help: super::TAGS_HELP,
+        help: "Words such as env:prod, customer-a, separated by commas or spaces. To keep the existing tags, list only changes: \
+               +env:prod, -env:test. Only such a change removes an alert: tag",
         field_type: FieldType::Text,
         applies_to: always,
         get: |m| m.tags().assigned.as_str().to_owned(),
         set: |m, input| {
-            m.assign_tags(&m.tags().assigned.edited(input)?);
+            m.assign_tags(&m.tags().assigned.edited_keeping_alerts(input)?);
             Ok(())
         },
     },

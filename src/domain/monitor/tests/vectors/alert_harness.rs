@@ -212,6 +212,7 @@ impl Alerts {
     fn cascade(&self, inventory: &Inventory) -> HashMap<AgentId, CascadeNode> {
         let node = |agent: &Agent| CascadeNode {
             failing_remote: None,
+            fired_on_standby: Vec::new(),
             name: agent.alias.clone(),
             parent: Some(agent.parent).filter(|parent| agent.cascade_protection && parent.0 > 0),
             module: inventory.cascade_modules.get(&agent.id).copied(),

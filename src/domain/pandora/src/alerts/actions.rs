@@ -37,6 +37,23 @@ fn effect(command: &Row) -> Effect {
     }
 }
 
+/// What runs an action, and has fields of its own.
+#[derive(Clone, Copy)]
+pub(crate) enum Owner<'a> {
+    Template(&'a Row),
+    TrapAlert(&'a Row),
+}
+
+impl Owner<'_> {
+    /// An action's field overrides that of a template, but is overridden by that of a trap alert.
+    pub(super) fn field(self, action: &Row, name: &str) -> String {
+        match self {
+            Owner::Template(row) => or_else(action.text(name), row.text(name)),
+            Owner::TrapAlert(row) => or_else(row.text(&format!("al_{name}")), action.text(name)),
+        }
+    }
+}
+
 /// The source's actions, by ID.
 pub(crate) struct Actions<'a>(BTreeMap<i64, (&'a Row, Effect)>);
 
@@ -63,11 +80,15 @@ impl<'a> Actions<'a> {
         self.0.values().any(|(_, effect)| *effect == Effect::Email)
     }
 
-    /// Returns the key of an action's channel, if it has one. `inherited` is field 1 of the template or trap alert.
-    pub(super) fn channel(&self, id: i64, inherited: &str) -> Option<Key> {
-        match self.get(id)? {
-            (_, Effect::Record) => None,
-            (row, Effect::Email) if inherits(row) => Some((CHANNEL, variant_id(id, inherited))),
+    /// Returns the key of an action's channel, if it has one.
+    pub(super) fn channel(&self, id: i64, owner: Owner<'_>) -> Option<Key> {
+        let (row, effect) = self.get(id)?;
+        let recipients = owner.field(row, "field1");
+        match effect {
+            Effect::Record => None,
+            Effect::Email if inherits(row) || recipients != row.text("field1") => {
+                Some((CHANNEL, variant_id(id, &recipients)))
+            }
             _ => Some((ACTION, id.to_string())),
         }
     }
@@ -127,7 +148,7 @@ pub(super) fn translate(context: Context<'_>) -> Vec<Item> {
     Actions::new(context).0.into_iter().map(action).collect()
 }
 
-/// Returns the channels of email actions without recipients of their own.
+/// Returns the channels of email actions that take their recipients from a template or a trap alert.
 pub(super) fn inherited_channels(context: Context<'_>) -> Vec<Item> {
     let table = |name| context.source.table(name);
     let template_of: HashMap<i64, i64> = table("talert_template_modules")
@@ -141,17 +162,22 @@ pub(super) fn inherited_channels(context: Context<'_>) -> Vec<Item> {
     let defaults =
         template_of.values().filter_map(|id| Some((templates.get(id)?.int("id_alert_action"), *id)));
     let pairs: BTreeSet<(i64, i64)> = attached.chain(defaults).collect();
-    let mut uses: BTreeSet<(i64, String)> =
-        pairs.iter().filter_map(|(action, id)| Some((*action, templates.get(id)?.text("field1")))).collect();
+    let mut uses: Vec<(i64, Owner<'_>)> = pairs
+        .iter()
+        .filter_map(|(action, id)| Some((*action, Owner::Template(templates.get(id).copied()?))))
+        .collect();
     for (name, column) in [("talert_snmp", "id_alert"), ("talert_snmp_action", "alert_type")] {
-        uses.extend(table(name).rows().map(|row| (row.int(column), row.text("al_field1"))));
+        uses.extend(table(name).rows().map(|row| (row.int(column), Owner::TrapAlert(row))));
     }
     let (actions, mut namer) =
         (Actions::new(context), context.catalog.namer(CHANNEL, "channels", MAX_NAME_CHARS));
-    let channel = |(action, recipients): (i64, String)| {
-        let (_, id) = actions.channel(action, &recipients).filter(|(kind, _)| *kind == CHANNEL)?;
+    let mut seen = BTreeSet::new();
+    let channel = |(action, owner): (i64, Owner<'_>)| {
+        let (_, id) = actions
+            .channel(action, owner)
+            .filter(|(kind, id)| *kind == CHANNEL && seen.insert(id.clone()))?;
         let (row, mut item) = (actions.get(action)?.0, Item::new(CHANNEL, &id, ""));
-        let target = addresses(&recipients, &mut item);
+        let target = addresses(&owner.field(row, "field1"), &mut item);
         let first = target.as_deref().ok().and_then(|list| list.split(',').next()).unwrap_or("no recipient");
         item.name = namer(&id, &format!("{}: {first}", line(&name(row), MAX_NAME_CHARS / 2)));
         item.label = item.name.clone();

@@ -22,10 +22,17 @@ pub(super) fn has_foreign(context: Context<'_>, template: &Row) -> bool {
 }
 
 pub(super) fn translate(context: Context<'_>) -> Vec<Item> {
-    context.source.table("talert_special_days").rows().map(|row| holiday(context, row)).collect()
+    let affected = super::own_items(context, Kind::RULE, "rules").into_iter().find(|rule| {
+        ["days", "hours"]
+            .iter()
+            .any(|key| rule[*key].as_str().is_some_and(|text| text.contains(char::is_alphabetic)))
+    });
+    let affected = affected.and_then(|rule| rule["name"].as_str());
+    context.source.table("talert_special_days").rows().map(|row| holiday(context, row, affected)).collect()
 }
 
-fn holiday(context: Context<'_>, row: &Row) -> Item {
+/// `affected` is one of Elpis's own rules that depends on the weekday.
+fn holiday(context: Context<'_>, row: &Row, affected: Option<&str>) -> Item {
     let name = format!("{} {}", row.raw("date"), row.text("description"));
     let mut item = Item::new(KIND, row.int("id"), super::line(&name, 100));
     let Ok(date) = row.raw("date").parse::<Date>() else {
@@ -50,14 +57,10 @@ fn holiday(context: Context<'_>, row: &Row) -> Item {
     if weekday.is_none() {
         item.differs("It counts as a Sunday, because Elpis has no separate hours for holidays.");
     }
-    let is_imported = |name: &str| context.catalog.all(Kind::RULE).any(|(_, rule)| rule.name == name);
-    let mut with_days = context
-        .catalog
-        .existing_items("rules")
-        .iter()
-        .filter(|rule| rule.get("days").or(rule.get("hours")).is_some());
-    if with_days.any(|rule| !rule["name"].as_str().is_some_and(is_imported)) {
-        item.differs("It also applies to the active days of the rules that Elpis already had.");
+    if let Some(rule) = affected.filter(|_| context.catalog.record(KIND, row.int("id")).is_none()) {
+        return item.skipped(format!(
+            "It would also change the active days of the rule {rule:?}. Add it to the holidays in the general settings if you want that."
+        ));
     }
     let date = date.strftime(if is_yearly { "%m-%d" } else { "%Y-%m-%d" });
     item.add(HOLIDAYS_SECTION, json!({ "holiday": format!("{date} {}", weekday.unwrap_or(&"sunday")) }));

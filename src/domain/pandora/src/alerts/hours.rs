@@ -58,10 +58,10 @@ fn active_minutes(template: &Row) -> Option<Vec<bool>> {
         for slot in schedule[name].as_array().into_iter().flatten() {
             ranges.push((second(slot["start"].as_str()?)?, second(slot["end"].as_str()?)?));
         }
-        if schedule.is_null() && template.flag(name) {
+        if schedule.is_null() {
             ranges.push((second(template.raw("time_from"))?, second(template.raw("time_to"))?));
         }
-        for (from, to) in ranges {
+        for (from, to) in ranges.into_iter().filter(|_| template.flag(name)) {
             let (start, end) = (from as usize / 60, (to as usize).div_ceil(60));
             if from < to {
                 day[start..end].fill(true);

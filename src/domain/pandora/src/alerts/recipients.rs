@@ -1,7 +1,7 @@
 //! Translates the actions of an alert to the channels and texts of a rule.
 
-use super::actions::{self, Actions, Effect, PLACEHOLDER};
-use super::{line, or_else};
+use super::actions::{self, Actions, Effect, Owner, PLACEHOLDER};
+use super::line;
 use crate::{Context, Item, Row};
 use elpis_monitor::alert::{RuleChannel, expand, format_rule_channels};
 use serde_json::Value;
@@ -33,6 +33,13 @@ impl Step {
         Step { from, to: if to < from { ENDLESS } else { to }, action: row.int("id_alert_action") }
     }
 
+    /// The source counts to `max_firings` and starts again, whereas Elpis keeps counting. So a later step must never run, and
+    /// the last one must not end.
+    pub(super) fn within(self, max_firings: i64) -> Option<Step> {
+        let to = if i64::from(self.to) >= max_firings { ENDLESS } else { self.to };
+        (i64::from(self.from) <= max_firings).then_some(Step { to, ..self })
+    }
+
     fn to_channel(self) -> RuleChannel {
         let (from, to) = match (self.from, self.to) {
             (1, ENDLESS) => (0, 0),
@@ -62,23 +69,16 @@ pub(super) fn with_default(attached: &[Step], action: i64) -> Vec<Step> {
 pub(crate) struct Recipients<'a> {
     channels: Vec<(String, RuleChannel)>,
     requires: Vec<crate::Key>,
-    /// The email actions, each with the row and the column prefix of the fields that it inherits.
-    emails: Vec<(&'a Row, &'a Row, &'static str)>,
+    /// The email actions.
+    emails: Vec<(&'a Row, Owner<'a>)>,
     /// The quoted names of the actions that notify in the source, but not in Elpis.
     broken: Vec<String>,
     reaches_somebody: bool,
 }
 
 impl<'a> Recipients<'a> {
-    /// Adds a step whose action inherits the fields of `owner`, in columns that start with `prefix`.
-    pub(crate) fn add(
-        &mut self,
-        context: Context<'_>,
-        actions: &Actions<'a>,
-        step: Step,
-        (owner, prefix): (&'a Row, &'static str),
-    ) {
-        let key = actions.channel(step.action, &owner.text(&format!("{prefix}field1")));
+    pub(crate) fn add(&mut self, context: Context<'_>, actions: &Actions<'a>, step: Step, owner: Owner<'a>) {
+        let key = actions.channel(step.action, owner);
         let (Some(key), Some((action, effect))) = (key, actions.get(step.action)) else { return };
         let (channel, name) = (context.catalog.get(key.0, &key.1), format!("{:?}", actions::name(action)));
         if channel.is_some_and(|channel| channel.detail != PLACEHOLDER) {
@@ -91,7 +91,7 @@ impl<'a> Recipients<'a> {
             self.channels.push(entry);
             self.requires.push(key);
         }
-        self.emails.extend((effect == Effect::Email).then_some((action, owner, prefix)));
+        self.emails.extend((effect == Effect::Email).then_some((action, owner)));
     }
 
     /// Returns a warning if the source notifies somebody, but Elpis nobody.
@@ -118,7 +118,7 @@ impl<'a> Recipients<'a> {
             item.differs("It notifies nobody, as in the source, so it stays on standby. Its alerts appear as problems and events.");
         }
         if self.channels.iter().any(|(_, channel)| channel.from > 0) {
-            item.differs("Its escalation counts the firings of the whole problem, and does not start again after each repeat interval.");
+            item.differs("Its escalation does not start again after each repeat interval, so repeats reach only the channels of the last firing, if it has any.");
         }
         rule["name"] = item.name.as_str().into();
         rule["notify"] = format_rule_channels(&self.channels).into();
@@ -133,9 +133,7 @@ impl<'a> Recipients<'a> {
 
     /// Returns the subject of the emails; empty = the default.
     fn subject(&self, field: &str, item: &mut Item) -> String {
-        let subjects = self.emails.iter().map(|(action, owner, prefix)| {
-            line(&or_else(action.text(field), owner.text(&format!("{prefix}{field}"))), 500)
-        });
+        let subjects = self.emails.iter().map(|(action, owner)| line(&owner.field(action, field), 500));
         let mut subjects = subjects.filter(|subject| !subject.is_empty());
         let first = subjects.next().unwrap_or_default();
         if let Some(name) = unknown_macro(&first) {

@@ -1,10 +1,10 @@
 //! Translates templates: one rule for each set of actions with which a template is assigned.
 
-use super::actions::{self, Actions};
+use super::actions::{self, Actions, Owner};
 use super::recipients::{Recipients, Step, with_default};
 use super::{MAX_NAME_CHARS, template, variant_id};
 use crate::{Context, Item, Kind, Row};
-use elpis_monitor::tags::TagCondition;
+use elpis_monitor::tags::{ALERT_PREFIX, TagCondition};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 const TEMPLATE: Kind = Kind("alert template");
@@ -31,8 +31,9 @@ pub(super) fn recipients<'a>(
     steps: &[Step],
 ) -> Recipients<'a> {
     let mut recipients = Recipients::default();
-    for step in with_default(steps, template.int("id_alert_action")) {
-        recipients.add(context, actions, step, (template, ""));
+    let steps = with_default(steps, template.int("id_alert_action"));
+    for step in steps.into_iter().filter_map(|step| step.within(template.int("max_alerts").max(1))) {
+        recipients.add(context, actions, step, Owner::Template(template));
     }
     recipients
 }
@@ -115,7 +116,7 @@ fn new_tag(rule: &str, taken: &mut HashSet<String>) -> String {
     let words: Vec<&str> =
         name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let slug: String = words.join("-").chars().take(MAX_SLUG_CHARS).collect();
-    let base = format!("alert:{}", if slug.is_empty() { "rule" } else { slug.trim_end_matches('-') });
+    let base = format!("{ALERT_PREFIX}{}", if slug.is_empty() { "rule" } else { slug.trim_end_matches('-') });
     let (mut tag, mut number) = (base.clone(), 1);
     while !taken.insert(tag.clone()) {
         number += 1;

@@ -70,7 +70,7 @@ impl FurtherValue {
             FurtherValue::Series(series) => series_module(check, series),
             FurtherValue::Push(label, _) => push::further_module(check, label),
         };
-        module.assign_tags(&check.tags().assigned);
+        module.assign_tags(&check.tags().assigned.without_alerts());
         Module { agent: agent.agent.id, interval_s: check.interval_s, ..module }
     }
 }

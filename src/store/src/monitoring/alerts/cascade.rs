@@ -13,7 +13,7 @@ statements! {
     /// Modules of protected agents' parents with a critical alert that has fired, even if its notification was suppressed.
     /// A downtime of a switch therefore also suppresses the alerts of the servers behind it. Every data server polls this,
     /// so its cost must not grow with the other open alerts.
-    FIRED_BY_PARENTS = "SELECT DISTINCT w.id_agent, w.id_agent_module, m.name, a.alias FROM (SELECT DISTINCT id_parent FROM tagent \
+    FIRED_BY_PARENTS = "SELECT DISTINCT w.id_agent, w.id_agent_module, m.name, a.alias, t.disabled FROM (SELECT DISTINCT id_parent FROM tagent \
         WHERE cascade_protection=1 AND id_parent>0 \
         AND (SELECT 1 FROM talert_template_modules WHERE internal_counter>0 LIMIT 1) IS NOT NULL) p \
         STRAIGHT_JOIN talert_template_modules w ON w.id_agent=p.id_parent \
@@ -37,7 +37,7 @@ impl Store {
     #[boxed]
     pub async fn cascade(&self) -> Result<HashMap<AgentId, CascadeNode>, StoreError> {
         read!(self, "reading alert dependencies", |c| {
-            let fired: Vec<(u32, u32, String, String)> =
+            let fired: Vec<(u32, u32, String, String, u8)> =
                 match sqlx::query_as(FIRED_BY_PARENTS).fetch_all(&mut *c).await {
                     Err(error) if is_schema_outdated(&error) => Vec::new(),
                     fired => fired?,
@@ -53,7 +53,7 @@ impl Store {
             }
             let by_name: HashMap<(u32, String), u32> = fired
                 .iter()
-                .map(|(agent, module, name, _)| ((*agent, normalize_name(name)), *module))
+                .map(|(agent, module, name, ..)| ((*agent, normalize_name(name)), *module))
                 .collect();
             let protected: Vec<(u32, u32, String)> =
                 sqlx::query_as(PROTECTED_AGENTS).fetch_all(&mut *c).await?;
@@ -65,10 +65,11 @@ impl Store {
                 let dependency = all.entry(AgentId(agent)).or_default();
                 (dependency.parent, dependency.module) = (Some(AgentId(parent)), module);
             }
-            for (agent, module, _, alias) in fired {
+            for (agent, module, _, alias, mode) in fired {
                 let dependency = all.entry(AgentId(agent)).or_default();
                 dependency.name = alias;
-                dependency.fired.push((ModuleId(module), Severity::Critical));
+                let alerts = if mode == 0 { &mut dependency.fired } else { &mut dependency.fired_on_standby };
+                alerts.push((ModuleId(module), Severity::Critical));
             }
             Ok(all)
         })

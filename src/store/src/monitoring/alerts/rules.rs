@@ -37,6 +37,8 @@ statements! {
     /// A rule with a schedule has no single range, unless version 0.3.0 has given it one since.
     RULE_SCHEDULES = "SELECT id, schedule FROM talert_templates WHERE schedule<>'' AND time_from=time_to";
     MIN_INTERVALS = "SELECT id_alert_action, action_threshold FROM talert_action_intervals";
+    WAITING_IMPORT = "SELECT 1 FROM timport_object o FORCE INDEX (held) STRAIGHT_JOIN talert_templates t ON t.id=o.local_id \
+        WHERE o.held=1 AND o.kind='alert rule' AND t.disabled=2 AND t.tells<>'[]' LIMIT 1";
     GROUP_TREE = "SELECT id_group, parent, disabled FROM tgroup";
     POLICY_AGENTS = "SELECT p.name, CAST(a.name AS CHAR) FROM tpolicy p STRAIGHT_JOIN tpolicy_agent m ON m.id_policy=p.id \
         JOIN tagent a ON a.id_agent=m.id_agent WHERE CONCAT('policy:', p.name) IN (SELECT agents FROM talert_templates)";
@@ -185,7 +187,9 @@ pub(crate) async fn load_alerting(
     }
     add_schedules(c, &mut rules).await?;
     resolve_policy_agents(c, &mut rules).await?;
+    let waiting = or_default_before_migration(sqlx::query(WAITING_IMPORT).fetch_optional(&mut *c).await)?;
     Ok(Some(AlertingConfig {
+        has_waiting_imports: waiting.is_some(),
         revision,
         rules,
         min_intervals: min_intervals(c).await?,

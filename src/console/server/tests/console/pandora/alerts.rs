@@ -1,5 +1,6 @@
 //! Imported alerts, channels and trap rules.
 
+mod own_monitoring;
 mod recorded;
 
 use super::support::{Pandora, api, config, named};
@@ -137,7 +138,11 @@ async fn shell_actions_become_disabled_channels_and_silent_alerts_are_pointed_ou
     api(&world, "POST", "/config", own).await;
     source.insert("tconfig", json!([{ "token": "email_smtpServer", "value": "theirs.invalid" }])).await;
     let templates = json!([
-        template(1, "Steps", &json!({ "id_alert_action": 3, "field1": "robin@example.org, _email_tag_" })),
+        template(
+            1,
+            "Steps",
+            &json!({ "id_alert_action": 3, "max_alerts": 2, "field1": "robin@example.org, _email_tag_" })
+        ),
         template(2, "Loud", &json!({ "id_alert_action": 2 })),
         template(3, "Watch", &json!({})),
         template(4, "Broken", &json!({ "type": "regex", "value": "(" })),
@@ -190,11 +195,11 @@ async fn hours_holidays_and_the_mail_server_are_translated() {
             settings.iter().map(|(token, value)| json!({ "token": token, "value": value })).collect(),
         )
         .await;
-    let schedule = json!({ "monday": [{ "start": "08:00:00", "end": "12:00:00" }, { "start": "13:00:00", "end": "17:30:00" }] });
+    let schedule = json!({ "friday": [{ "start": "10:00:00", "end": "11:00:00" }], "monday": [{ "start": "08:00:00", "end": "12:00:00" }, { "start": "13:00:00", "end": "17:30:00" }] });
     let office = template(
         1,
         "Office",
-        &json!({ "id_alert_action": 1, "special_day": 1, "schedule": schedule.to_string() }),
+        &json!({ "id_alert_action": 1, "special_day": 1, "friday": 0, "schedule": schedule.to_string() }),
     );
     source.insert("talert_templates", json!([office])).await;
     source.insert("talert_template_modules", json!([alert(1, 11, 1)])).await;
@@ -262,4 +267,28 @@ async fn one_rule_covers_many_agents_with_long_names() {
     let preview =
         api(&world, "PUT", "/alerts/rules/Down?dry_run=true", json!({ "priority": "warning" })).await;
     assert_eq!(preview["matched_modules"], count - 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_notify_whom_the_source_does() {
+    let world = World::start().await;
+    let source = source(&world).await;
+    source.insert("talert_templates", json!([template(1, "Once", &json!({ "id_alert_action": 2 }))])).await;
+    source.insert("talert_template_modules", json!([alert(1, 11, 1)])).await;
+    let step = json!({ "id_alert_template_module": 1, "id_alert_action": 1, "fires_min": 1, "fires_max": 1 });
+    source.insert("talert_template_module_actions", json!([step])).await;
+    let traps = json!([
+        { "id_as": 1, "description": "Fan", "id_alert": 1, "trap_type": 5, "max_alerts": 1, "al_field1": "dc@example.org", "al_field2": "Hot" },
+        { "id_as": 2, "description": "Never", "id_alert": 1, "trap_type": 5, "max_alerts": 0 },
+    ]);
+    source.insert("talert_snmp", traps).await;
+    source.import(&world).await;
+    let config = config(&world).await;
+    for (rule, expected) in [
+        ("Once", json!({ "notify": "exact:\"Kim, from home\"" })),
+        ("Trap: Fan", json!({ "notify": "exact:\"Kim, from home: dc@example.org\"", "text": "Hot" })),
+        ("Trap: Never", json!({ "notify": "exact:\"Kim, from home\"", "disabled": true })),
+    ] {
+        assert_settings(named(&config["rules"], rule), &expected);
+    }
 }

@@ -28,6 +28,8 @@ pub struct AlertingConfig {
     pub muted_groups: Vec<GroupId>,
     /// Minimum seconds between two triggers of the same alert, for each channel that has such a limit.
     pub min_intervals: BTreeMap<u32, u32>,
+    /// Whether imported rules wait to be enabled. Until then, imported modules may lack data without an alert.
+    pub has_waiting_imports: bool,
 }
 
 /// A rule's request for an aggregate of a module's stored samples. The result is passed back as

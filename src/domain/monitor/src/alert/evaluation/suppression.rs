@@ -1,7 +1,8 @@
 //! Reasons for suppressing a notification: a rule's active hours, downtimes, cascade protection and outages.
 
 use super::{AgentAlerts, AlertingConfig, Subject};
-use crate::alert::{CascadeNode, Rule, find_suppressing_ancestor};
+use crate::alert::cascade::find_ancestor;
+use crate::alert::{CascadeNode, Rule};
 use crate::check::device_outage::{Relation, Sibling};
 use crate::{AgentId, Context, ModuleType, Status};
 use jiff::tz::TimeZone;
@@ -105,12 +106,15 @@ impl Suppressions {
         if cascade == self.cascade {
             return false;
         }
-        let has_failed = |node: Option<&CascadeNode>| {
-            node.is_some_and(|node| !node.fired.is_empty() || node.failing_remote.is_some())
+        // Ordered by how many rules the node suppresses.
+        let reach = |node: Option<&CascadeNode>| match node {
+            Some(node) if !node.fired.is_empty() || node.failing_remote.is_some() => 2,
+            Some(node) if !node.fired_on_standby.is_empty() => 1,
+            _ => 0,
         };
         let before = std::mem::replace(&mut self.cascade, cascade);
         self.history.retain(|(ended, _)| ended + HISTORY_S > now);
-        if before.iter().any(|(agent, old)| has_failed(Some(old)) && !has_failed(self.cascade.get(agent))) {
+        if before.iter().any(|(agent, old)| reach(Some(old)) > reach(self.cascade.get(agent))) {
             self.history.truncate(MAX_HISTORY - 1);
             self.history.insert(0, (now, before));
         }
@@ -177,6 +181,7 @@ impl Suppressions {
         let earlier =
             self.history.iter().map(|(ended, cascade)| (Some(ended + subject.interval_s() + 1), cascade));
         let earlier = earlier.filter(|(until, _)| Some(now) < *until);
+        let on_standby = alerting.rules.get(rule).is_some_and(|rule| rule.standby);
         let lacks_data =
             subject.state.status == Status::Unknown || subject.module.module_type == ModuleType::KEEP_ALIVE;
         std::iter::once((None, &self.cascade)).chain(earlier).find_map(|(until, cascade)| {
@@ -186,7 +191,7 @@ impl Suppressions {
             {
                 return Some(Suppression::SyncRemote { name, until });
             }
-            let parent = find_suppressing_ancestor(subject.agent.id, cascade)?;
+            let parent = find_ancestor(subject.agent.id, cascade, on_standby)?;
             Some(Suppression::Parent { name: cascade.get(&parent)?.name.clone(), until })
         })
     }

@@ -285,7 +285,12 @@ impl Transition {
             counters.since = since;
         }
         (counters.fired, counters.last_fired) = (counters.fired + 1, ctx.now);
-        self.state.firings = self.state.firings.saturating_add(1);
+        // An escalation must not move past its first channels before they have been notified.
+        let is_held = inputs.rule.standby
+            && self.state.firings > 0
+            && !self.detail.recipients.iter().any(|one| one.open)
+            && !inputs.rule.channels_for(self.state.firings).is_empty();
+        self.state.firings = self.state.firings.saturating_add(u32::from(!is_held));
         self.detail.suppression_logged = false;
         let is_muted = self.state.standby || inputs.is_acknowledged;
         let (rule, has_channels) = (inputs.rule, !inputs.rule.channels_for(self.state.firings).is_empty());

@@ -3,6 +3,7 @@
 //! `ELPIS_ALERT_SEEDS=N` to run more seeds.
 
 mod device_outage;
+mod imported;
 mod invariants;
 mod scenarios;
 mod world;
@@ -37,7 +38,7 @@ fn change_alerting(world: &mut World, random: &mut Random) {
     let (now, alerting) = (world.now, &mut world.db.alerting);
     let index = random.below(alerting.rules.len());
     let rule = &mut alerting.rules[index];
-    match random.below(9) {
+    match random.below(10) {
         0 => rule.disabled = random.one_in(3),
         1 => {
             let text = random.pick(&["critical", "not normal", "unknown", "above 50", "at most 10"]);
@@ -74,6 +75,7 @@ fn change_alerting(world: &mut World, random: &mut Random) {
                 ..Downtime::default()
             });
         }
+        8 => rule.standby = random.one_in(2),
         _ => alerting.downtimes.clear(),
     }
     alerting.revision += 1;

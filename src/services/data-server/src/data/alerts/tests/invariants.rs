@@ -165,6 +165,7 @@ impl Invariants {
             .any(|one| (one.from..one.to).contains(&now) && one.covers(agent, module.to_ref()));
         let is_suppressed = is_in_downtime
             || alert.standby
+            || rule.standby
             || !rule.template.window.is_open(WeekTime::at(now), Default::default());
         let is_acknowledged =
             db.acknowledged.get(&module.id).is_some_and(|one| one.until == 0 || now < one.until);

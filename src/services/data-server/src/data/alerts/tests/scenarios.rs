@@ -94,6 +94,47 @@ fn rule_on_standby_records_its_firing_and_notifies_when_standby_ends() {
 }
 
 #[test]
+fn escalation_starts_when_standby_ends() {
+    let mut world = World::with_rule("critical");
+    let rule = &mut world.db.alerting.rules[0];
+    (rule.standby, rule.template.limits.max_alerts) = (true, 5);
+    rule.channels =
+        [1, 2].map(|n| RuleChannel { channel: n, from: n, to: n, ..RuleChannel::default() }).into();
+    world.fail_over();
+    for value in [95, 96, 97] {
+        world.sample(0, value);
+    }
+    assert_eq!(world.sent(), []);
+    world.db.alerting.rules[0].standby = false;
+    world.db.alerting.revision += 1;
+    assert_eq!(world.sent(), [(Fired, 1)]);
+    world.sample(0, 98);
+    assert_eq!(world.sent(), [(Fired, 2)]);
+}
+
+#[test]
+fn parent_rule_on_standby_suppresses_only_rules_on_standby() {
+    let mut world = World::with_rule("critical");
+    let fired_on_standby = vec![(ModuleId(2), Severity::Critical)];
+    world.db.cascade = [
+        (AgentId(1), CascadeNode { parent: Some(AgentId(2)), ..CascadeNode::default() }),
+        (AgentId(2), CascadeNode { name: "switch".into(), fired_on_standby, ..CascadeNode::default() }),
+    ]
+    .into();
+    world.db.alerting.rules[0].standby = true;
+    world.fail_over();
+    world.sample(0, 95);
+    assert_eq!(world.sent(), []);
+    assert_eq!(
+        world.events(EventType::AlertSuppressed),
+        ["Alert (critical) of (m0) was suppressed: the parent agent 'switch' is down"]
+    );
+    world.db.alerting.rules[0].standby = false;
+    world.db.alerting.revision += 1;
+    assert_eq!(world.sent(), [(Fired, 1)]);
+}
+
+#[test]
 fn channel_minimum_interval_delays_next_problem_across_failover() {
     let mut world = World::with_rule("critical");
     let (channel, seconds) = MIN_INTERVAL;
