@@ -14,6 +14,8 @@ const MD5_PREFIX: &str = "md5:";
 const BCRYPT_PREFIX: &str = "$2";
 /// Each step doubles the time for which an attempt holds a hashing permit. PHP uses 10 or 12.
 const MAX_BCRYPT_COST: u32 = 13;
+/// bcrypt ignores the rest of a password.
+const MAX_BCRYPT_BYTES: usize = 72;
 /// The characters that Pandora FMS replaces with HTML 4 entities, each followed by the entity's name.
 const ENTITIES: &str = "\
     \"quot &amp <lt >gt \u{a0}nbsp ¢cent £pound ¤curren ¥yen ¦brvbar §sect ¨uml ©copy ªordf «laquo ¬not \
@@ -110,7 +112,9 @@ pub fn encode_entities(text: &str) -> String {
 /// Replaces the account's hash, if it is an imported one, with an Argon2 hash of the verified password.
 pub(super) async fn rehash(app: &App, account: &User, password: &str) -> Result<(), ApiError> {
     let (usage, hash) = PasswordUse::split(account.password.expose());
-    if !is_imported(hash) {
+    // A typing error in the part that was not verified would become the password.
+    let is_partial = hash.starts_with(BCRYPT_PREFIX) && encode_entities(password).len() >= MAX_BCRYPT_BYTES;
+    if !is_imported(hash) || is_partial {
         return Ok(());
     }
     let hash = hash_password(app, password.to_owned(), PasswordOrigin::Chosen).await?;

@@ -32,25 +32,31 @@ struct Queues {
     turns: [Arc<Mutex<()>>; 32],
 }
 
-/// The passwords that were verified recently, so that a script does not cost an Argon2 hash per request.
+/// The passwords that were checked recently, so that a script does not cost an Argon2 hash per request.
 struct Verified {
     /// Without a random key, nothing is cached.
     key: Option<hmac::Key>,
     tags: ExpiringCache<Vec<u8>, ()>,
+    /// Repeating a wrong password is no new guess. If it counted, one outdated script would lock out its whole address.
+    refused: ExpiringCache<Vec<u8>, ()>,
 }
 
 impl Default for Verified {
     fn default() -> Verified {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &rand::SystemRandom::new()).ok();
-        Verified { key, tags: ExpiringCache::new(MAX_VERIFIED, VERIFIED_TTL_S) }
+        let cache = || ExpiringCache::new(MAX_VERIFIED, VERIFIED_TTL_S);
+        Verified { key, tags: cache(), refused: cache() }
     }
 }
 
 impl Verified {
     /// The tag includes the stored hash, so changing the password invalidates it.
     fn tag(&self, account: Option<&User>, password: &str) -> Option<Vec<u8>> {
-        let message = format!("{}\n{password}", account?.password.expose());
-        Some(hmac::sign(self.key.as_ref()?, message.as_bytes()).as_ref().to_vec())
+        self.sign(&[account?.password.expose(), password])
+    }
+
+    fn sign(&self, parts: &[&str]) -> Option<Vec<u8>> {
+        Some(hmac::sign(self.key.as_ref()?, format!("{parts:?}").as_bytes()).as_ref().to_vec())
     }
 }
 
@@ -65,9 +71,12 @@ pub async fn authenticate_script(
     attempt(app, peer, name, password, None).await
 }
 
-/// Counts and audits a request like one with a wrong password, and returns its error.
-pub async fn refuse_script(app: &Arc<App>, peer: &Peer, name: &str, reason: &'static str) -> ApiError {
-    attempt(app, peer, name, "", Some(reason)).await.err().unwrap_or_else(incorrect_password)
+/// Counts and audits a wrong API password like a wrong password of the user, and returns its error.
+pub async fn refuse_script(app: &Arc<App>, peer: &Peer, name: &str, api_password: &str) -> ApiError {
+    attempt(app, peer, name, api_password, Some("Incorrect API password."))
+        .await
+        .err()
+        .unwrap_or_else(incorrect_password)
 }
 
 async fn attempt(
@@ -87,6 +96,12 @@ async fn attempt(
         let (app, _turn) = (shared, turn);
         let (user, account) = identify(&app, &name).await?;
         let verified = app.state::<Verified>();
+        let hash = account.as_ref().map_or("", |account| account.password.expose());
+        let guess = verified.sign(&[&client.network, &name, hash, &password, refusal.unwrap_or_default()]);
+        if guess.as_ref().is_some_and(|guess| verified.refused.get(guess, app.now()).is_some()) {
+            app.metrics.sign_in_failed();
+            return Err(incorrect_password());
+        }
         let tag = verified.tag(account.as_ref(), &password);
         let is_verified = tag.as_ref().is_some_and(|tag| verified.tags.get(tag, app.now()).is_some());
         let verdict = refusal.map(Err).or(is_verified.then_some(Ok(())));
@@ -99,6 +114,9 @@ async fn attempt(
         };
         let result = Box::pin(admit(&app, &credentials, &client)).await;
         if let Err(error) = &result {
+            if let Some(guess) = guess.filter(|_| error.status == StatusCode::UNAUTHORIZED) {
+                verified.refused.insert(guess, (), app.now());
+            }
             Box::pin(audit::failed(&app, loggable(&user), &client.address, METHOD, error)).await;
         } else if let Some(tag) = tag {
             verified.tags.insert(tag, (), app.now());

@@ -65,6 +65,14 @@ async fn passwords_keep_working_and_are_rehashed() {
     let rehashed = stored_hash(&world, "md5").await;
     source.import(&world).await.assert("user", "md5", "imported", "");
     assert_eq!(stored_hash(&world, "md5").await, rehashed);
+
+    // With its spaces encoded, this passphrase is longer than what bcrypt reads.
+    let hash = "$2y$04$abcdefghijklmnopqrstuuz4DIZivpvd.SOGtnPGUHcl8D5pO7Fvm";
+    source.insert("tusuario", json!([{ "id_user": "long", "password": hash }])).await;
+    source.import(&world).await;
+    for end in ["typo", "end"] {
+        assert_eq!(sign_in(&world, "long", &("a ".repeat(11) + end)).await, 303, "{end}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,8 +162,9 @@ async fn an_api_only_user_runs_scripts_but_cannot_sign_in() {
     // Having been verified recently helps neither a replaced password nor a user who is locked out.
     api(&world, "POST", "/users/sync/password", json!({ "password": roles::PASSWORD })).await;
     assert!(call(roles::PASSWORD).await);
-    for _ in 0..10 {
-        assert!(!call(PASSWORD).await);
+    assert!(!call(PASSWORD).await);
+    for guess in 0..10 {
+        assert!(!call(&guess.to_string()).await);
     }
     assert!(!call(roles::PASSWORD).await);
 }
