@@ -1,7 +1,11 @@
 //! Translates profiles into roles, and users with their grants. What would widen a user's access is withheld.
 
 mod grants;
+mod holdings;
+mod placement;
 mod roles;
+
+pub(crate) use placement::Placement;
 
 use crate::{Context, Item, Kind, Row, Stage};
 use elpis_monitor::setting::parse_line;
@@ -59,13 +63,13 @@ fn user(context: Context<'_>, row: &Row, grants: &Grants<'_>, taken: &mut HashSe
         item.label = original;
     }
     let mut entry = json!({ "name": name, "grants": grants.of_user(row, &mut item) });
-    item.detail = grants.summary(row, &item);
+    item.detail = grants.summary(row, &item, &entry["grants"]);
     if earlier.is_some_and(|earlier| earlier.detail != item.detail) {
         // These describe grants that are not applied.
         item.notes.clear();
         item.differs(format!(
-            "The user's access has changed in Pandora FMS, or the subgroups of a granted group have. The earlier grants \
-             remain, and may now allow too much. Review them with `elpis user show {name}`."
+            "The user's access has changed in Pandora FMS, or a granted role or group has. The earlier grants \
+             remain, and may now allow too much or too little. Review them with `elpis user show {name}`."
         ));
     }
     match parse_line(&row.text("fullname"), 255) {

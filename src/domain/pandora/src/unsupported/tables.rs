@@ -159,7 +159,7 @@ pub(super) const UNSUPPORTED: &[Unsupported] = &[
     counted("tpassword_history", "former password",
         "The password history starts again. Set its length with `elpis user password-policy`."),
     counted("tprofile_view", "page restriction",
-        "Elpis limits permissions and groups, not pages. Review the imported roles before their users sign in."),
+        "Elpis limits permissions and groups, not pages. See the users whose grants are withheld."),
     counted("tnotification_source_user", "console subscription",
         "Add an alert rule for the self-monitoring modules."),
     counted("tfavmenu_user", "favorite",

@@ -1,47 +1,38 @@
 //! Decides which grants a user gets. A grant in Elpis covers all subgroups and all modules, so it is made only where the
 //! user has the same rights in the source throughout.
 
-use super::needs_second_factor;
-use super::roles::{self, ROLE, SECOND_FACTOR};
+use super::holdings::{ALL_GROUPS, Holdings, SourceGrants, descendants, has_tags};
+use super::roles::{self, MAP_RIGHTS, ROLE, SECOND_FACTOR};
+use super::{Placement, needs_second_factor};
 use crate::{Context, Item, Kind, Row};
 use elpis_access::Preset;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-
-/// The ID that stands for all groups in the source.
-const ALL_GROUPS: i64 = 0;
+use std::iter::successors;
 
 /// The source's grants, and the group trees of both systems.
 pub(super) struct Grants<'a> {
     context: Context<'a>,
-    profiles: HashMap<i64, &'a Row>,
-    /// By the user's name in lower case.
-    by_user: HashMap<String, Vec<&'a Row>>,
-    /// The groups in the source that inherit each group's grants directly.
-    heirs: BTreeMap<i64, Vec<i64>>,
+    source: SourceGrants<'a>,
+    /// Whether the source limits profiles to some pages.
+    limits_pages: bool,
     /// The direct subgroups in Elpis, where groups may have been added or moved.
     subgroups: BTreeMap<&'a str, Vec<&'a str>>,
     /// The source's groups that each group of Elpis stands for.
     origins: HashMap<&'a str, Vec<i64>>,
 }
 
-/// A profile that a user holds for all modules, and the groups in which it applies in the source.
-type Holding<'a> = (&'a Row, BTreeSet<i64>);
-
 impl<'a> Grants<'a> {
     pub(super) fn new(context: Context<'a>) -> Grants<'a> {
         let Context { source, catalog, .. } = context;
         let mut grants = Grants {
             context,
-            profiles: source.table("tperfil").by_id("id_perfil"),
-            by_user: HashMap::new(),
-            heirs: BTreeMap::new(),
+            source: SourceGrants::new(source),
+            limits_pages: source.counts.get("tprofile_view").is_some_and(|count| *count > 0)
+                && source.setting("acl_enterprise") != "0",
             subgroups: BTreeMap::new(),
             origins: HashMap::new(),
         };
-        for row in source.table("tusuario_perfil").rows() {
-            grants.by_user.entry(row.text("id_usuario").to_lowercase()).or_default().push(row);
-        }
         let mut existing = BTreeSet::new();
         for group in catalog.existing_items("groups") {
             let [name, parent] = ["name", "parent"].map(|key| group[key].as_str().unwrap_or_default());
@@ -49,14 +40,19 @@ impl<'a> Grants<'a> {
             grants.subgroups.entry(parent).or_default().push(name);
         }
         let groups = source.table("tgrupo").by_id("id_grupo");
-        for row in source.table("tgrupo").rows() {
+        // Repeats the placement of this import's groups, parents first.
+        let (mut placement, mut rows) =
+            (Placement::new(context), Vec::from_iter(source.table("tgrupo").rows()));
+        rows.sort_by_cached_key(|row| {
+            successors(Some(*row), |row| groups.get(&row.int("parent")).copied()).take(groups.len()).count()
+        });
+        for row in rows {
             let (id, parent) = (row.int("id_grupo"), row.int("parent"));
-            if groups.get(&parent).is_some_and(|parent| parent.flag("propagate")) {
-                grants.heirs.entry(parent).or_default().push(id);
-            }
             let Some(name) = grants.group_name(id) else { continue };
             grants.origins.entry(name).or_default().push(id);
-            if let Some(parent) = grants.group_name(parent).filter(|_| !existing.contains(name)) {
+            if let Some(parent) = grants.group_name(parent).filter(|_| !existing.contains(name))
+                && placement.place(id, name, parent).is_none()
+            {
                 grants.subgroups.entry(parent).or_default().push(name);
             }
         }
@@ -68,13 +64,13 @@ impl<'a> Grants<'a> {
         let mut granted = BTreeSet::new();
         if user.flag("is_admin") {
             granted.insert((Preset::Administrator.name(), None));
-        } else if let Some(rows) = self.by_user.get(&user.text("id_user").to_lowercase()) {
-            let unlimited = rows.iter().filter(|row| !has_tags(row));
-            let holdings: Vec<Holding<'a>> = unlimited
-                .filter_map(|row| Some((*self.profiles.get(&row.int("id_perfil"))?, self.reach(row))))
-                .collect();
+        } else {
+            let (rows, holdings) = (self.source.of_user(user), self.source.holdings(user));
             for row in rows {
                 granted.extend(self.translate(row, &holdings, item));
+            }
+            if granted.is_empty() && !rows.is_empty() {
+                item.differs("The user sees nothing until you grant a role.");
             }
         }
         if needs_second_factor(self.context, user) {
@@ -95,8 +91,8 @@ impl<'a> Grants<'a> {
     }
 
     /// Summarizes a user's access in the source and the groups that `item` grants, so that a later import can report a change.
-    pub(super) fn summary(&self, user: &Row, item: &Item) -> String {
-        let rows = self.by_user.get(&user.text("id_user").to_lowercase()).into_iter().flatten();
+    pub(super) fn summary(&self, user: &Row, item: &Item, granted: &Value) -> String {
+        let rows = self.source.of_user(user).iter();
         let grants = rows.map(|row| {
             [row.int("id_perfil"), row.int("id_grupo"), row.int("no_hierarchy"), has_tags(row).into()]
         });
@@ -105,6 +101,7 @@ impl<'a> Grants<'a> {
         let groups = item.requires.iter().filter(|(kind, _)| *kind == Kind::GROUP).map(|(_, id)| id);
         json!([
             BTreeSet::from_iter(groups),
+            granted.as_array().map(Vec::len),
             flags,
             needs_second_factor(self.context, user),
             BTreeSet::from_iter(grants)
@@ -115,23 +112,36 @@ impl<'a> Grants<'a> {
     fn translate(
         &self,
         row: &Row,
-        holdings: &[Holding<'_>],
+        holdings: &Holdings<'_>,
         item: &mut Item,
     ) -> Vec<(&'a str, Option<&'a str>)> {
         let (profile_id, group_id) = (row.int("id_perfil"), row.int("id_grupo"));
-        let (profile, role) = (self.profiles.get(&profile_id), item.refer(self.context, ROLE, profile_id));
+        let (profile, role) =
+            (self.source.profiles.get(&profile_id), item.refer(self.context, ROLE, profile_id));
         let group = self.group_name(group_id);
         let Some((profile, role)) = profile.zip(role).filter(|_| group.is_some() || group_id == ALL_GROUPS)
         else {
             item.differs(format!("The grant of profile {profile_id} in group {group_id} is left out, because one of them was not imported."));
             return Vec::new();
         };
-        let (role, rights) = (role.name.as_str(), roles::rights(profile));
-        let is_held = |id: &i64| {
-            let here =
-                || holdings.iter().filter(|(_, reach)| reach.contains(id) || reach.contains(&ALL_GROUPS));
-            rights.iter().all(|right| here().any(|(profile, _)| profile.flag(right)))
+        let (role, permissions) = (role.name.as_str(), roles::permissions(profile));
+        // The role of an earlier import may have been extended, or its profile reduced.
+        let existing = roles::existing_permissions(self.context, role);
+        if let Some(extra) = existing.iter().find(|one| !permissions.contains(one)) {
+            withhold(item, role, group, &format!("the role has {}, unlike the profile", extra.name()));
+            return Vec::new();
+        }
+        if self.limits_pages {
+            withhold(item, role, group, "Pandora FMS limits profiles to some pages");
+            return Vec::new();
+        }
+        let rights = roles::rights(&permissions);
+        let missing = |id: i64| {
+            // No map is imported, but Elpis's own groups may have some.
+            let is_own = self.context.catalog.get(Kind::GROUP, id).is_none_or(|group| group.existed);
+            holdings.missing(&rights, id).or_else(|| holdings.missing(&MAP_RIGHTS, id).filter(|_| is_own))
         };
+        let is_held = |id: &i64| missing(*id).is_none();
         // Returns a group that a grant in `top` would open to the user.
         let excess = |top: &'a str| {
             let is_open = |name: &&str| {
@@ -139,23 +149,24 @@ impl<'a> Grants<'a> {
             };
             descendants(top, &self.subgroups).into_iter().find(|name| !is_open(name))
         };
-        let why = match group.and_then(excess) {
-            _ if !is_held(&group_id) && has_tags(row) => {
+        let why = match missing(group_id) {
+            Some(_) if has_tags(row) => {
                 Some("it is limited to tagged modules, and would cover all".to_owned())
             }
-            _ if !is_held(&group_id) => Some("it would also show agents and events".to_owned()),
-            excess => excess.map(|name| format!("it would also cover the group {name}")),
+            Some(right) => Some(format!(
+                "it would also show agents, events, reports and maps, and the user lacks {right}"
+            )),
+            None => group.and_then(excess).map(|name| format!("it would also cover the group {name}")),
         };
         if let Some(why) = &why {
-            let place = group.unwrap_or("all groups");
-            item.differs(format!("The role {role} in {place} is withheld, because {why}. If that is acceptable, add it with `elpis user grant`."));
+            withhold(item, role, group, why);
         }
         if group_id == ALL_GROUPS {
             return Vec::from_iter(why.is_none().then_some((role, None)));
         }
         // A subgroup needs its own grant if the one above it is withheld, or if Elpis has it elsewhere.
         let (mut covered, mut granted) = (BTreeSet::new(), Vec::new());
-        for id in [group_id].into_iter().chain(self.reach(row)) {
+        for id in [group_id].into_iter().chain(self.source.reach(row)) {
             if let Some(name) =
                 self.group_name(id).filter(|name| !covered.contains(name) && excess(name).is_none())
             {
@@ -167,28 +178,17 @@ impl<'a> Grants<'a> {
         granted
     }
 
-    /// Returns the groups in which a grant applies in the source.
-    fn reach(&self, grant: &Row) -> BTreeSet<i64> {
-        let group = grant.int("id_grupo");
-        if grant.flag("no_hierarchy") { BTreeSet::from([group]) } else { descendants(group, &self.heirs) }
-    }
-
     fn group_name(&self, id: i64) -> Option<&'a str> {
         self.context.catalog.get(Kind::GROUP, id).map(|group| group.name.as_str())
     }
 }
 
-fn has_tags(grant: &Row) -> bool {
-    !grant.raw("tags").trim().is_empty()
-}
-
-/// Returns `top` and all below it. The tree may have cycles.
-fn descendants<T: Copy + Ord>(top: T, children: &BTreeMap<T, Vec<T>>) -> BTreeSet<T> {
-    let (mut found, mut pending) = (BTreeSet::new(), vec![top]);
-    while let Some(next) = pending.pop() {
-        if found.insert(next) {
-            pending.extend(children.get(&next).into_iter().flatten().copied());
-        }
-    }
-    found
+fn withhold(item: &mut Item, role: &str, group: Option<&str>, why: &str) {
+    let quote = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+    let option = group.map(|name| format!(" --group {}", quote(name))).unwrap_or_default();
+    let command = format!("elpis user grant {} --role {}{option}", item.name, quote(role));
+    let place = group.unwrap_or("all groups");
+    item.differs(format!(
+        "The role {role} in {place} is withheld, because {why}. If that is acceptable, run `{command}`."
+    ));
 }

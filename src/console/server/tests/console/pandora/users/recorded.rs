@@ -110,7 +110,12 @@ async fn version_6() {
     let (source, report) = import(&world, "6.0").await;
     let widening = "SELECT id_usuario FROM tusuario_perfil JOIN tgrupo g USING (id_grupo) \
         WHERE NOT g.propagate AND g.id_grupo IN (SELECT parent FROM tgrupo)";
-    let name = source.db.rows(widening).await.unwrap().remove(0);
-    report.assert("user", &name, "different", "withheld");
-    assert_eq!(grants_of(&world, &name).await, "");
+    let indirect = "SELECT id_usuario FROM tusuario_perfil p JOIN tgrupo g ON g.parent=p.id_grupo \
+        WHERE p.id_grupo AND NOT g.propagate AND g.id_grupo IN (SELECT parent FROM tgrupo)";
+    for query in [widening, indirect] {
+        let name = source.db.rows(query).await.unwrap().remove(0);
+        report.assert("user", &name, "different", "withheld");
+        report.assert("user", &name, "different", "sees nothing");
+        assert_eq!(grants_of(&world, &name).await, "");
+    }
 }
