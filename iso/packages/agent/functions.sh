@@ -6,14 +6,24 @@ account_comment="Elpis monitoring agent"
 
 systemd_is_running() { [ -d /run/systemd/system ]; }
 
+# A minimal Debian 13 lacks the package passwd.
+has_useradd() { command -v useradd >/dev/null; }
+
 create_user() {
-  getent group elpis-agent >/dev/null || groupadd --system elpis-agent
+  if ! getent group elpis-agent >/dev/null; then
+    if has_useradd; then groupadd --system elpis-agent; else systemd-sysusers --inline "g elpis-agent -"; fi
+  fi
   if getent passwd elpis-agent >/dev/null; then return; fi
-  useradd --system --gid elpis-agent --no-create-home --home-dir /var/lib/elpis-agent --shell /usr/sbin/nologin \
-    --comment "$account_comment" elpis-agent
+  if has_useradd; then
+    useradd --system --gid elpis-agent --no-create-home --home-dir /var/lib/elpis-agent --shell /usr/sbin/nologin \
+      --comment "$account_comment" elpis-agent
+  else
+    systemd-sysusers --inline "u elpis-agent - \"$account_comment\" /var/lib/elpis-agent"
+  fi
   # Members of these groups can read the system's logs.
   for group in adm systemd-journal; do
-    if getent group "$group" >/dev/null; then usermod --append --groups "$group" elpis-agent; fi
+    getent group "$group" >/dev/null || continue
+    if has_useradd; then usermod --append --groups "$group" elpis-agent; else systemd-sysusers --inline "m elpis-agent $group"; fi
   done
 }
 
@@ -42,7 +52,9 @@ purge() {
   rm -rf /etc/elpis-agent /var/lib/elpis-agent "/etc/systemd/system/$unit.d"
   # Keep an account that the administrator created.
   [ "$(getent passwd elpis-agent | cut -d: -f5)" = "$account_comment" ] || return 0
-  if ! userdel elpis-agent; then
+  if ! has_useradd; then
+    echo "elpis-agent: the user elpis-agent remains, because userdel is not installed" >&2
+  elif ! userdel elpis-agent; then
     echo "elpis-agent: cannot delete the user elpis-agent; stop its processes, then run: userdel elpis-agent" >&2
   elif getent group elpis-agent >/dev/null; then
     groupdel elpis-agent || echo "elpis-agent: cannot delete the group elpis-agent, because another user needs it" >&2
