@@ -34,7 +34,7 @@ pub(crate) struct Options {
     /// File that contains the enrollment token, or - for standard input
     #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
-    /// Agent name [default: the name that the configuration sets, or that of a Pandora FMS agent, or else the host name]
+    /// Agent name [default: the name that the configuration sets, or else the host name; a takeover keeps the name]
     #[arg(long)]
     pub(crate) name: Option<String>,
 }
@@ -113,16 +113,16 @@ fn register(
     Ok((pending.keys, result.map_err(explain)?))
 }
 
-pub(crate) fn run(mut options: Options, paths: &Paths) -> Result<ExitCode> {
+pub(crate) fn run(options: &Options, paths: &Paths) -> Result<ExitCode> {
     let stock_name = options.name.is_none().then(|| takeover::name_to_continue(paths)).flatten();
-    options.name = options.name.or_else(|| stock_name.clone());
-    enroll(&options, paths)?;
+    enroll(options, paths)?;
     writeln!(io::stdout(), "It takes effect when the agent starts or restarts.")?;
-    if stock_name.is_some() {
-        log::warn(
-            "this is the name of the Pandora FMS agent on this machine, whose reports the cluster now refuses; to take \
-             over its modules and stop it, repeat this command with `setup` instead of `enroll`",
-        );
+    // The name is only offered: the cluster would refuse the stock agent's reports, and nothing would run its modules.
+    if let Some(name) = stock_name {
+        log::warn(format!(
+            "this machine has a Pandora FMS agent; to continue its history, repeat this command with `--name {name}`, \
+             and see \"Replace a Pandora FMS agent\" in the manual"
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }

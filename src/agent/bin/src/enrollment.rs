@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Only `enroll` writes this file. The systemd unit tests whether it exists.
 const ENROLLMENT_FILE: &str = "enrollment.json";
 /// Only the running agent writes this file, so that it cannot undo a new enrollment.
-const CHECK_IN_FILE: &str = "check-in.json";
+pub(crate) const CHECK_IN_FILE: &str = "check-in.json";
 const HTTPS_PORT: u16 = 443;
 const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 const MAX_SERVERS: usize = 32;

@@ -75,22 +75,26 @@ pub(crate) fn is_owned_by_this_user(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.uid() == geteuid().as_raw())
 }
 
-/// Gives a copy the owner and mode of its original, without setuid. The group of `config` may read and execute it, and
-/// only the owner may write it.
-pub(crate) fn copy_access(original: &fs::Metadata, copy: &Path, config: &Path) -> io::Result<()> {
-    let owner = original.mode() & 0o700;
-    fs::set_permissions(
-        copy,
-        fs::Permissions::from_mode(owner | ((owner & 0o500) >> 3) | (original.mode() & 0o005)),
-    )?;
-    chown(copy, Some(original.uid()), Some(fs::metadata(config)?.gid()))
+/// Gives a copy the owner, group and mode of its original, without setuid and without write access for all users. With
+/// `shared_with`, it gets that file's group instead, which may read and execute it.
+pub(crate) fn copy_access(
+    original: &fs::Metadata,
+    copy: &Path,
+    shared_with: Option<&Path>,
+) -> io::Result<()> {
+    let (group, group_mode) = match shared_with {
+        Some(file) => (fs::metadata(file)?.gid(), (original.mode() & 0o500) >> 3),
+        None => (original.gid(), original.mode() & 0o070),
+    };
+    fs::set_permissions(copy, fs::Permissions::from_mode((original.mode() & 0o705) | group_mode))?;
+    chown(copy, Some(original.uid()), Some(group))
 }
 
 /// Copies a file that is not a link, with [`copy_access`].
-pub(crate) fn copy_file(from: &Path, to: &Path, config: &Path) -> io::Result<()> {
+pub(crate) fn copy_file(from: &Path, to: &Path, shared_with: Option<&Path>) -> io::Result<()> {
     let mut source = File::options().read(true).custom_flags(nix::libc::O_NOFOLLOW).open(from)?;
     io::copy(&mut source, &mut crate::state_file::create(to, 0o600)?)?;
-    copy_access(&source.metadata()?, to, config)
+    copy_access(&source.metadata()?, to, shared_with)
 }
 
 /// Copies a link. One that leaves its directory keeps pointing to the same file.

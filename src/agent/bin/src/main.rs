@@ -104,7 +104,7 @@ fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Run { paths, once, print } => run::run(&paths, once, print),
         Command::Check { paths, console_port } => check::check(&paths, console_port),
-        Command::Enroll { options, paths } => enroll::run(options, &paths),
+        Command::Enroll { options, paths } => enroll::run(&options, &paths),
         Command::Setup { enrollment, options, paths } => {
             takeover::setup(enrollment, &options, &paths).map(|()| ExitCode::SUCCESS)
         }

@@ -66,6 +66,12 @@ fn validate(config: &RemoteConfig, agent_name: &str, newest_issued_ms: i64) -> R
     collections::validate(&config.files)
 }
 
+/// Deletes the saved configuration and its files. The agent downloads and verifies them again.
+pub(crate) fn discard(state_dir: &Path) -> std::io::Result<()> {
+    state_file::remove(&state_dir.join(STATE_FILE))?;
+    state_file::unless_missing(std::fs::remove_dir_all(state_dir.join(COLLECTIONS_DIR)))
+}
+
 /// The state of the remote configuration, shared by the main loop and the control thread.
 pub(crate) struct RemoteStore {
     state_dir: PathBuf,

@@ -1,5 +1,6 @@
 //! Controls this agent's service and that of a Pandora FMS agent, with systemd.
 
+use crate::config_file::ConfigFile;
 use crate::enroll::SERVICE_USER;
 use crate::{log, state_file};
 use anyhow::{Context, Result, ensure};
@@ -82,20 +83,32 @@ pub(crate) fn reset_account(home: &Path) -> Result<()> {
     systemctl(&["daemon-reload"]).map(drop)
 }
 
-/// Returns the configured account, or else that of the stock agent.
-pub(crate) fn choose_account(configured: Option<String>, stock_home: &Path) -> Result<String> {
-    let account = configured.map_or_else(|| property(STOCK_UNIT, "User"), Ok)?;
-    if account.is_empty() {
-        // Any user can start a process that looks like the stock agent, so its owner is not adopted.
-        let processes = stock_processes(stock_home)?;
-        ensure!(
-            processes.is_empty() || processes.iter().any(|(_, uid)| *uid == 0),
-            "it does not run as root, but its service names no user; pass its account with --user"
-        );
-        return Ok("root".to_owned());
+fn stock_account(stock: &ConfigFile) -> Result<String> {
+    // The files that an uninstalled agent left behind are no reason for privileges.
+    if property(STOCK_UNIT, "LoadState")? != "loaded" {
+        return Ok(SERVICE_USER.to_owned());
     }
+    // `pandora_user` applies only to an agent that starts as root. Any other could write it into its own file.
+    let accounts = [Some(property(STOCK_UNIT, "User")?), stock.config.runtime.user.clone()];
+    if let Some(account) =
+        accounts.into_iter().flatten().find(|name| !matches!(name.as_str(), "" | "root" | "0"))
+    {
+        return Ok(account);
+    }
+    // Any user can start a process that looks like the stock agent, so its owner is not adopted.
+    let processes = stock_processes(&stock.home)?;
     ensure!(
-        account.chars().all(|one| one.is_ascii_alphanumeric() || "._-@".contains(one)),
+        processes.is_empty() || processes.iter().any(|(_, uid)| *uid == 0),
+        "it does not run as root, but its service names no user; pass its account with --user"
+    );
+    Ok("root".to_owned())
+}
+
+/// Returns the requested account, or else that of the stock agent.
+pub(crate) fn choose_account(requested: Option<String>, stock: &ConfigFile) -> Result<String> {
+    let account = requested.map_or_else(|| stock_account(stock), Ok)?;
+    ensure!(
+        !account.is_empty() && account.chars().all(|one| one.is_ascii_alphanumeric() || "._-@".contains(one)),
         "{account:?} is not the name of an account; pass another with --user"
     );
     Ok(account)

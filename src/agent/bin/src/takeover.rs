@@ -12,8 +12,8 @@ pub(crate) use home::{interruption, is_pending};
 
 use crate::config_file::ConfigFile;
 use crate::enroll::{self, SERVICE_USER};
-use crate::enrollment::EnrollmentFile;
-use crate::{Paths, files, log, services};
+use crate::enrollment::{CHECK_IN_FILE, EnrollmentFile};
+use crate::{Paths, files, log, remote, services, state_file};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use home::{Home, Record};
@@ -27,7 +27,7 @@ const STILL_ENROLLED: &str = "the cluster refuses the Pandora FMS agent's report
 
 #[derive(Args, Debug)]
 pub(crate) struct TakeoverOptions {
-    /// The Pandora FMS agent's pandora_agent.conf, if it is not in the usual place
+    /// The Pandora FMS agent's pandora_agent.conf, if it is not in the usual place or this agent is already enrolled
     #[arg(long, value_name = "FILE")]
     pandora_config: Option<PathBuf>,
     /// Leave a Pandora FMS agent alone, and run beside it
@@ -71,7 +71,7 @@ pub(crate) fn name_to_continue(paths: &Paths) -> Option<String> {
         Ok((!is_in_use(paths, Some(&name))?).then_some(name))
     };
     find()
-        .inspect_err(|error| log::warn(format!("the Pandora FMS agent's name is not used: {error:#}")))
+        .inspect_err(|error| log::warn(format!("the Pandora FMS agent's name is unknown: {error:#}")))
         .ok()
         .flatten()
 }
@@ -100,8 +100,19 @@ pub(crate) fn setup(mut enrollment: enroll::Options, options: &TakeoverOptions, 
         unenroll(paths).unwrap_or_else(|error| log::warn(format!("{error:#}")));
         keeps_enrollment = false;
     }
-    if record.is_none()
-        && !options.no_takeover
+    let mut may_take_over = record.is_none() && !options.no_takeover;
+    // Running the installer again updates an agent, and must not give it other modules or more privileges.
+    if may_take_over && keeps_enrollment && options.pandora_config.is_none() && !home.has_undone_takeover() {
+        may_take_over = false;
+        if let Some(path) = services::stock_config() {
+            say(&format!(
+                "The Pandora FMS agent is left alone, because this agent is already enrolled. To take it over, add: \
+                 --pandora-config \"{}\"",
+                path.display()
+            ));
+        }
+    }
+    if may_take_over
         && let Some(stock) = find_stock(enrollment.name.clone(), options, paths).context(
             "the Pandora FMS agent is not taken over, and stays as it is (--no-takeover installs beside it)",
         )?
@@ -136,8 +147,12 @@ fn take_over(
     let Record { stock_home, service, account } = &stock.record;
     say(&format!("Taking over the Pandora FMS agent {} in {}.", stock.name, stock_home.display()));
     services::stop()?;
+    // The service's former account could have written these, and thereby choose the commands of the new one.
+    remote::discard(&paths.state_dir)
+        .and_then(|()| state_file::remove(&paths.state_dir.join(CHECK_IN_FILE)))
+        .with_context(|| format!("cannot clean up {}", paths.state_dir.display()))?;
     home.write_config(&stock.text)?;
-    home.copy_plugins(stock_home)?;
+    home.copy_plugins(&stock.record)?;
     services::set_account(&home.dir, account)?;
     enroll::enroll(enrollment, paths)?;
     let before = cluster::status_before_start(paths)?;
@@ -152,7 +167,7 @@ fn take_over(
     service.disable(stock_home).context("cannot stop the Pandora FMS agent")?;
     services::stop()?;
     // A plugin may keep its position in a file beside itself.
-    home.copy_plugins(stock_home)?;
+    home.copy_plugins(&stock.record)?;
     home.finish()?;
     services::restart()?;
     say(
@@ -163,7 +178,15 @@ fn take_over(
             "The service has no privileges. Give it the plugins' position files, and check the modules' values.",
         );
     } else {
-        say(&format!("The service runs as {account}, with all of that account's access."));
+        say(&format!(
+            "The service now runs as {account} and without a sandbox. \"Replace a Pandora FMS agent\" in the manual \
+             explains how to restrict it."
+        ));
+        if stock.allows_remote {
+            say(&format!(
+                "Because of `remote_config 1`, whoever may configure this agent in the console can run commands as {account}."
+            ));
+        }
     }
     say("The module \"Agent errors\" lists any module that fails. To go back, run: elpis-agent hand-back");
     Ok(())

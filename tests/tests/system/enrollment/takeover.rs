@@ -101,6 +101,7 @@ fn stock_agent_is_stopped_only_after_a_stored_report_and_can_be_handed_back() {
         ("etc/pandora/plugins/count", PLUGIN),
         ("stock-enabled", ""),
         ("stock-running", ""),
+        ("stock-user", ""),
         ("tools/answer", "#!/bin/sh\ncd \"${0%/*}\" && cat lib/empty lib/deep/value\n"),
         ("tools/lib/empty", ""),
         ("tools/lib/deep/value", "42\n"),
@@ -132,6 +133,7 @@ fn stock_agent_is_stopped_only_after_a_stored_report_and_can_be_handed_back() {
     assert_eq!(value(&dev.json(&["module", "list", "--agent", NAME]), "Load"), Some(9.0));
     assert!(machine.shell("test ! -e stock-enabled -a ! -e stock-running").0);
     assert!(machine.read(DROP_IN).contains("User=root\n"));
+    assert_eq!(machine.shell("stat -c %a etc/elpis-agent/plugins/count").1.trim(), "700");
     wait_for(&dev, "Plugin", 5.0);
     wait_for(&dev, "Answer", 42.0);
     assert!(machine.read("runs").starts_with("stopped\nplugin\n"), "{}", machine.read("runs"));
@@ -142,4 +144,21 @@ fn stock_agent_is_stopped_only_after_a_stored_report_and_can_be_handed_back() {
     assert_eq!(machine.read(STOCK_CONFIG), stock);
     assert_eq!(dev.json(&["agent", "config", "show", NAME])["state"], "served");
     machine.assert_agent("hand-back", false, "nothing to undo");
+
+    // Neither unprivileged account gains anything from the files that it can write.
+    machine.write("stock-user", "pandora");
+    machine.write(
+        STOCK_CONFIG,
+        &format!("agent_name {NAME}\npandora_user root\n{}", exec_module("Load", "echo 9")),
+    );
+    let planted = ["state/remote-config.json", "state/collections/1/tools/answer"];
+    for name in planted {
+        machine.write(name, "planted");
+    }
+    machine.assert_agent(
+        &setup_arguments(&dev, &machine, "All"),
+        true,
+        "runs as pandora and without a sandbox",
+    );
+    assert!(planted.iter().all(|name| machine.read(name) != "planted"));
 }

@@ -2,12 +2,14 @@
 //! is not in the state directory, where the service's user could change it.
 
 use super::MAX_WAIT_S;
+use crate::enroll::SERVICE_USER;
 use crate::services::StockService;
-use crate::{files, log, state_file};
+use crate::state_file::{self, unless_missing};
+use crate::{files, log};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 const RECORD_FILE: &str = "takeover.json";
@@ -44,10 +46,6 @@ pub(crate) fn interruption(home: &Path) -> Option<String> {
     (age.as_secs() > MAX_WAIT_S).then(|| MESSAGE.to_owned())
 }
 
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
-}
-
 pub(super) struct Home {
     pub(super) dir: PathBuf,
     config: PathBuf,
@@ -72,6 +70,11 @@ impl Home {
         state_file::read(&self.dir.join(RECORD_FILE))
     }
 
+    /// Such a takeover leaves its enrollment behind if the cluster was unreachable.
+    pub(super) fn has_undone_takeover(&self) -> bool {
+        self.dir.join(UNDONE_DIR).exists()
+    }
+
     /// Saves what [`Home::restore`] needs.
     pub(super) fn begin(&self, record: &Record) -> Result<()> {
         let before = self.dir.join(BEFORE_DIR);
@@ -92,31 +95,32 @@ impl Home {
     }
 
     /// Replaces the plugins and collections with copies of the stock agent's.
-    pub(super) fn copy_plugins(&self, stock_home: &Path) -> Result<()> {
+    pub(super) fn copy_plugins(&self, record: &Record) -> Result<()> {
+        let shared_with = (record.account == SERVICE_USER).then_some(self.config.as_path());
         for (theirs, ours) in DIRECTORIES {
             let (source, target, saved) =
-                (stock_home.join(theirs), self.dir.join(ours), self.dir.join(BEFORE_DIR).join(ours));
+                (record.stock_home.join(theirs), self.dir.join(ours), self.dir.join(BEFORE_DIR).join(ours));
             if source.is_dir() {
                 self.change(|| match saved.exists() {
                     true => fs::remove_dir_all(&target),
                     false => fs::create_dir_all(&target).and_then(|()| fs::rename(&target, &saved)),
                 })?;
-                self.copy_dir(&source, &target)?;
+                Self::copy_dir(&source, &target, shared_with)?;
             }
         }
         Ok(())
     }
 
-    fn copy_dir(&self, source: &Path, target: &Path) -> Result<()> {
+    fn copy_dir(source: &Path, target: &Path, shared_with: Option<&Path>) -> Result<()> {
         let failed = |path: &Path| format!("cannot copy {}", path.display());
         fs::create_dir(target).with_context(|| failed(source))?;
         for entry in fs::read_dir(source).with_context(|| failed(source))? {
             let entry = entry.with_context(|| failed(source))?;
             let (from, to, kind) = (entry.path(), target.join(entry.file_name()), entry.file_type()?);
             if kind.is_dir() {
-                self.copy_dir(&from, &to)?;
+                Self::copy_dir(&from, &to, shared_with)?;
             } else if kind.is_file() {
-                files::copy_file(&from, &to, &self.config).with_context(|| failed(&from))?;
+                files::copy_file(&from, &to, shared_with).with_context(|| failed(&from))?;
             } else if kind.is_symlink() {
                 files::copy_link(&from, &to).with_context(|| failed(&from))?;
             } else {
@@ -125,7 +129,7 @@ impl Home {
         }
         // This comes last, so that the directory's owner cannot interfere with the copying.
         #[cfg(unix)]
-        files::copy_access(&fs::metadata(source)?, target, &self.config).with_context(|| failed(source))?;
+        files::copy_access(&fs::metadata(source)?, target, shared_with).with_context(|| failed(source))?;
         Ok(())
     }
 

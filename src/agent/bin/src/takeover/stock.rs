@@ -15,6 +15,7 @@ pub(super) struct StockAgent {
     pub(super) name: String,
     /// Its configuration, converted for this agent.
     pub(super) text: String,
+    pub(super) allows_remote: bool,
     pub(super) record: Record,
 }
 
@@ -43,10 +44,11 @@ impl StockAgent {
             "it has `standby 1`, so no report would be sent; remove that line"
         );
         let service = StockService::find(&file.home)?;
-        let configured = options.user.clone().or_else(|| file.config.runtime.user.clone());
-        let account = services::choose_account(configured, &file.home)?;
+        let account = services::choose_account(options.user.clone(), &file)?;
         let Converted { text, mut losses, mut notes } = convert(&file.text, &name, &file.home);
-        for diagnostic in config_file::parse(&text, "", &file.home).diagnostics {
+        let converted = config_file::parse(&text, "", &file.home);
+        let allows_remote = converted.runtime.remote_config == Some(true);
+        for diagnostic in converted.diagnostics {
             let list = if diagnostic.severity == Severity::Error { &mut losses } else { &mut notes };
             list.push(diagnostic.to_string());
         }
@@ -63,6 +65,11 @@ impl StockAgent {
             losses.is_empty() || options.force,
             "the errors above would cost monitoring; fix them, or accept that with --force"
         );
-        Ok(StockAgent { name, text, record: Record { stock_home: file.home, service, account } })
+        Ok(StockAgent {
+            name,
+            text,
+            allows_remote,
+            record: Record { stock_home: file.home, service, account },
+        })
     }
 }

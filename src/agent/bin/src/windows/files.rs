@@ -129,7 +129,7 @@ pub(crate) fn is_program(path: &Path) -> bool {
 }
 
 /// Copies a file's content. The copy inherits the permissions of its directory.
-pub(crate) fn copy_file(from: &Path, to: &Path, _config: &Path) -> io::Result<()> {
+pub(crate) fn copy_file(from: &Path, to: &Path, _shared_with: Option<&Path>) -> io::Result<()> {
     io::copy(&mut File::open(from)?, &mut File::create_new(to)?).map(drop)
 }
 

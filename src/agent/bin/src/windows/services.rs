@@ -1,27 +1,28 @@
 //! Controls this agent's service and that of a Pandora FMS agent.
 
 use super::{SERVICE_NAME, manager};
+use crate::config_file::ConfigFile;
 use crate::enroll::SERVICE_USER;
+use crate::log;
 use anyhow::{Context, Result, ensure};
 use elpis_agent_system::win32::folders;
-use elpis_agent_system::win32::services::io_error;
+use elpis_agent_system::win32::services::{change, io_error};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use windows_service::service::{ServiceConfig, ServiceStartType};
+use windows_service::service::{Service, ServiceConfig, ServiceStartType};
 
 /// Where the service logs.
 pub(crate) const LOG: &str = r"%ProgramData%\Elpis Agent\logs\agent.log";
 const STOCK_SERVICE: &str = "PandoraFMSAgent";
 const SYSTEM: &str = "LocalSystem";
 
-/// Changes one setting. `Service::change_config` would rewrite all of them, including the command line.
-fn configure(service: &str, setting: &str, value: &str) -> Result<()> {
-    let mut command = Command::new(folders::system()?.join("sc.exe"));
-    let output = command.args(["config", service, setting, value]).output().context("cannot run sc.exe")?;
-    let error = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "`sc config {service} {setting} {value}` failed: {}", error.trim());
-    Ok(())
+fn set_start(service: &Service, start: ServiceStartType) -> Result<()> {
+    change(service, Some(start), None).context("cannot change the service's start type")
+}
+
+fn run_as(account: &str) -> Result<()> {
+    change(&manager::open()?, None, Some(account))
+        .with_context(|| format!("cannot set the service's account to {account}"))
 }
 
 fn settings(name: &str) -> Result<Option<ServiceConfig>> {
@@ -35,10 +36,7 @@ pub(crate) fn is_available() -> bool {
 }
 
 pub(crate) fn enable() -> Result<()> {
-    match settings(SERVICE_NAME)? {
-        Some(config) if config.start_type == ServiceStartType::AutoStart => Ok(()),
-        _ => configure(SERVICE_NAME, "start=", "auto"),
-    }
+    set_start(&manager::open()?, ServiceStartType::AutoStart)
 }
 
 pub(crate) fn restart() -> Result<()> {
@@ -51,17 +49,17 @@ pub(crate) fn stop() -> Result<()> {
 }
 
 pub(crate) fn set_account(_home: &Path, account: &str) -> Result<()> {
-    if account == SERVICE_USER { Ok(()) } else { configure(SERVICE_NAME, "obj=", account) }
+    if account == SERVICE_USER { Ok(()) } else { run_as(account) }
 }
 
 pub(crate) fn reset_account(_home: &Path) -> Result<()> {
-    configure(SERVICE_NAME, "obj=", &format!(r"NT SERVICE\{SERVICE_NAME}"))
+    run_as(&format!(r"NT SERVICE\{SERVICE_NAME}"))
 }
 
-/// Returns the configured account, or else that of the stock agent.
-pub(crate) fn choose_account(configured: Option<String>, _stock_home: &Path) -> Result<String> {
+/// Returns the requested account, or else that of the stock agent.
+pub(crate) fn choose_account(requested: Option<String>, _stock: &ConfigFile) -> Result<String> {
     let stock = settings(STOCK_SERVICE)?.and_then(|config| config.account_name);
-    let account = configured
+    let account = requested
         .or(stock.map(|name| name.to_string_lossy().into_owned()))
         .unwrap_or_else(|| SERVICE_USER.to_owned());
     ensure!(
@@ -83,17 +81,22 @@ pub(crate) fn stock_config() -> Option<PathBuf> {
 /// The state of a stock agent's service.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StockService {
-    /// The start type as sc.exe names it; `None` = the service is missing or disabled.
-    start: Option<String>,
+    /// The start type as Windows numbers it; `None` = the service is missing or disabled.
+    start: Option<u32>,
     is_running: bool,
 }
 
 impl StockService {
     pub(crate) fn find(_home: &Path) -> Result<StockService> {
         let start = match settings(STOCK_SERVICE)?.map(|config| config.start_type) {
-            None | Some(ServiceStartType::Disabled) => None,
-            Some(ServiceStartType::OnDemand) => Some("demand".to_owned()),
-            Some(_) => Some("auto".to_owned()),
+            None => {
+                log::warn(format!(
+                    "there is no service {STOCK_SERVICE}; make sure that nothing else starts the Pandora FMS agent"
+                ));
+                None
+            }
+            Some(ServiceStartType::Disabled) => None,
+            Some(start) => Some(start.to_raw()),
         };
         let is_running =
             manager::find_named(STOCK_SERVICE)?.as_ref().map_or(Ok(false), manager::is_running)?;
@@ -102,19 +105,18 @@ impl StockService {
 
     /// Stops the stock agent, and keeps it from starting at boot.
     pub(crate) fn disable(&self, _home: &Path) -> Result<()> {
-        if self.start.is_some() {
-            configure(STOCK_SERVICE, "start=", "disabled")?;
-        }
-        manager::find_named(STOCK_SERVICE)?.map_or(Ok(()), |service| manager::stop(&service).map(drop))
+        let Some(service) = manager::find_named(STOCK_SERVICE)? else { return Ok(()) };
+        set_start(&service, ServiceStartType::Disabled)?;
+        manager::stop(&service).map(drop)
     }
 
     /// Returns the service to this state.
     pub(crate) fn restore(&self, _home: &Path) -> Result<()> {
-        let Some(start) = &self.start else { return Ok(()) };
+        let Some(start) = self.start else { return Ok(()) };
         let service =
             manager::find_named(STOCK_SERVICE)?.context("its service no longer exists; install it again")?;
         if service.query_config().map_err(io_error)?.start_type == ServiceStartType::Disabled {
-            configure(STOCK_SERVICE, "start=", start)?;
+            set_start(&service, ServiceStartType::from_raw(start)?)?;
         }
         if self.is_running && !manager::is_running(&service)? {
             service.start::<&str>(&[]).map_err(io_error)?;

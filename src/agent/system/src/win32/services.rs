@@ -1,18 +1,19 @@
 //! The service functions that the `windows-service` crate lacks.
 
 use std::io;
-use std::ptr::null;
+use std::ptr::{null, null_mut};
 
-use windows_service::service::Service;
+use windows_service::service::{Service, ServiceStartType};
 use windows_sys::Win32::Foundation::{ERROR_INSUFFICIENT_BUFFER, ERROR_INVALID_LEVEL, ERROR_MORE_DATA};
 use windows_sys::Win32::System::Services::{
-    ChangeServiceConfig2W, CloseServiceHandle, ENUM_SERVICE_STATUS_PROCESSW, EnumServicesStatusExW,
-    OpenSCManagerW, QueryServiceConfig2W, SC_ENUM_PROCESS_INFO, SC_HANDLE, SC_MANAGER_ENUMERATE_SERVICE,
-    SERVICE_CONFIG_DELAYED_AUTO_START_INFO, SERVICE_CONFIG_REQUIRED_PRIVILEGES_INFO,
-    SERVICE_CONFIG_TRIGGER_INFO, SERVICE_INACTIVE, SERVICE_REQUIRED_PRIVILEGES_INFOW, SERVICE_WIN32,
+    ChangeServiceConfig2W, ChangeServiceConfigW, CloseServiceHandle, ENUM_SERVICE_STATUS_PROCESSW,
+    EnumServicesStatusExW, OpenSCManagerW, QueryServiceConfig2W, SC_ENUM_PROCESS_INFO, SC_HANDLE,
+    SC_MANAGER_ENUMERATE_SERVICE, SERVICE_CONFIG_DELAYED_AUTO_START_INFO,
+    SERVICE_CONFIG_REQUIRED_PRIVILEGES_INFO, SERVICE_CONFIG_TRIGGER_INFO, SERVICE_INACTIVE,
+    SERVICE_NO_CHANGE, SERVICE_REQUIRED_PRIVILEGES_INFOW, SERVICE_WIN32,
 };
 
-use super::{check, is_error, until_nul};
+use super::{check, is_error, until_nul, wide};
 
 /// The largest buffers that the functions accept.
 const LIST_BYTES: u32 = 256 << 10;
@@ -106,6 +107,28 @@ pub(crate) fn is_delayed_or_triggered(service: &Service) -> io::Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Changes a service's start type or its account, which must need no password. `Service::change_config` would rewrite
+/// all settings, including the command line.
+pub fn change(service: &Service, start: Option<ServiceStartType>, account: Option<&str>) -> io::Result<()> {
+    let account = account.map(wide).transpose()?;
+    // SAFETY: the handle is open, the account ends with a NUL, and null keeps a setting.
+    check(unsafe {
+        ChangeServiceConfigW(
+            service.raw_handle(),
+            SERVICE_NO_CHANGE,
+            start.map_or(SERVICE_NO_CHANGE, |start| start.to_raw()),
+            SERVICE_NO_CHANGE,
+            null(),
+            null(),
+            null_mut(),
+            null(),
+            account.as_ref().map_or(null(), Vec::as_ptr),
+            null(),
+            null(),
+        )
+    })
 }
 
 /// Removes all privileges from a service's process, except the one that every user has. By default, a service may

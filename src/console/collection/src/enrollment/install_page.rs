@@ -2,7 +2,7 @@
 
 use super::recent_commands::RecentCommands;
 use super::{packages, service};
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use elpis_api::enrollment::NewEnrollmentToken;
 use elpis_console_core::app::App;
@@ -15,6 +15,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use maud::html;
+use serde::Deserialize;
 use std::sync::Arc;
 
 async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
@@ -51,9 +52,20 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     Ok(view.render("Install an agent", &LiveUpdate::Refresh(0), &body))
 }
 
-pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
+#[derive(Deserialize)]
+pub(super) struct Preset {
+    #[serde(default)]
+    take_over: String,
+}
+
+pub(super) async fn show(
+    view: View,
+    State(app): State<Arc<App>>,
+    Query(preset): Query<Preset>,
+) -> Result<Response, ErrorPage> {
     let mut form = FormState::default();
     form.set("group", "Unknown");
+    form.set("take_over", preset.take_over);
     form.set("uses", "1");
     form.set("server", service::default_server(&app));
     form.set_duration("expires", service::DEFAULT_LIFETIME_S);

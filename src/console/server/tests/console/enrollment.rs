@@ -270,6 +270,8 @@ async fn the_install_page_shows_the_command_and_waits_for_data() {
     let mut web = WebClient::signed_in(&world).await;
     let page = web.get("/agents/install").await.text;
     assert!(page.contains("Missing on this node"), "{page}");
+    let preset = web.get("/agents/install?take_over=All").await.text;
+    assert_eq!([&page, &preset].map(|page| page.contains(r#"value="All" selected"#)), [false, true]);
     let form = format!("csrf={}&group=Unknown&uses=2&expires=1h&server=", input_value(&page, "csrf"));
     assert_response(&web.post("/agents/install", &form).await, 400, "host name or IP address");
     let created = web.post("/agents/install", &format!("{form}127.0.0.1:1")).await;
