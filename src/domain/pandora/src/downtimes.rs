@@ -9,8 +9,9 @@ pub use schedule::{Period, Schedule, schedule};
 use crate::{Context, Item, Kind, Row, Stage};
 use elpis_monitor::alert::Scope;
 use elpis_monitor::format::{count_of, ellipsize};
+use members::module_lists;
 use serde_json::json;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 pub(crate) const TABLES: &[&str] =
     &["tagente", "tplanned_downtime", "tplanned_downtime_agents", "tplanned_downtime_modules"];
@@ -18,6 +19,8 @@ pub(crate) const STAGES: &[Stage] = &[Stage::Tables(translate)];
 
 /// Past downtimes count in availability reports. Elpis refuses those that ended much longer ago than this.
 const MAX_AGE_S: i64 = 366 * 86_400;
+/// The most downtimes that one from the past may become. Every node keeps them all in memory.
+const MAX_PAST_SCOPES: usize = 20;
 const MAX_REASON_CHARS: usize = 400;
 
 struct Translator<'a> {
@@ -56,13 +59,19 @@ impl Translator<'_> {
         }
         let mut members = self.members(row, &mut item);
         // An agent has room for few tags, so none is spent on the past.
-        let tagged = if has_ended(now) { None } else { tag_many_agents(&mut members, &mut item) };
+        let tagged = if has_ended(now) { Vec::new() } else { tag_many_agents(&mut members, &mut item) };
         let (ambiguous, members): (Members, Members) =
             members.into_iter().partition(|(name, _)| self.aliases.contains(name));
-        let scopes = [Vec::from_iter(tagged), scopes(&members), scopes_by_name(&ambiguous)].concat();
+        let scopes = [tagged, scopes(&members), scopes_by_name(&ambiguous)].concat();
         if scopes.is_empty() {
             return item.skipped(
                 "It covers no imported agent or module. Schedule it under Downtimes if it is needed.",
+            );
+        }
+        if has_ended(now) && scopes.len() > MAX_PAST_SCOPES {
+            return item.skipped(
+                "It has ended, and has too many members to list. To exclude its period from availability reports, \
+                 schedule it for a group or a tag under Downtimes.",
             );
         }
         let reason = reason(row);
@@ -125,21 +134,26 @@ impl Translator<'_> {
     }
 }
 
-/// If the whole agents would need many downtimes, gives them a tag instead. Returns the scope that replaces them.
-fn tag_many_agents(members: &mut Members, item: &mut Item) -> Option<Scope> {
+/// If the largest set of agents with the same modules would need many downtimes, gives them a tag instead. Returns the
+/// scopes that replace them.
+fn tag_many_agents(members: &mut Members, item: &mut Item) -> Vec<Scope> {
     const MAX_LISTS: usize = 3;
-    let (whole, partial): (Members, Members) =
-        members.clone().into_iter().partition(|(_, modules)| modules.is_none());
-    if scopes(&whole).len() <= MAX_LISTS {
-        return None;
+    let mut alike: BTreeMap<_, Members> = BTreeMap::new();
+    for (name, modules) in &*members {
+        alike.entry(modules.clone()).or_default().insert(name.clone(), None);
     }
-    *members = partial;
+    let largest = alike.into_iter().max_by_key(|(_, agents)| agents.len());
+    let Some((modules, agents)) = largest.filter(|(_, agents)| scopes(agents).len() > MAX_LISTS) else {
+        return Vec::new();
+    };
     let tag = format!("downtime:{}", item.key.1);
-    for name in whole.keys() {
+    for name in agents.keys() {
+        members.remove(name);
         item.add("agents", json!({ "name": name, "tags": format!("+{tag}") }));
     }
     item.differs(format!("Its agents are too many to list, so they get the tag {tag}, which it selects."));
-    Some(Scope { agents: format!("tag:{tag}"), ..Scope::default() })
+    let scope = |modules| Scope { agents: format!("tag:{tag}"), modules, ..Scope::default() };
+    module_lists(modules.as_ref()).into_iter().map(scope).collect()
 }
 
 /// Returns the name and the description on one line.

@@ -28,6 +28,13 @@ statements! {
     LINKS = concat!("SELECT o.source_id, o.local_id, o.held, o.imported_at, o.enabled_at FROM ", source_ids!(),
         " STRAIGHT_JOIN timport_object o FORCE INDEX (PRIMARY) ON o.kind='module' AND o.source_id=v.id");
     REPORTING_AGENTS = "SELECT id_agent FROM tagent_contact WHERE server_type=1 AND utimestamp>0";
+    COUNT_SILENT_AGENTS = "SELECT COUNT(DISTINCT a.id_agent) FROM timport_object o \
+        STRAIGHT_JOIN tagent a ON a.id_agent=o.local_id WHERE o.kind='agent' AND a.disabled=0 \
+        AND NOT EXISTS (SELECT 1 FROM tagent_contact c WHERE c.id_agent=a.id_agent AND c.server_type=1 AND c.utimestamp>0) \
+        AND EXISTS (SELECT 1 FROM tagent_module m WHERE m.id_agent=a.id_agent AND m.id_module=1 AND m.disabled=0 \
+        AND m.delete_pending=0)";
+    CURRENT_RULE_NAMES = "SELECT o.name, t.name FROM timport_object o STRAIGHT_JOIN talert_templates t ON t.id=o.local_id \
+        WHERE o.kind='alert rule'";
     RULES_OF_ALERTS = concat!("SELECT o.source_id, o.name FROM ", source_ids!(),
         " STRAIGHT_JOIN timport_object o FORCE INDEX (PRIMARY) ON o.kind='alert' AND o.source_id=v.id");
     FIRINGS = "SELECT id_agent, id_agent_module, LEFT(event, 150), utimestamp FROM tevent WHERE utimestamp BETWEEN ? AND ? \
@@ -126,6 +133,24 @@ impl Store {
         Ok(rows.into_iter().filter_map(|(id, rule)| Some((id.parse::<i64>().ok()?, rule))).collect())
     }
 
+    /// Returns the current names of the imported rules, by the names that the import gave them.
+    #[boxed]
+    pub async fn imported_rule_names(&self) -> Result<HashMap<String, String>, StoreError> {
+        let rows: Vec<(String, String)> = read!(self, "reading imported rules", |c| {
+            Ok(sqlx::query_as(CURRENT_RULE_NAMES).fetch_all(&mut *c).await?)
+        })?;
+        Ok(rows.into_iter().collect())
+    }
+
+    /// Counts the imported agents whose modules depend on reports, and that have never sent Elpis one.
+    #[boxed]
+    pub async fn count_silent_imported_agents(&self) -> Result<u64, StoreError> {
+        let count: i64 = read!(self, "counting imported agents without reports", |c| {
+            Ok(sqlx::query_scalar(COUNT_SILENT_AGENTS).fetch_one(&mut *c).await?)
+        })?;
+        Ok(count.unsigned_abs())
+    }
+
     /// Returns Elpis's own firings between two Unix times, newest first.
     #[boxed]
     pub async fn own_firings(&self, from: i64, to: i64, limit: usize) -> Result<Vec<Firing>, StoreError> {
@@ -142,6 +167,8 @@ impl ScopedStore {
         import_extent() -> Result<Option<ImportExtent>, StoreError>;
         imported_module_links(ids: &[i64]) -> Result<HashMap<i64, ModuleLink>, StoreError>;
         rules_of_imported_alerts(ids: &[i64]) -> Result<HashMap<i64, String>, StoreError>;
+        imported_rule_names() -> Result<HashMap<String, String>, StoreError>;
+        count_silent_imported_agents() -> Result<u64, StoreError>;
         own_firings(from: i64, to: i64, limit: usize) -> Result<Vec<Firing>, StoreError>;
         waiting_imports(kind: Waiting, limit: u32) -> Result<Vec<u32>, StoreError>;
     }

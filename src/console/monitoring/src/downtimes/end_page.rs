@@ -2,7 +2,7 @@
 
 use super::END_OCCURRENCE;
 use super::schedule::{self, Status};
-use super::service::{describe_scope, find};
+use super::service::{aliases, describe_scope, find};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_core::app::App;
@@ -28,6 +28,7 @@ pub(super) async fn show(
         store.time_zone(),
         store.scope_coverage(&downtime.scope, ReportedTags::OnRequest)
     )?;
+    let aliases = aliases(&store, std::slice::from_ref(&downtime)).await?;
     let (status, period) = schedule::status(&downtime, view.now, &zone);
     let (is_active, is_series) = (status == Status::Active, !downtime.cron.is_empty());
     let next = schedule::occurrences(&downtime, period.end, &zone, 1).pop();
@@ -43,7 +44,7 @@ pub(super) async fn show(
             div.pad {
                 (view.csrf())
                 dl.facts {
-                    dt { "Applies to" } dd { (ellipsize(&describe_scope(&downtime, &groups), 300)) " (" (coverage.counts()) ")" }
+                    dt { "Applies to" } dd { (ellipsize(&describe_scope(&downtime, &groups, &aliases), 300)) " (" (coverage.counts()) ")" }
                     dt { (if is_series && !is_active { "Next" } else { "Period" }) } dd { (view.timestamp(period.start)) " to " (view.timestamp(period.end)) }
                     @if is_series { dt { "Repeats" } dd { (schedule::describe_recurrence(&downtime, &zone)) } }
                     @if !downtime.name.is_empty() { dt { "Reason" } dd { (downtime.name) } }

@@ -1,7 +1,7 @@
 //! The Downtimes page, with the buttons that extend a downtime.
 
 use super::schedule::{self, Status};
-use super::service::{DURATION_RANGE_S, describe_scope};
+use super::service::{DURATION_RANGE_S, aliases, describe_scope};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_core::app::App;
@@ -38,13 +38,15 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let (alerting, groups, zone) = tokio::try_join!(store.alerting(None), store.groups(), store.time_zone())?;
+    let downtimes = alerting.unwrap_or_default().downtimes;
+    let aliases = aliases(&store, &downtimes).await?;
     let row = |downtime: Downtime| {
         let (status, period) = schedule::status(&downtime, view.now, &zone);
         let (scope, recurrence) =
-            (describe_scope(&downtime, &groups), schedule::describe_recurrence(&downtime, &zone));
+            (describe_scope(&downtime, &groups, &aliases), schedule::describe_recurrence(&downtime, &zone));
         Row { downtime, status, period, scope, recurrence }
     };
-    let mut rows: Vec<Row> = alerting.unwrap_or_default().downtimes.into_iter().map(row).collect();
+    let mut rows: Vec<Row> = downtimes.into_iter().map(row).collect();
     let count = |status: Status| rows.iter().filter(|row| row.status == status).count();
     let counts = format!("{} active, {} scheduled", count(Status::Active), count(Status::Scheduled));
     let is_selected = |filter: &str, value: &str| ["", value].contains(&query.get(filter));

@@ -1,5 +1,6 @@
 //! The notice on the page of an agent or a module that is in downtime.
 
+use super::service::describe_list;
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{View, ellipsize};
@@ -7,6 +8,7 @@ use elpis_monitor::alert::Downtime;
 use elpis_monitor::{Agent, Module};
 use maud::{Markup, html};
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 const MAX_NOTICES: usize = 3;
 
@@ -33,7 +35,7 @@ pub(crate) async fn render(
     Ok(html! { @for (downtime, until) in active.into_iter().take(MAX_NOTICES) {
         p.note.info.in-downtime {
             strong {
-                @if is_partial(downtime) { "Any module matching “" (ellipsize(&downtime.scope.modules, 100)) "” is in" } @else { "In" }
+                @if is_partial(downtime) { "Any module matching “" (ellipsize(&describe_list(&downtime.scope.modules, &HashMap::new()), 100)) "” is in" } @else { "In" }
                 " downtime until " (view.timestamp(until)) "."
             }
             " Notifications are suppressed. "

@@ -25,6 +25,8 @@ pub(super) struct Fired {
     elpis: HashMap<(u32, u32), Vec<Firing>>,
     /// The names of rules, by the ID of the source's alert.
     rules: HashMap<i64, String>,
+    /// The current names of rules, by the names that the import gave them.
+    current_names: HashMap<String, String>,
     alerts: BTreeMap<Key, Firings>,
     /// The alias and the module's name, by agent and module.
     names: HashMap<(u32, u32), (String, String)>,
@@ -51,7 +53,8 @@ impl Fired {
         ids.sort_unstable();
         ids.dedup();
         let rules = store.rules_of_imported_alerts(&ids).await?;
-        let mut fired = Fired { rules, ..Fired::default() };
+        let current_names = store.imported_rule_names().await?;
+        let mut fired = Fired { rules, current_names, ..Fired::default() };
         for row in pandora {
             fired.pandora.entry(row.int("id_agentmodule")).or_default().push(row);
         }
@@ -61,9 +64,13 @@ impl Fired {
         Ok(fired)
     }
 
+    fn current_name(&self, rule: &str) -> String {
+        self.current_names.get(rule).map_or(rule, String::as_str).to_owned()
+    }
+
     fn alert_name(&self, firing: &Row) -> String {
         match self.rules.get(&firing.int("id_alert_am")) {
-            Some(rule) => rule.clone(),
+            Some(rule) => self.current_name(rule),
             None if firing.raw("template").is_empty() => "(deleted alert)".to_owned(),
             None => format!("{} (not imported)", firing.text("template")),
         }
@@ -78,7 +85,7 @@ impl Fired {
         }
         for module in [module, WHOLE_AGENT] {
             for firing in self.elpis.remove(&(agent, module)).into_iter().flatten() {
-                let name = rule_name(&firing.text).unwrap_or(&firing.text).to_owned();
+                let name = self.current_name(rule_name(&firing.text).unwrap_or(&firing.text));
                 self.firings(row, pair, name, module).elpis.push(firing.time);
             }
         }

@@ -6,6 +6,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_monitor::channel::Target;
 use elpis_store::ScopedStore;
 use elpis_store::pandora::compare::{EnableImported, Waiting};
 use std::collections::HashSet;
@@ -25,24 +26,40 @@ pub(super) async fn waiting(store: &ScopedStore) -> Result<ImportWaiting, ApiErr
     Ok(ImportWaiting { checks: checks.len() as u64, rules: rules.len() as u64 })
 }
 
-/// Returns a warning if some of the rules with these sorted IDs have only disabled channels.
-pub(super) async fn unreachable_warning(
-    store: &ScopedStore,
-    ids: &[u32],
-) -> Result<Option<String>, ApiError> {
-    let (alerting, channels) = tokio::try_join!(store.alerting(None), store.channels())?;
-    let enabled: HashSet<u32> = channels.iter().filter(|one| !one.disabled).map(|one| one.id).collect();
-    let rules = alerting.unwrap_or_default().rules.into_iter().filter(|rule| {
-        ids.binary_search(&rule.id).is_ok() && rule.channels.iter().all(|one| !enabled.contains(&one.channel))
-    });
-    let names: Vec<String> = rules.map(|rule| rule.template.name).collect();
-    Ok((!names.is_empty()).then(|| {
-        format!(
+/// Returns what keeps the rules with these sorted IDs from replacing the alerts of Pandora FMS.
+pub(super) async fn warnings(store: &ScopedStore, ids: &[u32]) -> Result<Vec<String>, ApiError> {
+    let mut warnings = Vec::new();
+    if ids.is_empty() {
+        return Ok(warnings);
+    }
+    let (alerting, mut channels) = tokio::try_join!(store.alerting(None), store.channels())?;
+    let mut rules = alerting.unwrap_or_default().rules;
+    rules.retain(|rule| ids.binary_search(&rule.id).is_ok());
+    let used: HashSet<u32> = rules.iter().flat_map(|rule| &rule.channels).map(|one| one.channel).collect();
+    channels.retain(|one| !one.disabled && used.contains(&one.id));
+    let enabled: HashSet<u32> = channels.iter().map(|one| one.id).collect();
+    rules.retain(|rule| rule.channels.iter().all(|one| !enabled.contains(&one.channel)));
+    let names: Vec<String> = rules.into_iter().map(|rule| rule.template.name).collect();
+    if !names.is_empty() {
+        warnings.push(format!(
             "All channels of {} are disabled, so nobody is notified: {}. Set up and enable these channels.",
             count_of(names.len(), "rule"),
             ellipsize(&names.join("; "), 100)
-        )
-    }))
+        ));
+    }
+    let sends_email =
+        channels.iter().any(|one| matches!(Target::parse(&one.target, &one.service), Ok(Target::Email(_))));
+    if sends_email && !store.has_smtp_server().await? {
+        warnings.push("No email is sent until you set an SMTP server under Channels > Delivery.".to_owned());
+    }
+    let silent = store.count_silent_imported_agents().await?;
+    if silent > 0 {
+        warnings.push(format!(
+            "Elpis has had no report from {}; see the comparison before you stop Pandora FMS.",
+            count_of(silent, "imported agent")
+        ));
+    }
+    Ok(warnings)
 }
 
 /// Enables all waiting objects of the caller's [`subject`], in several transactions.
@@ -76,7 +93,7 @@ pub(super) async fn enable(app: &App, caller: &Caller) -> Result<ImportEnabled, 
         sentences.push(format!("Still on standby, notifying nobody: {}.", count_of(waiting.rules, "rule")));
     }
     if kind == Waiting::Rules {
-        sentences.extend(unreachable_warning(&store, &ids).await?);
+        sentences.extend(warnings(&store, &ids).await?);
     }
     Ok(ImportEnabled { enabled, waiting, summary: sentences.join(" ") })
 }

@@ -16,16 +16,16 @@ use std::sync::Arc;
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
     let ((kind, noun), store) = (enable::subject(&view.caller), view.caller.store(&app)?);
     let ids = store.waiting_imports(kind, u32::MAX).await?;
-    let (effect, warning) = match kind {
+    let (effect, warnings) = match kind {
         Waiting::Checks => (
             "Elpis starts running them now. While Pandora FMS also runs them, each target is checked twice as often. \
              Rules that are not on standby notify of their failures.",
-            None,
+            Vec::new(),
         ),
         Waiting::Rules => (
             "Elpis starts notifying of alerts and traps now, including the alerts that are already open. Turn off the \
              alerts in Pandora FMS afterwards, or recipients get each one twice.",
-            enable::unreachable_warning(&store, &ids).await?,
+            enable::warnings(&store, &ids).await?,
         ),
     };
     let title = format!("Enable the imported {noun}s?");
@@ -36,7 +36,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             div.pad {
                 @if ids.is_empty() { p { "No imported " (noun) " is waiting." } } @else { p { (effect) } }
                 p { "A " (noun) " stays off if it was off in Pandora FMS, or if you have turned it off in Elpis." }
-                @if let Some(warning) = warning { p.note { (warning) } }
+                @for warning in warnings { p.note { (warning) } }
                 div.tools {
                     @if !ids.is_empty() {
                         button.button.main disabled[!view.writable] { "Enable " (count_of(ids.len(), noun)) }

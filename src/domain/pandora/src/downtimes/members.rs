@@ -23,10 +23,7 @@ pub fn scopes(members: &Members) -> Vec<Scope> {
     }
     let mut scopes = Vec::new();
     for (modules, agents) in alike {
-        let module_lists = match modules {
-            Some(modules) => lists(modules.iter().map(|name| exact(name)), MAX_MODULES_CHARS),
-            None => vec![String::new()],
-        };
+        let module_lists = module_lists(modules.as_ref());
         for agents in lists(agents, MAX_AGENTS_CHARS) {
             let scope = |modules: &String| Scope {
                 agents: agents.clone(),
@@ -51,6 +48,14 @@ pub fn scopes_by_name(members: &Members) -> Vec<Scope> {
         scopes.extend(lists(entries, MAX_MODULES_CHARS).into_iter().map(scope));
     }
     scopes
+}
+
+/// Returns the lists that together select these modules; `None` = all.
+pub(super) fn module_lists(modules: Option<&BTreeSet<String>>) -> Vec<String> {
+    match modules {
+        Some(modules) => lists(modules.iter().map(|name| exact(name)), MAX_MODULES_CHARS),
+        None => vec![String::new()],
+    }
 }
 
 /// Joins entries into as few lists as their size allows.

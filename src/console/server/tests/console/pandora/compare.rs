@@ -153,6 +153,15 @@ async fn lists_differences_and_never_takes_copied_or_stale_data_for_agreement() 
     );
     assert_eq!(result["alert_counts"], json!({ "same": 1, "different": 3, "not_compared": 1 }));
 
+    // Firings from before and after a rule was renamed belong to it.
+    for rename in [
+        "UPDATE talert_templates SET name='Loaded' WHERE name='Busy'",
+        "UPDATE tevent SET event=REPLACE(event, '(Busy)', '(Loaded)')",
+    ] {
+        world.db.execute(rename).await.unwrap();
+        assert_eq!(get(&world, "/import/comparison").await["alert_counts"], result["alert_counts"]);
+    }
+
     let strict = get(&world, "/import/comparison?tolerance=1&from=-20m").await;
     assert_eq!(strict["module_counts"]["different"], 5);
     assert_eq!(lines(&strict["alerts"], &["/alert"]), ["Low memory"]);
@@ -219,8 +228,9 @@ async fn a_browser_is_led_from_the_start_page_to_enabling_everything() {
     driver.wait_text("Enabled 1 check. Still on standby, notifying nobody: 4 rules.").await;
     driver.click("a[href='/import/enable/rules']").await;
     driver.wait_in("dialog", "Enable 4 rules").await;
+    driver.wait_in("dialog", "no report from 1 imported agent;").await;
     driver.click("dialog button.main").await;
-    driver.wait_text("Enabled 4 rules.").await;
+    driver.wait_text("Enabled 4 rules. No email is sent until").await;
     driver.goto(&format!("https://{}/", world.listen)).await;
     driver.wait_in("h1", "problem").await;
     assert_eq!(driver.run("return document.querySelectorAll('.import-waiting').length").await, 0);

@@ -4,6 +4,7 @@ use super::{get, lines, source};
 use crate::downtimes::call;
 use crate::pandora::support::api;
 use crate::support::node::World;
+use crate::support::web::WebClient;
 use serde_json::{Value, json};
 
 const DAY_S: i64 = 86_400;
@@ -100,4 +101,29 @@ async fn only_a_one_time_downtime_may_last_longer_than_a_year() {
     for refused in [request("101y", ""), request("367d", "@yearly")] {
         assert_eq!(call(&world, "POST", "downtimes", refused).await.0, 400);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn agents_with_hashes_as_names_leave_the_list_short_and_readable() {
+    let world = World::start().await;
+    let names: Vec<String> = (1..=70).map(|id| format!("{id:064}")).collect();
+    let (source, now) =
+        (source(&world, &Vec::from_iter(names.iter().map(String::as_str))).await, world.now());
+    source.db.execute("UPDATE tagente SET alias=CONCAT('till-', id_agente)").await.unwrap();
+    let module = |id: u32| json!({ "id_agente_modulo": id, "id_agente": id / 2, "nombre": (["Load", "Disk"][id as usize % 2]) });
+    source.insert("tagente_modulo", (2..=141).map(module).collect()).await;
+    let once = |id: u32, name: &str, day: i64| json!({ "id": id, "name": name, "type_execution": "once", "date_from": now + day * DAY_S, "date_to": now + (day + 1) * DAY_S });
+    source.insert("tplanned_downtime", json!([once(1, "Past", -5), once(2, "Backup", 1)])).await;
+    let members = (1..=70).flat_map(|agent: u32| [(1, agent), (2, agent)]);
+    let member = |(id, agent): (u32, u32)| json!({ "id_downtime": id, "id_agent": agent, "all_modules": 0 });
+    source.insert("tplanned_downtime_agents", members.clone().map(member).collect()).await;
+    let member = |(id, agent): (u32, u32)| json!({ "id_downtime": id, "id_agent": agent, "id_agent_module": 2 * agent + agent / 70 });
+    source.insert("tplanned_downtime_modules", members.map(member).collect()).await;
+
+    let report = source.import(&world).await;
+    report.assert("downtime", 1, "skipped", "too many members");
+    report.assert("downtime", 2, "different", "becomes 2 downtimes");
+    assert_eq!(covered_modules(&world, "Backup").await, 70);
+    let page = WebClient::signed_in(&world).await.get("/downtimes").await.text;
+    assert!(page.contains("Load on tag:downtime:2") && page.contains("Disk on till-70"), "{page}");
 }
