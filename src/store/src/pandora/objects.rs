@@ -158,6 +158,22 @@ impl Command for ImportObjects {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        // Callers skip invalid objects, and retry after any other database error.
+        Box::pin(self.import(c, now)).await.map_err(|abort| match abort {
+            TxAbort::Error(error @ StoreError::Sql(_)) if error.is_permanent() => {
+                StoreError::invalid(error.to_string().as_str()).into()
+            }
+            other => other,
+        })
+    }
+}
+
+impl ImportObjects {
+    async fn import(
+        &self,
+        c: &mut MySqlConnection,
+        now: i64,
+    ) -> Result<Applied<Option<Vec<ImportedObject>>>, TxAbort> {
         if let Some(first) = self.objects.first()
             && sqlx::query(IS_RECORDED)
                 .bind(&first.kind)

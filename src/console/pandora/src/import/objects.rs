@@ -5,18 +5,20 @@
 mod agents;
 mod alerts;
 mod apply;
+mod deleted;
 mod document;
 mod downtimes;
+mod overlap;
 mod prerequisites;
 mod users;
 
 use super::run::Run;
-use axum::http::StatusCode;
+use deleted::Unseen;
 use elpis_console_core::config::{Exporter, Planner, sections};
 use elpis_console_core::http::error::ApiError;
 use elpis_pandora::{Catalog, Context, Imported, Item, Key, Kind, Outcome, STAGES, Source, Stage};
 use elpis_pandora_reader::Reader;
-use elpis_store::pandora::objects::{ImportObjects, ImportedObject};
+use elpis_store::pandora::objects::ImportedObject;
 use jiff::tz::TimeZone;
 use prerequisites::Prerequisites;
 use std::collections::HashSet;
@@ -30,6 +32,8 @@ const PRIVATE_SECTIONS: [&[PrivateSection]; 4] =
 /// Large sections that no stage needs to know.
 const UNREAD_SECTIONS: [&str; 7] =
     ["agents", "module_alerts", "maps", "dashboards", "status_pages", "mibs", "history"];
+/// The item whose difference is also a warning, because it is hard to correct after an import.
+const TIME_ZONE: (Kind, &str) = (Kind("setting"), "timezone");
 const MODULES_PER_PAGE: usize = 1_000;
 /// The size of a transaction, in the units of [`weight`].
 const MAX_WEIGHT: usize = 1_000;
@@ -41,6 +45,7 @@ pub(super) async fn import(run: &Run, reader: &mut Reader, source: &Source) -> R
     let now = run.app.now();
     let mut import =
         Import { run, catalog: read_catalog(run).await?, prerequisites: Prerequisites::default() };
+    let mut unseen = Unseen::new(&import.catalog);
     for (subject, stages) in STAGES {
         let mut progress = (*subject, 0);
         for stage in *stages {
@@ -55,11 +60,23 @@ pub(super) async fn import(run: &Run, reader: &mut Reader, source: &Source) -> R
                         (translate(context, &rows), rows.last().map(|row| row.int("id_agente_modulo")))
                     }
                 };
+                let zone_item = items.iter().find(|item| (item.key.0, item.key.1.as_str()) == TIME_ZONE);
+                if let Some(note) = zone_item
+                    .filter(|item| import.recorded(item).is_none())
+                    .and_then(|item| item.notes.first())
+                {
+                    run.warn(note).await?;
+                }
+                unseen.remove(&items);
                 import.add(items, &mut progress).await?;
                 let Some(id) = last_id.filter(|id| *id > after) else { break };
                 after = id;
             }
         }
+    }
+    run.report(&unseen.items(&import.catalog), false).await?;
+    for warning in overlap::warnings(&import.catalog) {
+        run.warn(&warning).await?;
     }
     Ok(import.catalog)
 }
@@ -178,13 +195,15 @@ impl Import<'_> {
                     let (first, second) = part.split_at_mut(middle);
                     parts.extend([second, first]);
                 }
-                Err(error) if error.is_transient => return Err(error),
                 Err(error) => {
-                    if error.status == StatusCode::SERVICE_UNAVAILABLE {
-                        // The item is at fault only if the database accepts a command without it.
-                        self.run.caller.dry_run(&self.run.app, &ImportObjects::default()).await?;
-                    }
                     let why = document::without_secrets(&error.message, &part[middle]);
+                    if error.status.is_server_error() {
+                        let Item { key: (Kind(kind), _), label, .. } = &part[middle];
+                        return Err(ApiError::new(
+                            error.status,
+                            format!("cannot store the {kind} {label}: {why}"),
+                        ));
+                    }
                     part[middle].skip(format!(
                         "Elpis refused it: {why}. Correct it in Pandora FMS and import again, or create it in Elpis."
                     ));

@@ -139,7 +139,7 @@ fn next_steps() -> Markup {
             "Enable the checks, review what differs, then enable the rules.",
         ),
         (
-            "/agents/install",
+            "/agents/install?take_over=All",
             "Move the agents",
             "The install command takes over a stock agent and its history.",
         ),

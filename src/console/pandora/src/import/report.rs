@@ -1,16 +1,60 @@
 //! Reads the report of the latest run.
 
 use axum::http::StatusCode;
-use elpis_api::import::{ImportReportQuery, ImportReportRow};
+use elpis_api::import::{ImportCount, ImportReportQuery, ImportReportRow};
 use elpis_console_core::http::csv;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::ApiResult;
 use elpis_console_core::http::paging::with_total;
 use elpis_store::ScopedStore;
-use elpis_store::pandora::runs::{ReportFilter, ReportRow};
+use elpis_store::pandora::runs::{Claim, ImportRun, ReportFilter, ReportRow};
+use std::time::Instant;
+use tokio::sync::Mutex;
 
 const DEFAULT_ROWS: u32 = 1_000;
 const MAX_ROWS: u32 = 10_000;
+/// The counts of a growing report are reused for this many times as long as it took to read them.
+const REUSE_FACTOR: u32 = 20;
+
+struct Counts {
+    /// The run's latest claim, and when it ended.
+    version: (Claim, Option<i64>),
+    outdated_at: Instant,
+    counts: Vec<ImportCount>,
+}
+
+/// Spares status requests from summing up a large report. That of an ended run does not change.
+#[derive(Default)]
+pub(super) struct CountCache(Mutex<Option<Counts>>);
+
+impl CountCache {
+    pub(super) async fn get(
+        &self,
+        store: &ScopedStore,
+        run: &ImportRun,
+    ) -> Result<Vec<ImportCount>, ApiError> {
+        let mut cache = self.0.lock().await;
+        let (version, now) = ((run.claim, run.ended_at), Instant::now());
+        if let Some(cached) = cache.as_ref()
+            && cached.version == version
+            && (!run.is_running() || now < cached.outdated_at)
+        {
+            return Ok(cached.counts.clone());
+        }
+        let totals = store.import_report_counts(run.claim.run).await?.into_iter();
+        let counts: Vec<ImportCount> = totals
+            .map(|row| ImportCount {
+                kind: row.kind,
+                outcome: row.outcome,
+                is_new: row.is_new,
+                count: row.count,
+            })
+            .collect();
+        *cache =
+            Some(Counts { version, outdated_at: now + now.elapsed() * REUSE_FACTOR, counts: counts.clone() });
+        Ok(counts)
+    }
+}
 
 async fn filter(store: &ScopedStore, query: &ImportReportQuery) -> Result<ReportFilter, ApiError> {
     let text = |value: &Option<String>| value.as_deref().unwrap_or_default().trim().to_owned();

@@ -25,10 +25,20 @@ const MAX_COUNTED_NOTES: usize = 2_000;
 const MAX_REASONS: usize = 50;
 const MAX_REASON_CHARS: usize = 600;
 
-/// The part of the status that is stored as JSON.
+/// Where a run was requested.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Origin {
+    /// The cluster's UUID, which restoring a backup changes.
+    pub(super) cluster: String,
+    /// False for a system user on the local socket, who has no roles.
+    pub(super) is_console_user: bool,
+}
+
+/// The part of the run that is stored as JSON.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Progress {
+    pub(super) origin: Origin,
     pub(super) phase: String,
     pub(super) done: u64,
     pub(super) total: u64,
@@ -63,7 +73,13 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(app: &Arc<App>, db: &SystemDb, stored: &ImportRun, claim: Claim) -> Run {
+    pub(super) fn new(
+        app: &Arc<App>,
+        db: &SystemDb,
+        stored: &ImportRun,
+        origin: Origin,
+        claim: Claim,
+    ) -> Run {
         Run {
             app: app.clone(),
             caller: db.on_behalf_of(&stored.started_by, &START),
@@ -76,13 +92,24 @@ impl Run {
             source: stored.source.clone(),
             db: db.clone(),
             claim,
-            progress: Mutex::default(),
+            progress: Mutex::new(Progress { origin, ..Progress::default() }),
             reasons: Mutex::default(),
             totals: AtomicU32::new(0),
         }
     }
 
+    /// Fails if the user who started the run could no longer do so.
+    pub(super) async fn check_requester(&self) -> Result<(), ApiError> {
+        let (name, has_roles) = (self.caller.name(), self.progress.lock().origin.is_console_user);
+        if has_roles && !self.db.store.user_access(name).await?.access.is_administrator() {
+            let text = format!("{name}, who started it, is no longer an administrator");
+            return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+        }
+        Ok(())
+    }
+
     pub(super) async fn import(&self) -> Result<(), ApiError> {
+        self.check_requester().await?;
         self.progress("configuration", 0, 0).await?;
         while self
             .write(|store, writer| async move { store.prune_import_report(&writer, self.claim).await })

@@ -1,11 +1,12 @@
 //! Starts a run, and describes the latest one.
 
 use super::installation::Installation;
-use super::run::{Progress, Run};
+use super::report::CountCache;
+use super::run::{Origin, Progress, Run};
 use super::source;
 use super::task::Wake;
 use axum::http::StatusCode;
-use elpis_api::import::{ImportCount, ImportState, ImportStatus, StartImportRequest};
+use elpis_api::import::{ImportState, ImportStatus, StartImportRequest};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
@@ -37,7 +38,13 @@ pub(super) async fn start(caller: &Caller, app: &App, request: &StartImportReque
     }
     // A confirmation for a preview also applies to the import that follows it.
     let is_confirmed = request.same_installation && !stored.installation.is_empty();
+    let origin = Origin {
+        cluster: app.link.welcome().cluster.clone(),
+        is_console_user: caller.session_user().is_some() || caller.api_token().is_some(),
+    };
+    let progress = Progress { origin, ..Progress::default() };
     let command = StartImport {
+        progress: serde_json::json!(progress).to_string(),
         source,
         installation: (!request.dry_run || is_confirmed).then(|| serde_json::json!(installation).to_string()),
         dry_run: request.dry_run,
@@ -62,7 +69,7 @@ fn update_blocker(window: WindowState, dry_run: bool) -> Option<&'static str> {
     }
 }
 
-fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, ApiError> {
+pub(super) fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, ApiError> {
     serde_json::from_str(json)
         .map_err(|error| ApiError::internal(format!("the stored state of the import is damaged: {error}")))
 }
@@ -70,12 +77,8 @@ fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, ApiError> {
 pub(super) async fn status(caller: &Caller, app: &App) -> Result<ImportStatus, ApiError> {
     let store = caller.store(app)?;
     let run = store.import_run().await?;
-    let totals = store.import_report_counts(run.claim.run).await?;
-    let counts = totals
-        .into_iter()
-        .map(|row| ImportCount { kind: row.kind, outcome: row.outcome, is_new: row.is_new, count: row.count })
-        .collect();
-    let Progress { phase, done, total, warnings, reasons } =
+    let counts = app.state::<CountCache>().get(&store, &run).await?;
+    let Progress { phase, done, total, warnings, reasons, .. } =
         if run.progress.is_empty() { Progress::default() } else { parse(&run.progress)? };
     Ok(ImportStatus {
         id: run.claim.run,

@@ -28,6 +28,12 @@ pub(super) fn requested(
     let history_days = request.history_days.or(defaults.history_days);
     let has_history_url = !["", NO_HISTORY].contains(&history_url.as_str());
 
+    if url.is_empty() && request.from.is_none() {
+        return Err(Invalid::field(
+            "from",
+            "is required, because no source is stored; give it as mysql://USER@HOST:PORT/DATABASE",
+        ));
+    }
     Address::parse(&url).map_err(|error| Invalid::field("from", error.to_string()))?;
     if has_history_url {
         Address::parse(&history_url).map_err(|error| Invalid::field("history_from", error.to_string()))?;

@@ -112,10 +112,11 @@ pub(super) async fn submit(
 }
 
 fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_doubted: bool) -> Response {
-    let password_hint = if status.from.is_empty() {
-        "Stored until you disconnect."
+    let password = if status.from.is_empty() {
+        form.field("password", "Password").required().hint("Stored until you disconnect.")
     } else {
-        "Leave empty to keep the stored one."
+        form.field("password", "Password")
+            .hint("Leave empty to keep the stored one, unless you change the connection.")
     };
     let fields = html! {
         div.import-fields {
@@ -124,7 +125,7 @@ fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_do
             (form.field("database", "Database").required().text())
             (form.field("tls", "Encryption").select(TLS_MODES))
             (form.field("user", "User").required().text())
-            (form.field("password", "Password").hint(password_hint).secret())
+            (password.secret())
         }
         @if is_doubted { (form.field("same_installation", "This is the installation of the earlier imports").checkbox()) }
         (form::advanced("Samples and events", &html! {

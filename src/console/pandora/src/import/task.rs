@@ -1,6 +1,7 @@
 //! Claims the requested run and works on it. If a console stops renewing its claim, another one takes over.
 
-use super::run::{Run, stopped};
+use super::run::{Progress, Run, stopped};
+use super::service::parse;
 use axum::http::StatusCode;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::SystemDb;
@@ -17,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(CLAIM_DURATION_S.unsigned_abs() * 2 / 3);
 /// Claiming needs a writable database, so an outage of any length costs one attempt.
 const MAX_ATTEMPTS: u32 = 5;
-/// A run that was abandoned for longer, as in a restored backup, is not resumed.
+/// A run that was abandoned for longer, as in an external database that was restored in place, is not resumed.
 const MAX_PAUSE_S: i64 = 3_600;
 
 /// Lets the console that has tested the source be the first to claim the run.
@@ -41,12 +42,14 @@ async fn step(app: &Arc<App>, db: &SystemDb) -> Result<Next, ApiError> {
     if !stored.is_running() || stored.is_claimed(app.now()) || !app.db.can_write() {
         return Ok(Next::interval_if(stored.is_running()));
     }
+    let origin = parse::<Progress>(&stored.progress)?.origin;
+    let is_restored = origin.cluster != app.link.welcome().cluster;
     let node = &app.link.welcome().name.clone();
     let claimed =
         db.write(|store, writer| async move { store.claim_import(&writer, stored, node, app.now()).await });
     let Some(claim) = claimed.await? else { return Ok(Next::Interval) };
-    let run = Arc::new(Run::new(app, db, stored, claim));
-    let ending = &match why_not_resumed(stored, app.now()) {
+    let run = Arc::new(Run::new(app, db, stored, origin, claim));
+    let ending = &match why_not_resumed(stored, is_restored, app.now()) {
         Some(why) => Ending::Failed(why),
         None => ending(attempt(&run, claim).await, stored.attempts + 1),
     };
@@ -60,7 +63,10 @@ async fn step(app: &Arc<App>, db: &SystemDb) -> Result<Next, ApiError> {
     Ok(Next::Interval)
 }
 
-fn why_not_resumed(stored: &ImportRun, now: i64) -> Option<String> {
+fn why_not_resumed(stored: &ImportRun, is_restored: bool, now: i64) -> Option<String> {
+    if is_restored {
+        return Some("the import was restored from a backup, and is not resumed automatically".to_owned());
+    }
     if stored.attempts >= MAX_ATTEMPTS {
         return Some(format!(
             "the import was interrupted {MAX_ATTEMPTS} times; check the memory and the console's log on node {}",
@@ -92,24 +98,30 @@ async fn attempt(run: &Arc<Run>, claim: Claim) -> Result<(), ApiError> {
         let _stop_renewing = worker.stop.clone().drop_guard();
         runtime.block_on(worker.stop.run_until_cancelled(Box::pin(worker.import())))
     });
+    let mut renewal = Ok(());
     while run.stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
-        if timeout(RENEWAL_TIMEOUT, renew(run, claim)).await != Ok(true) {
+        renewal = timeout(RENEWAL_TIMEOUT, renew(run, claim)).await.unwrap_or_else(|_| Err(stopped()));
+        if renewal.is_err() {
             run.stop.cancel();
         }
     }
     let result = work.await.map_err(|error| ApiError::internal(format!("the import crashed: {error}")))?;
-    result.unwrap_or_else(|| Err(stopped()))
+    result.unwrap_or_else(|| Err(stopped())).map_err(|error| renewal.err().unwrap_or(error))
 }
 
-/// Retries until the database says whether the claim is still held.
-async fn renew(run: &Run, claim: Claim) -> bool {
+/// Retries until the database says whether the run may continue.
+async fn renew(run: &Run, claim: Claim) -> Result<(), ApiError> {
     loop {
-        let (progress, now) = (&run.progress_json(), run.app.now());
-        match run
-            .write(|store, writer| async move { store.renew_import(&writer, claim, progress, now).await })
-            .await
-        {
-            Ok(is_held) => return is_held,
+        let renewal = async {
+            run.check_requester().await?;
+            let (progress, now) = (&run.progress_json(), run.app.now());
+            run.write(|store, writer| async move { store.renew_import(&writer, claim, progress, now).await })
+                .await
+        };
+        match renewal.await {
+            Ok(true) => return Ok(()),
+            Ok(false) => return Err(stopped()),
+            Err(error) if error.status == StatusCode::FORBIDDEN => return Err(error),
             Err(error) => tracing::info!(%error, "cannot renew the claim on the import"),
         }
         sleep(INTERVAL).await;

@@ -99,7 +99,6 @@ async fn follow(cluster: &ClusterClient, scope: &GlobalOptions, mut response: Va
             output::print_error(&output::sanitize(text));
         }
     };
-    let started = Instant::now();
     let (mut previous, mut printed_at) = (ImportStatus::default(), Instant::now());
     loop {
         let status: ImportStatus = parse(&response)?;
@@ -127,8 +126,6 @@ async fn follow(cluster: &ClusterClient, scope: &GlobalOptions, mut response: Va
             printed_at = Instant::now();
         }
         previous = status;
-        // Each request sums up the report, which is large in a long import.
-        tokio::time::sleep((started.elapsed() / 10).min(PROGRESS_INTERVAL)).await;
         response = poll(cluster, say).await?;
     }
 }

@@ -17,7 +17,7 @@ statements! {
     /// The claim stays, so that the run waits until a cancelled one has stopped.
     START = "UPDATE timport SET url=?, password=?, history_url=?, history_password=?, history_days=?, \
         installation=COALESCE(?, installation), id_run=id_run+1, state='running', dry_run=?, started_by=?, started_at=?, \
-        ended_at=NULL, node='', attempts=0, progress='', error='' WHERE id=1";
+        ended_at=NULL, node='', attempts=0, progress=?, error='' WHERE id=1";
     CANCEL = "UPDATE timport SET state='cancelled', ended_at=?, error='' WHERE id=1";
     FORGET = "UPDATE timport SET url='', password='', history_url='', history_password='' WHERE id=1";
 }
@@ -45,6 +45,8 @@ pub struct StartImport {
     pub dry_run: bool,
     /// The user in whose name the changes are audited.
     pub started_by: String,
+    /// The initial progress, as JSON.
+    pub progress: String,
 }
 
 #[async_trait]
@@ -72,6 +74,7 @@ impl Command for StartImport {
             .bind(self.dry_run)
             .bind(truncate(&self.started_by, 500))
             .bind(now)
+            .bind(&self.progress)
             .execute(c)
             .await?;
         let kind = if self.dry_run { "import preview" } else { "import" };

@@ -91,6 +91,38 @@ async fn a_repeat_adds_what_is_new_and_keeps_local_edits() {
     source.insert("tagente_modulo", json!([module(5)])).await;
     assert_eq!(new_objects(&source.import(&world).await), ["oven", "m5"]);
     assert_eq!(named(&config(&world).await["agents"], "oven")["group"], "Hall A");
+
+    // Elpis has deleted m2 too, and m5 is created again.
+    let deletions = "DELETE FROM tagente_modulo WHERE id_agente_modulo<3; DELETE FROM tagente WHERE id_agente=3; \
+        UPDATE tagente_modulo SET id_agente_modulo=6 WHERE id_agente_modulo=5";
+    source.db.execute(deletions).await.unwrap();
+    let before = config(&world).await;
+    for report in [source.dry_run(&world).await, source.import(&world).await] {
+        let deleted =
+            report.rows.iter().filter(|row| row["notes"].to_string().contains("deleted in Pandora FMS"));
+        assert_eq!(deleted.map(|row| &row["label"]).collect::<Vec<_>>(), ["oven", "press / m1"]);
+    }
+    assert_eq!(config(&world).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_preview_warns_of_own_rules_and_policies_and_of_another_time_zone() {
+    let world = World::start().await;
+    let source = source_with_modules(&world, 1).await;
+    let rule = |name: &str, group: &str, standby: bool| json!({ "name": name, "when": "critical", "notify": "Desk", "group": group, "standby": standby });
+    let policy = |name: &str, group: &str, enabled: bool| json!({ "name": name, "templates": ["Ping"], "agent_groups": [group], "enabled": enabled });
+    let own = json!({
+        "version": 1,
+        "groups": [{ "name": "Sites" }, { "name": "Plant", "parent": "Sites" }, { "name": "Office" }],
+        "channels": [{ "name": "Desk", "to": "desk@example.invalid" }],
+        "rules": [rule("Above", "Sites", false), rule("Anywhere", "", false), rule("Elsewhere", "Office", false), rule("Silent", "", true)],
+        "policies": [policy("Base", "Plant", true), policy("Desks", "Office", true), policy("Off", "Plant", false)],
+    });
+    api(&world, "POST", "/config", own).await;
+    source.db.execute("UPDATE tconfig SET value='Asia/Tokyo'").await.unwrap();
+    let warnings = source.dry_run(&world).await.status["warnings"].to_string();
+    assert!(warnings.contains(": Above, Anywhere.") && warnings.contains(": Base."), "{warnings}");
+    assert!(warnings.contains("--timezone Asia/Tokyo"), "{warnings}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

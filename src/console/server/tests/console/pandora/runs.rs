@@ -114,6 +114,8 @@ async fn assert_completes(world: &World) -> Value {
     assert_eq!((report.of_kind("agent").count(), report.of_kind("module").count()), (2, 3));
     assert_eq!(world.db.rows("SELECT name FROM tagent ORDER BY 1").await.unwrap(), ["web-1", "web-2"]);
     assert_eq!(world.db.rows("SELECT name FROM tagent_module").await.unwrap(), ["Load"]);
+    let sum = |rows: &[Value]| rows.iter().filter_map(|row| row["count"].as_u64()).sum::<u64>();
+    assert_eq!(sum(report.status["counts"].as_array().unwrap()), sum(&report.rows));
     report.status
 }
 
@@ -121,7 +123,7 @@ async fn assert_completes(world: &World) -> Value {
 async fn the_source_is_tested_protected_and_recognized() {
     let (world, source) = start().await;
     let with_password = |url: &str| json!({ "from": url, "password": PASSWORD });
-    assert_refused(&world, json!({}), 400, "mysql://USER@HOST").await;
+    assert_refused(&world, json!({}), 400, "no source is stored; give it as mysql://USER@HOST").await;
     assert_refused(&world, json!({ "from": source.url, "password": "wrong" }), 400, "the password is wrong")
         .await;
     let in_url = source.url.replace("reader@", &format!("reader:{PASSWORD}@"));
@@ -244,9 +246,11 @@ async fn another_console_takes_over_a_limited_number_of_times() {
     proxy.mode.send_replace(Mode::Pass);
     assert_eq!(assert_completes(&world).await["attempts"], 2);
 
-    for (change, error) in
-        [("attempts=5", "interrupted 5 times"), ("attempts=1, started_at=started_at-7200", "an hour ago")]
-    {
+    for (change, error) in [
+        ("attempts=5", "interrupted 5 times"),
+        ("attempts=1, started_at=started_at-7200", "an hour ago"),
+        ("progress=JSON_SET(progress, '$.origin.cluster', 'original')", "restored from a backup"),
+    ] {
         world.db.reconfigure(&format!("UPDATE timport SET state='running', {change}")).await.unwrap();
         let status = wait_for_report(&world).await.status;
         assert!(status["state"] == "failed" && status["error"].as_str().unwrap().contains(error), "{status}");
@@ -283,6 +287,45 @@ async fn managing_the_cluster_does_not_allow_importing() {
     assert_eq!(user.submit("/import/start", "dry_run=false").await.status, 403);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_ends_when_its_requester_is_demoted() {
+    let (world, source) = start().await;
+    let (proxy, password) = (Proxy::start(&source).await, "correct-horse-battery");
+    api(&world, "POST", "/users", json!({ "name": "ana", "role": "administrator", "password": password }))
+        .await;
+    let mut user = Client::sign_in(&world, "ana", password).await;
+    expect(user.call("POST", "import/pandora", proxy.request()).await, 200, "running");
+    proxy.wait_for_queries(1).await;
+    api(&world, "PATCH", "/users/ana", json!({ "role": "viewer" })).await;
+    let status = wait_for_report(&world).await.status;
+    assert_eq!(
+        [&status["state"], &status["error"]],
+        ["failed", "ana, who started it, is no longer an administrator"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_error_skips_an_object_only_if_its_data_is_the_cause() {
+    let (world, source) = start().await;
+    let fail_with = |state: &str, number: u16| {
+        format!(
+            "DROP TRIGGER IF EXISTS fail; CREATE TRIGGER fail BEFORE INSERT ON tagent_module FOR EACH ROW \
+             SIGNAL SQLSTATE '{state}' SET MYSQL_ERRNO={number}"
+        )
+    };
+    let (too_long, lock_timeout) = (fail_with("22001", 1406), fail_with("HY000", 1205));
+    world.db.execute(&too_long).await.unwrap();
+    source.import(&world).await.assert("module", 1, "skipped", "Elpis refused it");
+
+    world.db.execute(&lock_timeout).await.unwrap();
+    api(&world, "POST", "/import/pandora", json!({})).await;
+    let retrying =
+        "SELECT 1 FROM timport WHERE state='running' AND error LIKE 'cannot store the module%Load%'";
+    wait_until("the attempt has failed", async || !world.db.rows(retrying).await.unwrap().is_empty()).await;
+    world.db.execute("DROP TRIGGER fail").await.unwrap();
+    assert_completes(&world).await;
+}
+
 async fn inspect(driver: &Driver, text: &str, name: &str) {
     driver.wait_text(text).await;
     take_screenshots(driver, name).await;
@@ -299,6 +342,7 @@ async fn import_in_the_browser(world: &World, source: &Pandora, name: &str) {
     driver.click("#live button.main").await;
     driver.wait_text("the password is wrong").await;
     assert_eq!(driver.run("return document.getElementById('f-password').value").await, "");
+    assert_eq!(driver.run("return document.getElementById('f-password').required").await, true);
     driver.fill("#f-password", PASSWORD).await;
     driver.click("#live button.main").await;
     driver.wait_text("What an import would do").await;
