@@ -46,7 +46,7 @@ impl ModuleState {
     /// The remark in `last_error` of a state that an import has copied. The module's first own value removes it.
     pub const IMPORTED: &'static str = "Last value imported from Pandora FMS; Elpis has received none yet";
 
-    /// Returns whether the state was copied from another system. It times out, but raises no event or alert.
+    /// Returns whether the state was copied from another system. It times out without an event.
     pub fn is_imported(&self) -> bool {
         self.last_error == Self::IMPORTED
     }

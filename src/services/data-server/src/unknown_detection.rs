@@ -137,6 +137,12 @@ impl UnknownDetector {
                     }
                 };
                 let Some(mut outcome) = outcome else { continue };
+                if module.state.is_imported() && outcome.status_change.is_some() {
+                    // The value may have expired long before the import, and graphs must not extend it until now.
+                    let validity_s = i64::from(ctx.settings.unknown_interval)
+                        * interval_s.max(module.state.current_interval.into());
+                    outcome.state.last_status_change = ctx.now.min(module.state.utimestamp + validity_s);
+                }
                 if full_module.is_derived {
                     // The previous status text would look like a current result.
                     NOT_CALCULATED.clone_into(&mut outcome.state.last_error);

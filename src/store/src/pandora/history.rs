@@ -11,7 +11,7 @@ pub use events::{ImportedEvent, KnownEvents};
 pub use marks::{ImportMark, ImportTarget};
 pub use samples::ImportedSeries;
 
-use crate::DbRole::{Console, Worker};
+use crate::DbRole::{Console, Data, Worker};
 use crate::db::entity::Entity;
 use crate::db::scoped::reads;
 use crate::db::statements::by_role;
@@ -23,6 +23,8 @@ pub(crate) const ENTITY: Entity = Entity {
         ("tagent_data_string", &[(Console, "I")]),
         ("timport_event", &[(Console, "SIU")]),
         ("timport_module", &[(Worker, "SD"), (Console, "SIU")]),
+        // Imported states raise no alerts while imported rules wait.
+        ("timport_object", &[(Data, "S")]),
         ("tsample_block", &[(Console, "IUD")]),
         ("tsample_lock", &[(Console, "SIU")]),
         ("tstatus_change", &[(Console, "ID")]),

@@ -1,7 +1,7 @@
 //! A module's latest value and status.
 
 use crate::Row;
-use elpis_monitor::{Module, ModuleState, Status, format_five_decimals};
+use elpis_monitor::{Module, ModuleState, Status, evaluate_thresholds, format_five_decimals};
 
 /// Returns after how many seconds without a value the source makes a module unknown.
 pub fn timeout_s(interval_s: u32) -> i64 {
@@ -29,12 +29,20 @@ pub fn state(row: &Row, module: &Module, interval_s: u32, last_sample: i64, now:
         changed @ 1.. => changed.min(at),
         _ => at,
     };
+    // To alert rules, a known status of unknown means a value that cannot be evaluated, and not a missing one.
+    let known_status = match status {
+        Status::Unknown => {
+            let number = data.parse().ok().filter(|_| !module.is_text());
+            evaluate_thresholds(module, &data, number, None, &data).unwrap_or(Status::Unknown)
+        }
+        known => known,
+    };
     Some(ModuleState {
         data,
         status,
-        known_status: status,
+        known_status,
         last_status: status,
-        last_known_status: status,
+        last_known_status: known_status,
         utimestamp: at,
         timestamp: at,
         current_interval,

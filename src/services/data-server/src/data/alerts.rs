@@ -3,6 +3,7 @@
 //! performs I/O.
 
 mod aggregates;
+mod imported;
 mod lane;
 mod safe_mode;
 #[cfg(test)]
@@ -53,13 +54,15 @@ pub(super) struct Alerts {
     aggregates: AggregateQueue,
     /// Agents whose checks were paused or resumed. Their sources must be notified.
     changed_checks: BTreeSet<AgentId>,
+    /// See [`AlertingConfig::has_waiting_imports`].
+    has_waiting_imports: bool,
     /// Output buffer, reused between evaluations.
     output: Output,
 }
 
 impl Alerts {
     pub(super) fn new((alerting, cascade): InitialAlerting, ctx: &Context<'_>) -> Alerts {
-        let mut evaluator = Evaluator::default();
+        let (mut evaluator, has_waiting_imports) = (Evaluator::default(), alerting.has_waiting_imports);
         evaluator.configure(alerting, ctx, &zone(ctx.settings));
         evaluator.set_cascade(cascade, ctx.now);
         Alerts {
@@ -70,6 +73,7 @@ impl Alerts {
             cursor: None,
             aggregates: AggregateQueue::default(),
             changed_checks: BTreeSet::new(),
+            has_waiting_imports,
             output: Output::default(),
         }
     }
@@ -78,7 +82,10 @@ impl Alerts {
     pub(super) fn configure(&mut self, alerting: AlertingConfig, cache: &AgentCache, ctx: &Context<'_>) {
         let AlertingConfig { revision, rules, downtimes, .. } = &alerting;
         tracing::info!(revision, rules = rules.len(), downtimes = downtimes.len(), "alert rules loaded");
-        if self.evaluator.configure(alerting, ctx, &zone(ctx.settings)) {
+        let was_waiting = std::mem::replace(&mut self.has_waiting_imports, alerting.has_waiting_imports);
+        if self.evaluator.configure(alerting, ctx, &zone(ctx.settings))
+            || was_waiting != self.has_waiting_imports
+        {
             self.generation = self.generation.saturating_add(1);
             self.recheck_all(cache);
         }
@@ -147,6 +154,8 @@ impl Alerts {
                 self.evaluate(agent, index, Cause::Sample { previous }, eval, batch);
             }
             Some(cause) => self.evaluate(agent, index, cause, eval, batch),
+            // The first own failure of a module that was already unknown changes no status.
+            None if before.is_imported() => self.evaluate(agent, index, Cause::NoData, eval, batch),
             None => self.track_problem(agent, index, false, eval.0.now, batch),
         }
         if has_changed {
@@ -251,7 +260,7 @@ impl Alerts {
         batch: &mut BatchBuilder,
     ) {
         if agent.modules.get(index).is_some_and(|cached| cached.state.is_imported()) {
-            return;
+            return self.evaluate_imported(agent, index, eval, batch);
         }
         let is_sample = matches!(cause, Cause::Sample { .. });
         self.evaluate_rules(agent, index, cause, eval, batch);

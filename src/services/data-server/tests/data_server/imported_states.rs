@@ -18,7 +18,7 @@ async fn report(fixture: &mut Fixture, module: &str, value: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_imported_state_times_out_but_only_an_own_value_notifies() {
+async fn an_imported_state_times_out_and_its_value_does_not_notify() {
     let mut fixture = Fixture::new().await;
     let (store, now) = (fixture.db.store().await.unwrap(), jiff::Timestamp::now().as_second());
     let console = Writer { name: "n1/console".into(), session: 1, incarnation: 1 };
