@@ -69,11 +69,15 @@ pub(crate) fn connecting(address: &Address, error: &sqlx::Error) -> ReadError {
     }
     let tls = |cause: &dyn std::fmt::Display| {
         format!(
-            "{server} cannot be used over TLS ({cause}); enable TLS 1.2 or later on the server or, if you trust the \
+            "{server} cannot be used over TLS ({cause}); enable TLS 1.2 or later with an ECDHE cipher on the server or, if you trust the \
              network, add ?ssl-mode=disabled to the URL"
         )
     };
     ReadError::Unreachable(match error {
+        _ if error.to_string().contains("invalid peer certificate") => format!(
+            "the certificate of {server} was refused ({error}); it must be of X.509 version 3 and, to be \
+             verified, issued for this host name by a public authority"
+        ),
         sqlx::Error::Tls(cause) => tls(cause),
         sqlx::Error::Io(cause) if cause.kind() == ErrorKind::InvalidData => tls(cause),
         sqlx::Error::Io(cause)
@@ -92,4 +96,17 @@ pub(crate) fn connecting(address: &Address, error: &sqlx::Error) -> ReadError {
              mysql_native_password or caching_sha2_password"
         ),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_certificate_is_no_reason_to_disable_tls() {
+        let address = Address::parse("mysql://me@db/p?ssl-mode=verify_identity").unwrap();
+        let cause = std::io::Error::new(ErrorKind::InvalidData, "invalid peer certificate: UnknownIssuer");
+        let text = connecting(&address, &cause.into()).to_string();
+        assert!(text.contains("public authority") && !text.contains("disabled"), "{text}");
+    }
 }

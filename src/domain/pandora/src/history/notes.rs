@@ -4,6 +4,8 @@ use crate::Row;
 use crate::text::decode;
 use serde_json::Value;
 
+const NO_AUTHOR: &str = "Pandora FMS";
+
 /// The author, the time and the text.
 pub type Note = (String, i64, String);
 
@@ -15,7 +17,7 @@ pub fn notes(event: &Row, comments: &[Row]) -> Vec<Note> {
         notes.push(note(row.raw("id_user"), row.int("utimestamp"), row.raw("action"), row.raw("comment")));
     }
     if !matches!(owner.as_str(), "" | "0") {
-        notes.push((String::new(), at, format!("Owner: {owner}")));
+        notes.push((NO_AUTHOR.to_owned(), at, format!("Owner: {owner}")));
     }
     notes.retain(|note| !note.2.is_empty());
     notes.sort_by_key(|note| note.1);
@@ -27,7 +29,7 @@ fn embedded(stored: &str, event_time: i64) -> Vec<Note> {
     let parse = |text: &str| serde_json::from_str::<Vec<serde_json::Map<String, Value>>>(text).ok();
     let Some(entries) = parse(stored).or_else(|| parse(&stored.replace('\r', "").replace('\n', "\\n")))
     else {
-        return vec![(String::new(), event_time, decode(&without_tags(stored)).trim().to_owned())];
+        return vec![(NO_AUTHOR.to_owned(), event_time, decode(&without_tags(stored)).trim().to_owned())];
     };
     let entry = |entry: serde_json::Map<String, Value>| {
         let [user, at, action, comment] =

@@ -82,7 +82,7 @@ impl Importer<'_> {
             run.write(|store, writer| async move { store.import_samples(&writer, series).await }).await?;
         }
         let earlier = expected.saturating_sub(self.tally.total(data));
-        self.tally.add_earlier(data, Fate::Imported, earlier);
+        self.tally.add_earlier(data, Fate::Covered, earlier);
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use crate::import::run::Run;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::count_of;
 use elpis_pandora::{Kind, Outcome};
 use elpis_pandora_reader::SampleTable;
 use std::collections::BTreeMap;
@@ -55,6 +56,8 @@ impl Data {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
     Imported,
+    /// In a period that is not read again.
+    Covered,
     Shortened,
     Unlinked,
     Expired,
@@ -71,7 +74,7 @@ pub(super) enum Fate {
 impl Fate {
     fn outcome(self) -> Outcome {
         match self {
-            Fate::Imported => Outcome::Imported,
+            Fate::Imported | Fate::Covered => Outcome::Imported,
             Fate::Shortened | Fate::Unlinked => Outcome::Different,
             _ => Outcome::Skipped,
         }
@@ -80,6 +83,10 @@ impl Fate {
     fn note(self) -> &'static str {
         match self {
             Fate::Imported => "",
+            Fate::Covered => {
+                "An earlier import copied their period, which is not read again. Any that Pandora FMS has since inserted \
+                 into that period are counted here, but missing."
+            }
             Fate::Shortened => "The text is longer than Elpis stores, and is shortened.",
             Fate::Unlinked => {
                 "The agent or module was deleted in Pandora FMS, so the event does not refer to it."
@@ -127,8 +134,9 @@ impl Tally {
             let (kind, command) = (data.kind().0, data.retention_command());
             let text = match fate {
                 Fate::Expired if count > 0 => format!(
-                    "Left out because Elpis's retention would delete them: {count} of the {kind}s. To get them, raise the \
-                     retention ({command}) and import again."
+                    "The import leaves out {} that Elpis's retention would delete. To prevent that, raise the retention \
+                     ({command}) and import again.",
+                    count_of(count, kind)
                 ),
                 Fate::NoBlocks if count > 0 => fate.note().to_owned(),
                 _ => continue,

@@ -1,5 +1,6 @@
 //! Imported samples, states and status history.
 
+mod archiving;
 mod connections;
 mod events;
 mod recorded;
@@ -108,6 +109,14 @@ async fn samples_states_and_statuses_are_imported_once_and_continued() {
     assert_eq!(of_load(&world, now, "tstatus_change", "status").await[3..], ["5000|1", "3000|0"]);
     let counters = "SELECT normal_count, critical_count, notinit_count FROM tagent_count";
     assert_eq!(world.db.rows(counters).await.unwrap(), ["1|0|2"]);
+}
+
+#[tokio::test]
+async fn an_unknown_state_remembers_the_status_of_its_last_value() {
+    let (world, source, now) = start().await;
+    set_state(&source, now - 4000, 95, 3).await;
+    source.import(&world).await;
+    assert_eq!(of_load(&world, now, "tmodule_state", "status, known_status").await, ["4000|3|1"]);
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ async fn events_keep_their_state_owner_and_notes_and_never_return() {
         assert_eq!(world.db.rows(statuses).await.unwrap(), [status, "0", "0"]);
         assert_eq!(
             world.db.rows("SELECT id_user, note FROM tevent_note ORDER BY id_note").await.unwrap(),
-            ["|Owner: al", "bo|a\nb", "|Checked\n1 < 2 & 🔥", "al|Validated: done"]
+            ["Pandora FMS|Owner: al", "bo|a\nb", "Pandora FMS|Checked\n1 < 2 & 🔥", "al|Validated: done"]
         );
         world.db.execute("UPDATE tevent SET status=0").await.unwrap();
     }
