@@ -36,16 +36,19 @@ fn enable_rules(world: &mut World) {
 }
 
 #[test]
-fn an_agent_that_never_switches_notifies_once_when_the_rules_are_enabled() {
+fn an_agent_that_never_switches_raises_one_alert_when_the_rules_are_enabled() {
     let mut world = imported(Status::Normal, |_| {});
     let state = &world.db.modules[0].1;
     assert_eq!((state.status, state.last_status_change), (Status::Unknown, state.timestamp + 20));
     enable_rules(&mut world);
-    assert_eq!(sent(&mut world), [(Fired, UNKNOWN_RULE)]);
+    // The outbox has a row for each module.
+    assert_eq!(sent(&mut world), [(Fired, UNKNOWN_RULE); 2]);
+    let events = Vec::from_iter(world.db.events.iter().map(|event| event.text.as_str()));
+    assert_eq!(events, ["Alert fired (unknown) assigned to (all modules of a1)"]);
     world.fail_over();
     assert_eq!(sent(&mut world), []);
     (0..2).for_each(|index| world.sample(index, 5));
-    assert_eq!(sent(&mut world), [(Recovered, UNKNOWN_RULE)]);
+    assert_eq!(sent(&mut world), [(Recovered, UNKNOWN_RULE); 2]);
 }
 
 #[test]
