@@ -104,10 +104,12 @@ impl Client {
         credentials: &Credentials<'_>,
     ) -> Result<Script, ApiError> {
         let mut principal = Box::pin(self.identify(app, request, credentials)).await.map_err(|error| {
-            match error.status.is_client_error() {
-                true => ApiError::new(StatusCode::UNAUTHORIZED, error.message),
-                false => error,
+            if !error.status.is_client_error() {
+                return error;
             }
+            // The name is omitted, because it could be a password.
+            app.state::<PendingCounts>().add("auth error", "", &self.address);
+            ApiError::new(StatusCode::UNAUTHORIZED, error.message)
         })?;
         note_user(&request.extensions, || principal.label());
         api_rate_limit::acquire(app, &principal)?;
@@ -140,7 +142,7 @@ impl Client {
         if !expected.is_empty()
             && !constant_time_eq(&api_tokens::hash(expected), &api_tokens::hash(api_password))
         {
-            return Err(refuse_script(app, &self.peer, user, "Incorrect API password.").await);
+            return Err(refuse_script(app, &self.peer, user, api_password).await);
         }
         let (name, access) = authenticate_script(app, &self.peer, user, password).await?;
         Ok(Principal {

@@ -6,12 +6,18 @@ use elpis_store::ScopedStore;
 use elpis_store::pandora::api::SourceObject;
 use std::collections::HashMap;
 
-/// It is above every ID of Pandora FMS, and leaves the sums exact in floating point.
-const OFFSET: u64 = 1_000_000_000_000;
+/// The sums fit in 31 bits, like the IDs that scripts have stored in `INT` columns or printed with awk so far.
+const OFFSET: u64 = 1_000_000_000;
+/// Events have 64-bit IDs in Pandora FMS, which can pass [`OFFSET`]. The sums are exact in floating point.
+const EVENT_OFFSET: u64 = 1_000_000_000_000;
 
 /// Returns the ID for an object that was not imported.
-pub(super) fn native(id: impl Into<u64>) -> u64 {
-    OFFSET + id.into()
+pub(super) fn native(id: u32) -> u64 {
+    OFFSET + u64::from(id)
+}
+
+pub(super) fn native_event(id: u64) -> u64 {
+    EVENT_OFFSET + id
 }
 
 /// An ID that a script has sent.
@@ -23,8 +29,16 @@ pub(super) enum Id {
 
 impl Id {
     pub(super) fn parse(text: &str) -> Option<Id> {
+        Id::split(text, OFFSET)
+    }
+
+    pub(super) fn parse_event(text: &str) -> Option<Id> {
+        Id::split(text, EVENT_OFFSET)
+    }
+
+    fn split(text: &str, offset: u64) -> Option<Id> {
         let id: u64 = text.trim().parse().ok()?;
-        Some(id.checked_sub(OFFSET).map_or(Id::Imported(id), Id::Native))
+        Some(id.checked_sub(offset).map_or(Id::Imported(id), Id::Native))
     }
 }
 
@@ -34,9 +48,9 @@ pub(super) async fn resolve(store: &ScopedStore, kind: Kind, texts: &[&str]) -> 
     let imported = store.source_objects_by_id(kind.0, &numbers).await?;
     let imported: HashMap<u64, u64> =
         imported.iter().map(|object| (object.source_id, object.local_id)).collect();
-    let local = |text: &str| match Id::parse(text)? {
-        Id::Imported(id) => u32::try_from(*imported.get(&id)?).ok(),
-        Id::Native(id) => u32::try_from(id).ok(),
+    let local = |text: &str| {
+        let id: u64 = text.trim().parse().ok()?;
+        u32::try_from(imported.get(&id).copied().or(id.checked_sub(OFFSET))?).ok()
     };
     Ok(texts.iter().map(|text| local(text).unwrap_or(0)).collect())
 }

@@ -34,7 +34,7 @@ fn list(view: &View) -> List<'_, UnsupportedCall> {
     ];
     List::new("call", columns).empty(html! {
         strong { "No unsupported calls" }
-        "When a script makes a call that Elpis lacks, or uses plain HTTP, its address appears here."
+        "When a script makes a call that Elpis lacks, cannot sign in or uses plain HTTP, its address appears here."
     })
 }
 

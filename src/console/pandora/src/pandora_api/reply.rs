@@ -118,20 +118,27 @@ impl Table {
         }
     }
 
-    pub(super) fn csv(&self) -> String {
-        let cell = |row: &Row, column: &str| {
-            row.iter().find(|(name, _)| *name == column).map(|(_, cell)| cell.encoded())
+    /// Formats one row, without what separates it from the next.
+    pub(super) fn line(&self, row: &Row, format: Format) -> String {
+        let cells = row.iter().map(|(_, cell)| cell);
+        let named = |column: &String| {
+            row.iter()
+                .find(|(name, _)| *name == column.as_str())
+                .map(|(_, cell)| cell.encoded())
+                .unwrap_or_default()
         };
-        let line = |row: &Row| match &self.columns {
-            Some(columns) => {
-                join(columns.iter().map(|column| cell(row, column).unwrap_or_default()), &self.separator)
+        match (format, &self.columns) {
+            (Format::Json, _) => json_row(row),
+            (Format::String, _) => join(cells.map(Cell::encoded), &self.separator),
+            (_, Some(columns)) => join(columns.iter().map(named), &self.separator),
+            (_, None) => {
+                join(cells.map(|cell| cell.decoded().replace([';', '\r', '\n'], " ")), &self.separator)
             }
-            None => join(
-                row.iter().map(|(_, cell)| cell.decoded().replace([';', '\r', '\n'], " ")),
-                &self.separator,
-            ),
-        };
-        self.rows.iter().map(|row| line(row) + "\n").collect()
+        }
+    }
+
+    pub(super) fn csv(&self) -> String {
+        self.rows.iter().map(|row| self.line(row, Format::Csv) + "\n").collect()
     }
 
     fn header(&self) -> String {
@@ -139,12 +146,21 @@ impl Table {
         self.columns.clone().unwrap_or_else(names).join(&self.separator)
     }
 
-    fn json(&self) -> String {
-        let index = self.columns.as_ref().map(|names| {
-            format!(",\"list_index\":[{}]", join(names.iter().map(|name| json_string(name)), ","))
-        });
-        let rows = join(self.rows.iter().map(json_row), ",");
-        format!("{{\"type\":\"{}\",\"data\":[{rows}]{}}}", self.json_type, index.unwrap_or_default())
+    /// Returns the content type and the body for the results of [`Table::line`].
+    fn body(&self, lines: Vec<String>, format: Format) -> (&'static str, String) {
+        let csv = |lines: Vec<String>| lines.into_iter().map(|line| line + "\n").collect::<String>();
+        match format {
+            Format::String => (HTML, lines.join(&self.separator)),
+            Format::Csv => (HTML, csv(lines)),
+            Format::CsvWithHeader => ("text/csv;charset=UTF-8", format!("{}\n{}", self.header(), csv(lines))),
+            Format::Json => {
+                let index = self.columns.as_ref().map(|names| {
+                    format!(",\"list_index\":[{}]", join(names.iter().map(|name| json_string(name)), ","))
+                });
+                let (rows, index) = (join(lines.into_iter(), ","), index.unwrap_or_default());
+                (JSON, format!("{{\"type\":\"{}\",\"data\":[{rows}]{index}}}", self.json_type))
+            }
+        }
     }
 }
 
@@ -153,6 +169,8 @@ pub(super) enum Reply {
     Plain(String),
     Scalar(Cell),
     Table(Table),
+    /// A large table whose rows are already in the requested format, which takes much less memory than cells.
+    Lines(Table, Vec<String>),
 }
 
 impl Reply {
@@ -172,21 +190,10 @@ impl Reply {
                 (JSON, format!("{{\"type\":\"string\",\"data\":{}}}", cell.json()))
             }
             (Reply::Scalar(cell), _) => (HTML, cell.decoded()),
-            (Reply::Table(table), Format::String) => (
-                HTML,
-                join(
-                    table
-                        .rows
-                        .iter()
-                        .map(|row| join(row.iter().map(|(_, cell)| cell.encoded()), &table.separator)),
-                    &table.separator,
-                ),
-            ),
-            (Reply::Table(table), Format::Csv) => (HTML, table.csv()),
-            (Reply::Table(table), Format::CsvWithHeader) => {
-                ("text/csv;charset=UTF-8", format!("{}\n{}", table.header(), table.csv()))
+            (Reply::Table(table), _) => {
+                table.body(table.rows.iter().map(|row| table.line(row, format)).collect(), format)
             }
-            (Reply::Table(table), Format::Json) => (JSON, table.json()),
+            (Reply::Lines(table, lines), _) => table.body(lines, format),
         };
         ([(CONTENT_TYPE, content_type)], body).into_response()
     }

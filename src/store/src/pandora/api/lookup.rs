@@ -18,6 +18,8 @@ statements! {
     MODULES = concat!("SELECT m.id_agent_module FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
         WHERE (? IS NULL OR m.id_agent=?) AND m.delete_pending=0 AND LOWER(m.name)=LOWER(?) AND ", in_scope!("a.id_group"),
         " ORDER BY m.name=? DESC, m.id_agent_module");
+    ALL_MODULES = concat!("SELECT m.id_agent_module FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
+        WHERE m.delete_pending=0 AND ", in_scope!("a.id_group"));
 }
 
 /// An imported object. It may have been deleted since, or be outside the scope, so read it by its `local_id`.
@@ -83,6 +85,15 @@ impl ScopedStore {
             Ok(query.bind_scope(&self.scope).fetch_all(&mut *c).await?)
         })?;
         Ok(ids.into_iter().map(AgentId).collect())
+    }
+
+    /// Returns the IDs of all modules in the scope.
+    #[boxed]
+    pub async fn visible_module_ids(&self) -> Result<Vec<ModuleId>> {
+        let ids: Vec<u32> = read!(self.store, "listing modules", |c| {
+            Ok(sqlx::query_scalar(ALL_MODULES).bind_scope(&self.scope).fetch_all(&mut *c).await?)
+        })?;
+        Ok(ids.into_iter().map(ModuleId).collect())
     }
 
     /// Returns the modules of one or all agents that have a name in any case, exact matches first.

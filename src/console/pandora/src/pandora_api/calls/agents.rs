@@ -60,7 +60,10 @@ pub(super) async fn list(cx: &Context) -> CallResult {
     if other.flag(4) {
         return Err(cx.unsupported("a policy"));
     }
-    let (status, alias) = (other.part(2), other.part(3).to_lowercase());
+    let (status, alias) = (other.given(2).unwrap_or_default(), other.part(3).to_lowercase());
+    if !["", "normal", "warning", "critical", "unknown", "not_init", "alert_fired"].contains(&status) {
+        return Err(cx.unsupported("another status"));
+    }
     let mut agents = cx.store.agents(cx.app.now()).await?;
     agents.retain(|row| {
         let has_status = ["", row.status.as_str(), row.severity.as_str()].contains(&status);

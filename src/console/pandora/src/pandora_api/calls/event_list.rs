@@ -2,7 +2,7 @@
 
 use super::time::{format_local, parse_local};
 use super::{CallResult, Context};
-use crate::pandora_api::ids::{IdMap, native};
+use crate::pandora_api::ids::{IdMap, native_event};
 use crate::pandora_api::reply::{Cell, Reply, Row, Table, raw, text};
 use elpis_access::Permission::Acknowledge;
 use elpis_console_core::http::error::ApiError;
@@ -70,7 +70,7 @@ fn to_row(cx: &Context, event: &EventRecord, [groups, agents, modules]: &[IdMap;
     let [can_manage, can_write] = permissions(cx, event.group);
     let is_imported = event.source_id != 0;
     vec![
-        ("id_evento", raw(if is_imported { event.source_id } else { native(event.id) })),
+        ("id_evento", raw(if is_imported { event.source_id } else { native_event(event.id) })),
         ("id_agente", raw(agents.get(event.agent.0))),
         detail("id_usuario", ""),
         ("id_grupo", raw(groups.get(event.group.0))),

@@ -1,7 +1,7 @@
 //! Calls that add, validate and annotate events.
 
 use super::{CallResult, Context, operation, settings};
-use crate::pandora_api::ids::{Id, native};
+use crate::pandora_api::ids::{Id, native_event};
 use crate::pandora_api::parameters::Parameters;
 use crate::pandora_api::reply::{Format, Reply};
 use base64::Engine as _;
@@ -97,14 +97,14 @@ pub(super) async fn add(cx: &Context) -> CallResult {
     let (id, validated) = cx.caller.execute(&cx.app, &command).await?.output;
     // The prefix would make JSON invalid.
     Ok(match validated == 0 || Format::parse(other.get("return_type")) == Format::Json {
-        true => Reply::number(native(id)),
-        false => Reply::text(format!("{VALIDATED}{}", native(id))),
+        true => Reply::number(native_event(id)),
+        false => Reply::text(format!("{VALIDATED}{}", native_event(id))),
     })
 }
 
 /// Returns the event's ID in Elpis, and its status.
 async fn find(cx: &Context) -> Result<(u64, u8), ApiError> {
-    let found = match Id::parse(cx.parameters.get("id")) {
+    let found = match Id::parse_event(cx.parameters.get("id")) {
         Some(Id::Imported(id)) => cx.store.event_status(id, true).await?,
         Some(Id::Native(id)) => cx.store.event_status(id, false).await?,
         None => None,

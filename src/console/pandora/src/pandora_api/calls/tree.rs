@@ -1,21 +1,23 @@
 //! The call that lists groups, their agents and their modules as rows of one table.
 
 use super::modules::last_value;
+use super::time::format_local;
 use super::{CallResult, Context};
 use crate::pandora_api::ids::IdMap;
 use crate::pandora_api::parameters::leading_name;
-use crate::pandora_api::reply::{Cell, Reply, Row, Table, raw, text};
+use crate::pandora_api::reply::{Cell, Format, Reply, Row, Table, raw, text};
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::Agent;
 use elpis_monitor::AgentId;
 use elpis_pandora::Kind;
-use elpis_store::{AgentRow, GroupSettings, ModuleFilter, ModuleRow};
+use elpis_store::{AgentRow, GroupSettings, ModuleRow};
+use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-const MODULES_PER_READ: u32 = 5_000;
-/// Maximum number of columns, and of the cells of all modules.
+const MODULES_PER_READ: usize = 5_000;
 const MAX_COLUMNS: usize = 100;
-const MAX_CELLS: usize = 1_000_000;
+/// Maximum size of the rows of all modules.
+const MAX_BYTES: usize = 64 << 20;
 const TYPE_FIELD: &str = "type_row";
 /// The number of `AGENT_FIELDS` that JSON has even if they are not requested.
 const FIXED_AGENT_FIELDS: usize = 3;
@@ -24,6 +26,7 @@ struct Ids {
     groups: IdMap,
     agents: IdMap,
     modules: IdMap,
+    zone: TimeZone,
 }
 
 type Field<T> = (&'static str, fn(&T, &Ids) -> Cell);
@@ -50,6 +53,10 @@ const AGENT_FIELDS: &[Field<Agent>] = &[
     ("agent_version", |agent, _| text(&agent.agent_version)),
     ("agent_disabled", |agent, _| raw(u8::from(agent.disabled))),
     ("agent_custom_id", |agent, _| text(&agent.custom_id)),
+    // These two are misspelled in Pandora FMS.
+    ("agent_comentary", |agent, _| text(&agent.comments)),
+    ("agent_last_contant", |agent, ids| raw(format_local(agent.last_contact, &ids.zone))),
+    ("agent_last_remote_contact", |agent, ids| raw(format_local(agent.last_remote_contact, &ids.zone))),
 ];
 
 const MODULE_FIELDS: &[Field<ModuleRow>] = &[
@@ -78,6 +85,10 @@ fn columns(cx: &Context) -> Result<Vec<String>, ApiError> {
         return Err(ApiError::bad_request(format!("Request at most {MAX_COLUMNS} fields, each once.")));
     }
     columns.iter().filter(|name| !known.contains(&name.as_str())).for_each(|name| cx.count_unsupported(name));
+    // Pandora FMS has more fields, so a script would find others at the positions that it reads.
+    if !cx.parameters.flag(2) {
+        cx.count_unsupported("all fields");
+    }
     Ok(columns)
 }
 
@@ -85,72 +96,80 @@ fn select<T>(fields: &[Field<T>], columns: &[String]) -> Vec<Field<T>> {
     fields.iter().filter(|field| columns.iter().any(|name| name == field.0)).copied().collect()
 }
 
-fn to_row<T>(row_type: &str, object: &T, fields: &[Field<T>], ids: &Ids) -> Row {
-    fields
-        .iter()
-        .map(|(name, cell)| (*name, cell(object, ids)))
-        .chain([(TYPE_FIELD, raw(row_type))])
-        .collect()
+/// Formats rows as the script has requested.
+struct Layout {
+    table: Table,
+    format: Format,
+    line_break: String,
 }
 
-/// Returns the rows of each agent's modules by their IDs. Modules are read in parts, because they are much larger than rows.
-async fn module_rows(
-    cx: &Context,
-    columns: &[String],
-    ids: &mut Ids,
-) -> Result<HashMap<AgentId, BTreeMap<u64, Row>>, ApiError> {
-    let fields = select(MODULE_FIELDS, columns);
-    let mut rows = HashMap::<AgentId, BTreeMap<u64, Row>>::new();
-    let count = if fields.is_empty() { 0 } else { cx.store.count_modules(None).await? };
-    if count * (fields.len() as u64 + 1) > MAX_CELLS as u64 {
-        return Err(ApiError::bad_request(
-            "There are too many modules. Request fewer fields, or use GET /api/v1/modules.",
-        ));
+impl Layout {
+    fn line<T>(&self, row_type: &str, object: &T, fields: &[Field<T>], ids: &Ids) -> String {
+        let cells = fields.iter().map(|(name, cell)| match cell(object, ids) {
+            Cell::Raw(value) => (*name, Cell::Raw(value.replace('\n', &self.line_break))),
+            cell => (*name, cell),
+        });
+        let row: Row = cells.chain([(TYPE_FIELD, raw(row_type))]).collect();
+        self.table.line(&row, self.format)
     }
-    for offset in (0..count as u32).step_by(MODULES_PER_READ as usize) {
-        let modules = cx
-            .store
-            .modules(&ModuleFilter { agent: None, kind: None, limit: MODULES_PER_READ, offset })
-            .await?;
-        ids.modules = cx.id_map(Kind::MODULE, modules.iter().map(|row| row.module.id.0).collect()).await?;
-        for row in &modules {
-            rows.entry(row.module.agent)
-                .or_default()
-                .insert(ids.modules.get(row.module.id.0), to_row("module", row, &fields, ids));
+}
+
+/// Returns the lines of each agent's modules by their IDs. Modules are read in parts, because they are much larger than lines.
+async fn module_lines(
+    cx: &Context,
+    fields: &[Field<ModuleRow>],
+    layout: &Layout,
+    ids: &mut Ids,
+) -> Result<HashMap<AgentId, BTreeMap<u64, String>>, ApiError> {
+    let (mut lines, mut bytes) = (HashMap::<AgentId, BTreeMap<u64, String>>::new(), 0);
+    let all = if fields.is_empty() { Vec::new() } else { cx.store.visible_module_ids().await? };
+    for part in all.chunks(MODULES_PER_READ) {
+        ids.modules = cx.id_map(Kind::MODULE, part.iter().map(|id| id.0).collect()).await?;
+        for row in cx.store.modules_by_id(part).await? {
+            let line = layout.line("module", &row, fields, ids);
+            bytes += line.len();
+            if bytes > MAX_BYTES {
+                return Err(ApiError::bad_request(
+                    "There are too many modules. Request fewer fields, or use GET /api/v1/modules.",
+                ));
+            }
+            lines.entry(row.module.agent).or_default().insert(ids.modules.get(row.module.id.0), line);
         }
     }
-    Ok(rows)
+    Ok(lines)
 }
 
 pub(super) async fn list(cx: &Context) -> CallResult {
-    let (columns, line_break) = (columns(cx)?, cx.parameters.separator(1, " ")?);
+    let (columns, other) = (columns(cx)?, &cx.parameters);
+    let (fixed, optional) = AGENT_FIELDS.split_at(FIXED_AGENT_FIELDS);
+    let agent_fields = [fixed.to_vec(), select(optional, &columns)].concat();
+    let module_fields = select(MODULE_FIELDS, &columns);
+    let layout = Layout {
+        table: Table { columns: Some(columns), ..Table::new(Vec::new(), other.separator(0, ";")?) },
+        format: Format::parse(other.get("return_type")),
+        line_break: other.separator(1, " ")?,
+    };
     let (mut groups, mut agents) =
         (cx.store.all_group_settings().await?, cx.store.agents(cx.app.now()).await?);
     let mut ids = Ids {
         groups: cx.id_map(Kind::GROUP, groups.iter().map(|one| one.group.id.0).collect()).await?,
         agents: cx.id_map(Kind::AGENT, agents.iter().map(|row| row.agent.id.0).collect()).await?,
         modules: IdMap::default(),
+        zone: cx.store.time_zone().await?,
     };
-    let mut modules = module_rows(cx, &columns, &mut ids).await?;
+    let mut modules = module_lines(cx, &module_fields, &layout, &mut ids).await?;
     groups.sort_by_key(|one| ids.groups.get(one.group.id.0));
     agents.sort_by_key(|row| ids.agents.get(row.agent.id.0));
-    let (fixed, optional) = AGENT_FIELDS.split_at(FIXED_AGENT_FIELDS);
-    let (agent_fields, mut members) =
-        ([fixed.to_vec(), select(optional, &columns)].concat(), HashMap::<u32, Vec<Row>>::new());
+    let mut members = HashMap::<u32, Vec<String>>::new();
     for AgentRow { agent, .. } in &agents {
-        let rows = members.entry(agent.group.0).or_default();
-        rows.push(to_row("agent", agent, &agent_fields, &ids));
-        rows.extend(modules.remove(&agent.id).unwrap_or_default().into_values());
+        let lines = members.entry(agent.group.0).or_default();
+        lines.push(layout.line("agent", agent, &agent_fields, &ids));
+        lines.extend(modules.remove(&agent.id).unwrap_or_default().into_values());
     }
-    let mut rows = Vec::new();
+    let mut lines = Vec::new();
     for group in &groups {
-        rows.push(to_row("group", group, GROUP_FIELDS, &ids));
-        rows.extend(members.remove(&group.group.id.0).unwrap_or_default());
+        lines.push(layout.line("group", group, GROUP_FIELDS, &ids));
+        lines.extend(members.remove(&group.group.id.0).unwrap_or_default());
     }
-    for (_, cell) in rows.iter_mut().flatten() {
-        if let Cell::Raw(value) = cell {
-            *value = value.replace('\n', &line_break);
-        }
-    }
-    Ok(Reply::Table(Table { columns: Some(columns), ..Table::new(rows, cx.parameters.separator(0, ";")?) }))
+    Ok(Reply::Lines(layout.table, lines))
 }

@@ -15,7 +15,8 @@ const PATH: &str = "/pandora_console/include/api.php";
 const API_PASSWORD: &str = "shared-Quince-58";
 const DENIED: &str = "The user has not enough permissions for perform this action.";
 /// What is added to the ID of an object that was not imported.
-const OFFSET: u64 = 1_000_000_000_000;
+const OFFSET: u64 = 1_000_000_000;
+const EVENT_OFFSET: u64 = 1_000_000_000_000;
 
 /// Starts a console with the API enabled, and the administrator `kim`.
 async fn start() -> World {
@@ -53,7 +54,8 @@ impl Script {
     /// Makes a call that returns the ID of a new object.
     async fn create(&mut self, call: &str) -> u64 {
         let text = self.call(call).await;
-        text.parse().ok().filter(|id| *id > OFFSET).unwrap_or_else(|| panic!("{call}: {text}"))
+        let range = if call.contains("create_event") { EVENT_OFFSET..1 << 53 } else { OFFSET..1 << 31 };
+        text.parse::<u64>().ok().filter(|id| range.contains(id)).unwrap_or_else(|| panic!("{call}: {text}"))
     }
 
     /// Makes calls, and compares their responses.

@@ -75,11 +75,26 @@ async fn needs_an_allowed_address_and_credentials_in_the_request() {
 async fn wrong_passwords_lock_an_address_out() {
     let world = start().await;
     api(&world, "PATCH", "/sign-in/settings", json!({ "user_failures": 3 })).await;
-    for (host, wrong) in [(2, "get test&pass=wrong"), (3, "get test&apipass=wrong")] {
-        let cases =
-            [("get test", OK), (wrong, REFUSED), (wrong, REFUSED), (wrong, REFUSED), ("get test", REFUSED)];
-        script_at(&world, host).await.expect(&cases).await;
+    for (host, name) in [(2, "pass"), (3, "apipass")] {
+        let [a, b, c] = ["a", "b", "c"].map(|guess| format!("get test&{name}={guess}"));
+        let mut script = script_at(&world, host).await;
+        script
+            .expect(&[("get test", OK), (&a, REFUSED), (&b, REFUSED), (&c, REFUSED), ("get test", REFUSED)])
+            .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_script_is_listed_and_locks_nobody_out() {
+    let world = start().await;
+    let mut script = script_at(&world, 2).await;
+    for outdated in ["get test&pass=old", "get test&apipass=old", "get test&user=lee"] {
+        script.expect(&[(outdated, REFUSED); 25]).await;
+        assert_eq!(script.call("get test").await, OK, "{outdated}");
+    }
+    wait_for_counts(&world, &["auth error||127.0.0.2|75"]).await;
+    api(&world, "POST", "/users", json!({ "name": "lee", "role": "viewer", "password": PASSWORD })).await;
+    assert_eq!(script.call("get test&user=lee").await, OK);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,7 +124,11 @@ async fn passwords_reach_no_log_and_calls_have_the_rate_limit() {
         .unwrap();
     stream.read_to_string(&mut seen).await.unwrap();
     assert!(seen.contains("HTTP/1.1 400") && seen.contains("needs HTTPS"), "{seen}");
-    wait_for_counts(&world, &["get policies|kim|127.0.0.1|1", "plain HTTP||127.0.0.1|1"]).await;
+    wait_for_counts(
+        &world,
+        &["auth error||127.0.0.1|1", "get policies|kim|127.0.0.1|1", "plain HTTP||127.0.0.1|1"],
+    )
+    .await;
 
     wait_until("the limit applies", async || {
         let response = script.send("get test").await;

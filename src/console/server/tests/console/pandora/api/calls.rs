@@ -1,6 +1,6 @@
 //! The calls, on a small imported source.
 
-use super::{DENIED, OFFSET, PASSWORD, Script, start};
+use super::{DENIED, EVENT_OFFSET, PASSWORD, Script, start};
 use crate::pandora::support::{Pandora, api, config, named};
 use crate::push::start_data_server;
 use crate::support::node::World;
@@ -9,6 +9,7 @@ use elpis_source_api::{PushedContent, Reading};
 use serde_json::{Value, json};
 
 const MISSING: &str = "The Id does not exist in database.";
+const UNAVAILABLE: &str = r#"name: "till" is not available; choose another name"#;
 const ADDED: &str = "Successfully created items   ";
 const WEEKENDS: &str = "set planned_downtimes_created&id=Weekend&other=Patching|||0|0|0|0|0|0|1|1|02:00:00|03:00:00|1|31|quiet|periodically|weekly";
 
@@ -47,13 +48,14 @@ async fn imported() -> (World, Script, i64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_have_the_imported_ids_and_formats() {
-    let (_world, mut script, now) = imported().await;
+    let (world, mut script, now) = imported().await;
     script.expect(&[
         ("get all_agents&return_type=csv&other=|40||||,|1", "70,Café 1/2,,a b,Till,,till,0\n71,gate,,,Linux,,gate,5\n"),
         ("get all_agents&other=|40", "70;Caf&eacute;&#x20;1/2;;a;b;Till;;till;0"),
         ("get all_agents&other=77&return_type=json", r#"{"type":"array","data":[{"id_agente":"70","alias":"Caf\u00e9 1\/2","direccion":"","comentarios":"a;b","name":"Till","url_address":null,"nombre":"till","status":0}]}"#),
         ("get all_agents&other=||critical", "No agents retrieved."),
         ("get all_agents&other=|||||-----------------", "A separator has at most 16 bytes."),
+        ("get all_agents&other=||no_modules", "This operation does not exist."),
         ("get tags&return_type=csv", "3;Night shift\n"),
         ("get module_groups", "5;Uplinks\n"),
         ("get agent_modules&other=70", "70;500;Open orders\n"),
@@ -73,6 +75,20 @@ async fn reads_have_the_imported_ids_and_formats() {
     let tree =
         script.call("get tree_agents&other=;||type_row,group_id,agent_id,module_data&return_type=csv").await;
     assert!(tree.starts_with("group;40;;\nagent;;70;\nmodule;;;7.50000\ngroup;41;;\nagent;;71;\n"), "{tree}");
+
+    let fire = "UPDATE tagent SET last_contact=4000000000 WHERE name='till'; \
+        INSERT INTO talert_templates (id, name, tells) VALUES (90, 'Orders', ''); \
+        INSERT INTO talert_template_modules (id_agent, id_agent_module, id_alert_template, internal_counter, times_fired) \
+        SELECT id_agent, id_agent_module, 90, 1, 1 FROM tagent_module WHERE name='Open orders'";
+    world.db.execute(fire).await.unwrap();
+    let fired = script.call("get all_agents&other=||alert_fired&return_type=csv").await;
+    assert_eq!(fired, "70;Café 1/2;;a b;Till;;till;300\n");
+    let tree = script
+        .call(
+            "get tree_agents&other=,||agent_comentary,agent_last_contant,module_plugin_pass&return_type=csv",
+        )
+        .await;
+    assert!(tree.starts_with(",,\na;b,2096-10-02 07:06:40,\n,,\n"), "{tree}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,7 +175,7 @@ async fn changes_events_and_downtimes() {
     );
     let notes = format!(
         "SELECT event_type, id_user, note FROM tevent JOIN tevent_note USING (id_event) WHERE id_event={} ORDER BY id_note",
-        event - OFFSET
+        event - EVENT_OFFSET
     );
     assert_eq!(world.db.rows(&notes).await.unwrap(), ["system|kim|First", "system|kim|Second"]);
     script.create("set create_event&other=Hello|41||||||||||||||||||newcomer|1").await;
@@ -217,6 +233,25 @@ async fn calls_stay_within_the_users_permissions_and_groups() {
                 "type_row;group_parent;module_name\ngroup;0;\nagent;;\n",
             ),
             ("get events&other=|||||||||Drawer", ""),
+            ("get events&other=|||||||||Drawer|||total", "0"),
+            ("get events&other=|||||||||||||40", DENIED),
+            ("get all_agents&other=|40|||||1", DENIED),
+            ("get test", "OK,v7.0NG.776,PC240328"),
+            ("get module_groups", "5;Uplinks\n"),
+            ("get module_id&id=70&other=Open orders", DENIED),
+            ("get agent_module_name_last_value&id=till&id2=Open orders", DENIED),
+            ("get agent_module_name_last_value&id=TILL&id2=Open orders", DENIED),
+            ("set add_event_comment&id=900&other=Text", "Event does not exist."),
+            ("set create_event&other=Text|41||||||||||||||||||till|1", UNAVAILABLE),
+            ("set create_event&other=Text|41|71|||||500", DENIED),
+            ("set new_agent&other=child||70|41", DENIED),
+            ("set new_agent&other=till||0|41|0|0|60|1|||1|0||1", UNAVAILABLE),
+            ("set delete_agent&id=till", DENIED),
+            ("set enable_disable_agent&id=70&other=0", DENIED),
+            ("set enable_module&id=till&id2=Open orders", "The module could not be enabled."),
+            ("set create_network_module&id=till&other=Ping|0|6", DENIED),
+            ("set module_data&id=500&other=1|now", DENIED),
+            (&WEEKENDS.replace("|||0|", "|||40|"), DENIED),
             ("get agent_modules&other=70", DENIED),
             ("get module_last_value&id=500", DENIED),
             ("get module_last_value&id=501", DENIED),
@@ -234,6 +269,19 @@ async fn calls_stay_within_the_users_permissions_and_groups() {
                 "No agents to create scheduled downtime items",
             ),
             (&format!("set planned_downtimes_additem&id={own}&other=71"), ADDED),
+        ])
+        .await;
+
+    let group = script.create("set create_group&id=Annex&other=icon|0").await;
+    assert_eq!(named(&config(&world).await["groups"], "Annex")["parent"], "South");
+    let agent =
+        script.create(&format!("set new_agent&other=door|127.0.0.9|71|{group}|0|0|60|1|||1|0||1")).await;
+    script.create("set create_network_module&id=door&other=Ping|0|6").await;
+    script
+        .expect(&[
+            ("set disable_module&id=door&id2=Ping", "Module disabled successfully."),
+            (&format!("set enable_disable_agent&id={agent}&other=0"), "Disabled agent."),
+            ("set delete_agent&id=door", "The agent was successfully deleted"),
         ])
         .await;
 

@@ -209,7 +209,8 @@ impl Replay {
                 }
                 let user = exchange["params"]["user"].as_str().unwrap();
                 api(&self.world, "POST", &format!("/users/{user}/grant"), grant.clone()).await;
-                *response = self.send(exchange).await;
+                let withheld = std::mem::replace(response, self.send(exchange).await).text;
+                assert!(withheld.len() < response.text.len() && !withheld.contains("Web"), "{withheld}");
                 api(&self.world, "POST", &format!("/users/{user}/revoke"), grant).await;
             }
             Difference::FutureSample => {
@@ -237,6 +238,8 @@ async fn responses_are_the_recorded_ones() {
     let source = Pandora::dump(&world, "776").await;
     let report = source.import(&world).await;
     let skipped = report.of_kind("module").filter(|row| row["outcome"] == "skipped");
+    // The source does not list deleted modules either, and their events are imported.
+    let skipped = skipped.filter(|row| !row["notes"].to_string().contains("It was deleted"));
     let skipped = Vec::from_iter(skipped.map(|row| row["source_id"].as_str().unwrap())).join(",");
     api(&world, "PATCH", "/pandora-api", json!({ "enabled": true })).await;
     let token = create_token(&world, json!({ "name": "replay", "user": "admin" })).await;
