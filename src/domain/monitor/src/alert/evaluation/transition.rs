@@ -302,7 +302,13 @@ impl Transition {
     /// Sends a firing to its channels. Between firings, sends it to channels that missed it: those added to
     /// the rule since, those whose minimum interval has passed, and all of them when standby ends.
     fn notify(&mut self, inputs: &Inputs<'_>, has_fired: bool, ctx: &Context<'_>) {
-        if self.state.standby || inputs.rule.standby || inputs.is_acknowledged {
+        if inputs.is_acknowledged {
+            return;
+        }
+        if self.state.standby || inputs.rule.standby {
+            // A repeat, such as after a snooze, is sent when standby ends.
+            let is_repeat = has_fired && self.state.counters.fired == 1;
+            self.detail.recipients.iter_mut().for_each(|one| one.is_postponed |= one.open && is_repeat);
             return;
         }
         self.times_fired = self.state.counters.fired;
