@@ -213,7 +213,7 @@ pub fn display_all(
 }
 
 /// Parses the `fields` setting of an agent: `Name: value`, separated by line breaks or semicolons. A field whose value
-/// contains a semicolon is written `"Name": "value"`. In any other field, quotes are ordinary characters.
+/// contains a semicolon is written `Name; "value"`, because every entry with a colon already has a meaning.
 ///
 /// # Errors
 /// If an entry has no colon or is too long.
@@ -225,8 +225,8 @@ pub fn parse_list(input: &str) -> Result<Vec<(String, String)>, String> {
             if rest.is_empty() {
                 break;
             }
-            let (name, value, after) = split_quoted_field(rest).map_or_else(|| split_field(rest), Ok)?;
-            fields.push((parse_line(&name, MAX_NAME_CHARS)?, parse_line(&value, MAX_VALUE_CHARS)?));
+            let (name, value, after) = split_field(rest)?;
+            fields.push((parse_line(name, MAX_NAME_CHARS)?, parse_line(&value, MAX_VALUE_CHARS)?));
             rest = after;
         }
     }
@@ -234,24 +234,18 @@ pub fn parse_list(input: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 /// Returns the name and the value of a line's first field, and the rest of the line.
-fn split_field(line: &str) -> Result<(String, String, &str), String> {
+fn split_field(line: &str) -> Result<(&str, String, &str), String> {
     let (text, rest) = line.split_once(';').unwrap_or((line, ""));
-    let (name, value) = text.split_once(':').ok_or_else(|| {
-        let text = text.trim();
-        format!(
-            "{text:?} has no colon; use the format \"Rack: 12\". If a value contains a semicolon, quote both parts: \
-             \"Rooms\": \"A; B\""
-        )
-    })?;
-    Ok((name.to_owned(), value.to_owned(), rest))
-}
-
-/// Like [`split_field`], if the first field is in quotes and needs them.
-fn split_quoted_field(line: &str) -> Option<(String, String, &str)> {
-    let (name, rest) = split_quoted(line)?;
-    let (value, rest) = split_quoted(rest.strip_prefix(':')?.trim_start())?;
-    let is_complete = rest.is_empty() || rest.starts_with(';');
-    (is_complete && value.contains(';') && !name.contains([':', ';'])).then_some((name, value, rest))
+    if let Some((name, value)) = text.split_once(':') {
+        return Ok((name, value.to_owned(), rest));
+    }
+    match split_quoted(rest.trim_start()) {
+        Some((value, rest)) if rest.is_empty() || rest.starts_with(';') => Ok((text, value, rest)),
+        _ => Err(format!(
+            "{:?} has no colon; use the format \"Rack: 12\". For a value with a semicolon, write Rooms; \"A; B\"",
+            text.trim()
+        )),
+    }
 }
 
 /// Splits off a text in double quotes, in which a quote is written twice.
@@ -267,9 +261,8 @@ fn split_quoted(text: &str) -> Option<(String, &str)> {
 
 /// Formats fields in the syntax of [`parse_list`].
 pub fn format_list(fields: &[(String, String)]) -> String {
-    let quote = |text: &str| format!("\"{}\"", text.replace('"', "\"\""));
     let line = |(name, value): &(String, String)| match value.contains(';') {
-        true => format!("{}: {}", quote(name), quote(value)),
+        true => format!("{name}; \"{}\"", value.replace('"', "\"\"")),
         false => format!("{name}: {value}"),
     };
     fields.iter().map(line).collect::<Vec<_>>().join("\n")

@@ -254,9 +254,11 @@ async fn a_value_with_a_semicolon_survives_an_export_and_an_undo() {
     let fields = ok(&world, "GET", "agents/id:1/fields", Value::Null).await;
     assert_eq!(fields[0]["value"], value);
     let export = ok(&world, "GET", "config", Value::Null).await;
-    let other = json!({ "fields": r#"Rack: 1; "Rooms": "A; B""# });
+    let other = json!({ "fields": r#"Rack: 1; Rooms; "A; B"; "C": "1; D: 2""# });
     let changed = ok(&world, "PATCH", "agents/id:1", other.clone()).await;
-    assert_eq!(ok(&world, "GET", "agents/id:1/fields", Value::Null).await[1]["value"], "A; B");
+    let list = ok(&world, "GET", "agents/id:1/fields", Value::Null).await;
+    // After a colon, quotes are text.
+    assert_eq!([1, 2, 3].map(|index| list[index]["value"].as_str().unwrap()), ["A; B", "\"1", "2\""]);
     ok(&world, "POST", &format!("audit/{}/undo", changed["undo"]), Value::Null).await;
     assert_eq!(ok(&world, "GET", "agents/id:1/fields", Value::Null).await, fields);
     ok(&world, "PATCH", "agents/id:1", other).await;

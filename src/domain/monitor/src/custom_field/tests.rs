@@ -144,9 +144,9 @@ fn a_value_with_a_semicolon_round_trips() {
 }
 
 #[test]
-fn quotes_are_special_only_around_a_name_and_a_value_with_a_semicolon() {
+fn quotes_are_special_only_after_a_name_without_a_colon() {
     for (input, expected) in [
-        (r#""A" : "1; 2" ; B: 3;"#, [("A", "1; 2"), ("B", "3")]),
+        (r#"A ; "1; 2" ; B: 3;"#, [("A", "1; 2"), ("B", "3")]),
         (r#"A: "1; B: 2""#, [("A", "\"1"), ("B", "2\"")]),
         ("\"A\": \"1\"\r\n\r\nB: C:\\;", [("\"A\"", "\"1\""), ("B", "C:\\")]),
     ] {
@@ -155,5 +155,5 @@ fn quotes_are_special_only_around_a_name_and_a_value_with_a_semicolon() {
             expected.map(|(name, value)| (name.to_owned(), value.to_owned()))
         );
     }
-    assert!(parse_list(r#"A: "1; 2""#).unwrap_err().contains("quote both parts"));
+    assert!(parse_list(r#"A: "1; 2""#).unwrap_err().contains("a value with a semicolon"));
 }

@@ -379,7 +379,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         name: "fields",
         label: "Custom fields",
         help: "One field per line, or separated by semicolons: \"Rack: 12; Contact: https://wiki/web\". \
-            If a value contains a semicolon, quote both parts: \"Rooms\": \"A; B\". Replaces the existing list",
+            For a value with a semicolon, write Rooms; \"A; B\". Replaces the existing list",
         field_type: FieldType::Multiline,
         applies_to: always,
         get: |a| custom_field::format_list(&a.overrides.fields),
