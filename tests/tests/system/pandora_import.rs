@@ -1,6 +1,8 @@
 //! `elpis import` on a cluster of real processes.
 
 mod comparison;
+pub(crate) mod failover;
+mod stock_report;
 
 use crate::support::dev::DevCluster;
 use elpis_store::testdb::TestDb;
@@ -69,6 +71,7 @@ async fn the_command_previews_imports_and_reports() {
     );
     expect(&["report", "--search", "older"], true, &["skipped    module"]);
     expect(&["report", "--csv"], true, &["\"agent\",\"1\",\"web-1\""]);
+    stock_report::assert_imported_settings_apply(&dev, &source).await;
     expect(&["cancel"], true, &["no import is running"]);
     expect(&["forget"], true, &["were deleted"]);
     expect(&["pandora", "--from", &url], false, &["none is stored"]);

@@ -100,8 +100,9 @@ fn parse(object: Object, kind: Kind) -> Result<SettingValues, ApiError> {
     }
 }
 
-/// Returns the stored module that an item describes.
+/// Returns the stored module that an item describes. The name of an agent in the file is never another agent's alias.
 fn find<'a>(
+    plan: &Plan,
     stored: &'a [DerivedModule],
     values: &SettingValues,
 ) -> Result<Option<&'a DerivedModule>, ApiError> {
@@ -110,9 +111,12 @@ fn find<'a>(
             .get(key)
             .is_none_or(|value| names.iter().any(|name| normalize_name(name) == normalize_name(value)))
     };
+    let declared =
+        values.get("agent").filter(|name| plan.inventory.agents.iter().any(|one| one.name == **name));
     let mut found = stored.iter().filter(|DerivedModule { module, group, .. }| {
         allows("name", &[&module.name])
             && allows("agent", &[&module.agent_name, &module.agent_alias])
+            && declared.is_none_or(|name| *name == module.agent_name)
             && allows("group", &[group])
     });
     match (found.next(), found.next()) {
@@ -146,7 +150,8 @@ async fn plan_section(plan: &mut Plan, value: Value, section: &str, kind: Kind) 
             plan.errors.push(format!("{subject}: it appears twice in the file"));
             continue;
         }
-        let Some(existing) = plan.check(&subject, find(&stored, &values)) else { continue };
+        let existing = find(plan, &stored, &values);
+        let Some(existing) = plan.check(&subject, existing) else { continue };
         refer_to_modules(plan, kind, &values);
         if let Some(existing) = existing {
             let is_stored = |key: &str, value: &str| {

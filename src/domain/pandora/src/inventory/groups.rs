@@ -3,6 +3,7 @@
 use super::hierarchy::parents_first;
 use super::{group_tag, single_line};
 use crate::text::decode_secret;
+use crate::users::Placement;
 use crate::{Context, Item, Kind, Row};
 use elpis_monitor::normalize_name;
 use serde_json::{Value, json};
@@ -20,6 +21,7 @@ pub(super) fn translate(context: Context<'_>) -> Vec<Item> {
     // No section is named, so a group may take the name of one of Elpis's own, to which it is then linked.
     let mut unique_name = context.catalog.namer(Kind::GROUP, "", MAX_NAME_CHARS);
     let (mut items, mut names) = (Vec::new(), HashMap::<i64, String>::new());
+    let mut placement = Placement::new(context);
     for id in parents_first(&parents) {
         let (row, record) = (rows[&id], context.catalog.record(Kind::GROUP, id));
         let original = single_line(&row.text("nombre"), usize::MAX);
@@ -49,6 +51,7 @@ pub(super) fn translate(context: Context<'_>) -> Vec<Item> {
         if record.is_none_or(|one| !one.is_deleted) {
             names.insert(id, item.name.clone());
         }
+        placement.apply(context, id, &mut item, &mut entry);
         item.add("groups", entry);
         items.push(item);
     }

@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 const MAX_NAME_CHARS: usize = 600;
 /// The `id_modulo` of modules that are calculated from others.
 const PREDICTION_SERVER: i64 = 5;
+const DERIVED_SECTIONS: [&str; 3] = ["predictions", "services", "synthetic_modules"];
 
 /// Translates reported modules and checks.
 pub(super) fn translate(context: Context<'_>, rows: &[Row]) -> Vec<Item> {
@@ -26,7 +27,7 @@ pub(super) fn translate_derived(context: Context<'_>, rows: &[Row]) -> Vec<Item>
 }
 
 fn translate_rows<'a>(context: Context<'_>, rows: impl Iterator<Item = &'a Row>) -> Vec<Item> {
-    let rows: Vec<&Row> = rows.filter(|row| !row.flag("delete_pending")).collect();
+    let rows: Vec<&Row> = rows.collect();
     if rows.is_empty() {
         return Vec::new();
     }
@@ -47,7 +48,8 @@ struct Page<'a> {
     context: Context<'a>,
     agents: HashMap<i64, &'a Row>,
     tags: HashMap<i64, BTreeSet<&'a str>>,
-    /// The ID and detail of the first module with each agent and normalized name.
+    /// The ID and detail of the first module with each agent and normalized name. Elpis's own derived modules have
+    /// the ID 0, so that none is redefined.
     names: HashMap<(String, String), (i64, String)>,
     flags: TemporaryFlags<'a>,
     checks: Checks<'a>,
@@ -72,11 +74,16 @@ impl<'a> Page<'a> {
         let names = siblings
             .into_iter()
             .map(|(id, one)| ((one.agent.clone(), normalize_name(&one.name)), (id, one.detail.clone())));
+        let derived = DERIVED_SECTIONS.iter().flat_map(|section| catalog.existing_items(section));
+        let derived = derived.filter_map(|one| {
+            let agent = one["agent"].as_str().filter(|agent| owners.contains(agent))?;
+            Some(((agent.to_owned(), normalize_name(one["name"].as_str()?)), (0, String::new())))
+        });
         Page {
             context,
             agents: source.table("tagente").by_id("id_agente"),
             tags,
-            names: names.collect(),
+            names: derived.chain(names).collect(),
             flags: TemporaryFlags::new(source),
             checks: Checks::new(context),
         }
@@ -85,6 +92,17 @@ impl<'a> Page<'a> {
     /// Completes a module's item. An error is the reason to skip it.
     fn translate(&mut self, item: &mut Item, row: &Row) -> Result<(), String> {
         let (id, agent_id) = (row.int("id_agente_modulo"), row.int("id_agente"));
+        if row.flag("delete_pending") {
+            // The source has overwritten its name.
+            let Some(earlier) = self.context.catalog.get(Kind::MODULE, id) else {
+                item.label = format!("Deleted module {id}");
+                return Err("It was deleted in Pandora FMS. There is nothing to do.".to_owned());
+            };
+            item.label = format!("{} / {}", earlier.agent, earlier.name);
+            return Err(
+                "It was deleted in Pandora FMS. Delete it in Elpis if you no longer need it.".to_owned()
+            );
+        }
         let agent = *self
             .agents
             .get(&agent_id)
@@ -116,6 +134,10 @@ impl<'a> Page<'a> {
         let mut draft = Draft::new(module_settings(), module, &item.name);
         draft.entry["type"] = module_type.name().into();
         add_settings(item, &mut draft, row);
+        // The source copies the agent's interval into reported modules. As a setting, it would stop following the agent.
+        if !is_reported || row.int("module_interval") != agent.int("intervalo") {
+            draft.set(item, "interval", row.raw("module_interval"));
+        }
         if let Some(group) = self.context.catalog.get(Kind::MODULE_GROUP, row.int("id_module_group")) {
             draft.set(item, "module_group", &group.name);
         }
@@ -176,7 +198,6 @@ fn add_settings(item: &mut Item, draft: &mut Draft<Module>, row: &Row) {
         description: row.text("descripcion"),
         unit: row.text("unit"),
         custom_id: row.text("custom_id"),
-        interval_s: u32::try_from(row.int("module_interval")).unwrap_or(0),
         warning: threshold(row, "warning", is_text),
         critical: threshold(row, "critical", is_text),
         flip_flop: FlipFlop {
@@ -194,6 +215,10 @@ fn add_settings(item: &mut Item, draft: &mut Draft<Module>, row: &Row) {
         history_data: row.raw("history_data") != "0",
         ..Module::with_defaults(AgentId(0), &item.name, draft.object.module_type)
     };
+    // A reversed range accepts all values.
+    if source.max < source.min && source.max != 0 && source.min != 0 {
+        (source.min, source.max) = (0, 0);
+    }
     if source.unit == "_timeticks_" {
         "ticks".clone_into(&mut source.unit);
         item.differs("Its values are shown in ticks of 0.01 s instead of as a duration.");

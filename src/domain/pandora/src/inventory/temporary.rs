@@ -77,7 +77,7 @@ fn marked(row: &Row, column: &str, inferred: bool) -> bool {
 fn is_permanent(item: &mut Item, row: &Row, flag: &str, is_temporary: bool, cause: &str) -> bool {
     if row.flag(flag) && is_temporary {
         item.differs(format!(
-            "It is {flag} in Pandora FMS because of {cause}. That is not copied, because it would never end."
+            "It is {flag} in Pandora FMS because of {cause}. That is imported separately, instead of as a permanent flag."
         ));
     }
     row.flag(flag) && !is_temporary

@@ -1,7 +1,9 @@
 //! Importing groups, agents and modules.
 
 mod checks;
+mod existing;
 mod recorded;
+mod thresholds;
 
 use super::support::{Pandora, Report, api, config, named};
 use crate::support::node::World;
@@ -189,6 +191,7 @@ async fn modules_keep_their_settings_and_references() {
     report.assert("module", 4, "different", "merged with module 2");
     report.assert("module", 5, "different", "State (5)");
     report.assert("module", 6, "skipped", "agent was deleted");
+    report.assert("module", 7, "skipped", "It was deleted");
     report.assert("module", 8, "imported", "");
     report.assert("safe mode", 2, "skipped", "safe_mode");
     let (a, b) = (load(&world, "a").await, load(&world, "b").await);
@@ -221,6 +224,9 @@ async fn modules_keep_their_settings_and_references() {
     let config = config(&world).await;
     assert_eq!(named(&config["predictions"], "Full")["source"], "a/Disk /");
     assert_eq!(named(&config["predictions"], "Tomorrow")["method"], "forecast");
+
+    source.db.execute("UPDATE tagente_modulo SET delete_pending=1 WHERE id_agente_modulo=5").await.unwrap();
+    source.import(&world).await.assert("module", 5, "different", "Delete it in Elpis");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -79,6 +79,13 @@ fn shell_words(line: &str) -> Option<Vec<String>> {
     quote.is_none().then_some(words)
 }
 
+/// Returns the words that look like macros, except those that Elpis replaces when the check runs.
+fn unknown_macros(line: &str) -> impl Iterator<Item = &str> {
+    let words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
+    let macros = words.filter(|word| word.len() > 2 && word.starts_with('_') && word.ends_with('_'));
+    macros.filter(|name| !["_address_", "_interval_"].contains(name))
+}
+
 impl CheckDraft<'_> {
     pub(super) fn plugin(&mut self, context: Context<'_>, plugin: Option<&Row>) -> Result<(), String> {
         let plugin =
@@ -109,6 +116,11 @@ impl CheckDraft<'_> {
         }
         if uploaded(context, &name).is_none() {
             arguments::refuse_option_files(&words).map_err(|why| super::refusal(&why))?;
+        }
+        for name in unknown_macros(&line) {
+            self.item.differs(format!(
+                "Its arguments contain {name}, which is not translated. If that is a macro, enter its value."
+            ));
         }
         self.draft.set(self.item, "timeout", plugin.raw("max_timeout"));
         self.set_expanded("target", "auto", false)?;

@@ -71,6 +71,16 @@ async fn checks_start_paused_with_the_columns_that_their_type_uses() {
         (2, 6, json!({ "ip_target": "_agentcustomfield_2_" })),
         (2, 9, json!({ "tcp_port": 25, "tcp_send": "${credential:mail}" })),
         (7, 31, json!({ "plugin_parameter": "task_begin" })),
+        (
+            7,
+            31,
+            json!({ "plugin_parameter": "task_begin\nget ftp://kim:_agentcustomfield_1_@a.example/\ntask_end" }),
+        ),
+        (
+            7,
+            31,
+            json!({ "plugin_parameter": "task_begin\nget http://a.example/\ncheck_string (_agentcustomfield_1_\ntask_end" }),
+        ),
     ];
     let report = import(&world, &source_with(&world, checks).await).await;
     for (id, outcome, note) in [
@@ -87,6 +97,8 @@ async fn checks_start_paused_with_the_columns_that_their_type_uses() {
         (10, "skipped", "custom field that is empty"),
         (11, "skipped", "Elpis's credentials"),
         (12, "skipped", "no task_end"),
+        (13, "skipped", "refuses its settings"),
+        (14, "skipped", "hidden value"),
     ] {
         report.assert("module", id, outcome, note);
     }
@@ -133,18 +145,29 @@ async fn a_command_line_only_selects_a_plugin_that_elpis_has() {
         check(1, "planted", "1"),
         check(1, "-a kim:planted", ""),
         check(2, "7", ""),
+        check(3, "/bin/true", ""),
+        check(1, "--extra-opts=@options.ini", ""),
+        check(1, "-H _address_2_", ""),
     ];
     let source = source_with(&world, checks).await;
     source.insert("tplugin", json!([
         { "id": 1, "name": "Web", "execute": "/opt/nagios/check_http", "parameters": "_field1_", "plugin_type": 1, "max_timeout": 9 },
         { "id": 2, "name": "Jobs", "execute": "bash&#x20;/opt/jobs.sh", "parameters": "-n _field1_" },
+        { "id": 3, "name": "Wrapper", "execute": "/usr/lib/nagios/plugins/negate", "parameters": "_field1_" },
     ])).await;
     let report = source.import(&world).await;
-    for (id, note) in
-        [(2, "needs a shell"), (3, "contain a password"), (4, "option -a"), (5, "elpis plugin add jobs.sh")]
-    {
+    for (id, note) in [
+        (2, "needs a shell"),
+        (3, "contain a password"),
+        (4, "option -a"),
+        (5, "elpis plugin add jobs.sh"),
+        (6, "negate is not built in"),
+        (7, "must not read"),
+    ] {
         report.assert("module", id, "skipped", note);
     }
+    report.assert("module", 1, "imported", "");
+    report.assert("module", 8, "different", "_address_2_, which is not translated");
     let plugins =
         json!({ "version": 1, "plugins": [{ "name": "jobs.sh", "script": "#!/bin/sh\necho 1\n" }] });
     super::api(&world, "POST", "/config", plugins).await;

@@ -15,7 +15,7 @@ async fn assert_accounted(source: &Pandora, report: &Report) {
         ("custom field", "tagent_custom_fields"),
         ("plugin", "tplugin"),
         ("agent", "tagente"),
-        ("module", "tagente_modulo WHERE delete_pending=0"),
+        ("module", "tagente_modulo"),
     ] {
         let rows = source.db.rows(&format!("SELECT 1 FROM {table}")).await.unwrap();
         assert_eq!(report.of_kind(kind).count(), rows.len(), "{kind}");
@@ -26,7 +26,8 @@ async fn assert_accounted(source: &Pandora, report: &Report) {
 }
 
 fn skipped_modules(report: &Report) -> usize {
-    report.of_kind("module").filter(|row| row["outcome"] == "skipped").count()
+    let skipped = report.of_kind("module").filter(|row| row["outcome"] == "skipped");
+    skipped.filter(|row| !row["notes"].to_string().contains("It was deleted")).count()
 }
 
 fn assert_agent(config: &Value, loaded: &LoadedAgent, key: &str, expected: &Value) {
@@ -82,7 +83,7 @@ fn assert_module(agent: &LoadedAgent, name: &str, key: &str, expected: &Value) {
         "tags" => {
             get("tags").split(", ").filter(|tag| !tag.starts_with("alert:")).collect::<Vec<_>>().join(",")
         }
-        "interval_s" => get("interval"),
+        "interval_s" => elpis_monitor::effective_interval(&agent.agent, module).to_string(),
         "user" => get("snmp_user"),
         "oid" => format!(".{}", get("oid")),
         "auth" | "priv" => {
