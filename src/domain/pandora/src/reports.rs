@@ -92,7 +92,7 @@ fn attach(context: Context<'_>, Content { item, .. }: &mut Content, parts: &[Ite
     match parts.iter().find(shows_item) {
         Some(part) => item.requires = vec![part.key.clone()],
         None if parts.iter().all(|part| part.outcome == Outcome::Skipped) => {
-            item.skip("Its report is skipped.")
+            item.skip("Its report is skipped.");
         }
         None => item.skip("Its report was imported earlier without it. Add it in the report builder."),
     }

@@ -60,7 +60,7 @@ async fn listen(app: &App, address: SocketAddr, tls_port: u16) {
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
-                drop(connections.spawn(answer(stream, peer, tls_port, app.state(), app.state())))
+                drop(connections.spawn(answer(stream, peer, tls_port, app.state(), app.state())));
             }
             Err(error) => {
                 tracing::warn!(%error, %address, "cannot accept a connection");

@@ -125,7 +125,7 @@ impl Run {
     /// Sets the progress that the next renewal of the claim stores. Fails once the run was cancelled or taken over.
     pub(crate) async fn progress(&self, phase: &str, done: u64, total: u64) -> Result<(), ApiError> {
         self.update(|progress| {
-            (progress.phase, progress.done, progress.total) = (phase.to_owned(), done, total)
+            (progress.phase, progress.done, progress.total) = (phase.to_owned(), done, total);
         })
         .await
     }

@@ -223,7 +223,7 @@ fn with_channel(context: Context<'_>, action: &Row, target: Result<String, Strin
     match item.refer(context, Kind::GROUP, action.int("id_group")) {
         Some(group) => channel["group"] = group.name.as_str().into(),
         None if action.flag("id_group") => {
-            item.differs("Its group does not exist, so the rules of every group may use it.")
+            item.differs("Its group does not exist, so the rules of every group may use it.");
         }
         None => {}
     }

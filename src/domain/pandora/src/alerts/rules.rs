@@ -74,10 +74,10 @@ pub(super) fn translate(context: Context<'_>) -> Vec<Item> {
         let mut template = Item::new(TEMPLATE, row.int("id"), actions::name(row));
         match (variants.get(&row.int("id")), template::condition(row)) {
             (None, _) => {
-                template.skip("It is assigned to no imported module. Create a rule when you need it.")
+                template.skip("It is assigned to no imported module. Create a rule when you need it.");
             }
             (_, Err(why)) => {
-                template.skip(format!("Its condition cannot be used: {why}. Create a rule for its modules."))
+                template.skip(format!("Its condition cannot be used: {why}. Create a rule for its modules."));
             }
             (Some(variants), Ok(condition)) => {
                 for steps in variants {

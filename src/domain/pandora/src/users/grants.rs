@@ -80,7 +80,7 @@ impl<'a> Grants<'a> {
                     item.differs("The user must set up a second factor at the first sign-in.");
                 }
                 (Some(role), None) => {
-                    item.differs(format!("With the user's first role, also grant {}.", role.name))
+                    item.differs(format!("With the user's first role, also grant {}.", role.name));
                 }
                 (None, _) => item.skip(
                     "The role that requires a second factor was not imported. Fix that, and import again.",

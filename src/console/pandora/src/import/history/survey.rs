@@ -37,10 +37,10 @@ impl Importer<'_> {
                         match modules.binary_search_by_key(&id, |module| module.source_id) {
                             Err(_) => self.tally.add(data, Fate::NoOwner, total),
                             Ok(index) if modules[index].data != data => {
-                                self.tally.add(data, Fate::OtherType, total)
+                                self.tally.add(data, Fate::OtherType, total);
                             }
                             Ok(_) if data == Data::Numbers && !has_blocks => {
-                                self.tally.add(data, Fate::NoBlocks, total)
+                                self.tally.add(data, Fate::NoBlocks, total);
                             }
                             Ok(index) => {
                                 modules[index].extent.add(extent);

@@ -39,7 +39,7 @@ pub(super) fn merge(
         };
         match document.entry(*section).or_insert_with(empty) {
             Value::Array(list) if ["groups", "credentials", "agents"].contains(section) => {
-                has_conflict |= add_named(list, value)
+                has_conflict |= add_named(list, value);
             }
             Value::Array(list) => list.push(value.clone()),
             object => has_conflict |= add_keys(object, value),

@@ -125,10 +125,10 @@ impl Replay {
                     if is_json { format!(r#"{{"type":"string","data":"{text}"}}"#) } else { text.to_owned() };
             }
             Difference::NoFiredAlert if exchange["params"].to_string().contains("alert_fired") => {
-                *body = "No agents retrieved.".to_owned()
+                *body = "No agents retrieved.".to_owned();
             }
             Difference::NoFiredAlert => {
-                *body = body.replace(";100", ";1").replace(",100", ",1").replace(":100", ":1")
+                *body = body.replace(";100", ";1").replace(",100", ",1").replace(":100", ":1");
             }
             Difference::ReportedStatus if exchange["params"].to_string().contains("critical") => {
                 *body = self
