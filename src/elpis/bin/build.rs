@@ -11,5 +11,7 @@ fn main() -> io::Result<()> {
     }
     let out = env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
     let files = elpis_console_assets::read(Path::new(REPOSITORY))?;
-    fs::write(Path::new(&out).join("assets.rs"), format!("&{files:?}"))
+    let entries: Vec<_> =
+        files.iter().map(|(path, content)| format!("({path:?}, b\"{}\")", content.escape_ascii())).collect();
+    fs::write(Path::new(&out).join("assets.rs"), format!("&[{}]", entries.join(",")))
 }

@@ -18,12 +18,13 @@ pub const SOURCES: &[&str] = &[
     "docs/measurements.md",
     "docs/getting-started",
     "docs/how-to",
+    "docs/images",
     "docs/reference",
 ];
-const EXTENSIONS: [&str; 4] = ["css", "js", "md", "svg"];
+const EXTENSIONS: [&str; 5] = ["css", "js", "md", "svg", "webp"];
 
-/// A file's path in the repository, and its text.
-pub type File = (&'static str, &'static str);
+/// A file's path in the repository, and its content.
+pub type File = (&'static str, &'static [u8]);
 
 static FILES: OnceLock<&[File]> = OnceLock::new();
 
@@ -67,8 +68,8 @@ pub fn read(repository: &Path) -> io::Result<&'static [File]> {
         }
     }
     paths.sort();
-    let read_file = |path: String| match fs::read_to_string(repository.join(&path)) {
-        Ok(text) => Ok((&*path.leak(), &*text.leak())),
+    let read_file = |path: String| match fs::read(repository.join(&path)) {
+        Ok(content) => Ok((&*path.leak(), &*content.leak())),
         Err(error) => Err(io::Error::new(error.kind(), format!("cannot read {path}: {error}"))),
     };
     Ok(paths.into_iter().map(read_file).collect::<io::Result<Vec<File>>>()?.leak())

@@ -11,7 +11,10 @@ use elpis_console_core::ui::assets::files_in;
 
 pub(super) static FEATURE: Feature = Feature {
     public_routes: || {
-        Router::new().route("/manual", get(page::index)).route("/manual/{*name}", get(page::show))
+        Router::new()
+            .route("/manual", get(page::index))
+            .route("/manual/images/{name}", get(page::image))
+            .route("/manual/{*name}", get(page::show))
     },
     ..Feature::EMPTY
 };

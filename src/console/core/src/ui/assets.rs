@@ -16,10 +16,18 @@ pub const GRAPH_FILE_STYLES: &[&str] = &["graph.css"];
 pub const REPORT_FILE_STYLES: &[&str] = &["style.css", "reports.css"];
 const ICON_FILE: &str = "icon.svg";
 
-/// Returns the embedded files below a directory of the repository, such as `docs/`, with their paths relative to it.
-pub fn files_in(directory: &'static str) -> impl Iterator<Item = elpis_console_assets::File> {
-    let files = elpis_console_assets::files().iter();
-    files.filter_map(move |(path, text)| Some((path.strip_prefix(directory)?, *text)))
+/// Returns the embedded text files below a directory of the repository, such as `docs/`, with their paths relative to it.
+pub fn files_in(directory: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    static TEXTS: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+        let files = elpis_console_assets::files().iter();
+        files.filter_map(|(path, content)| Some((*path, str::from_utf8(content).ok()?))).collect()
+    });
+    TEXTS.iter().filter_map(move |(path, text)| Some((path.strip_prefix(directory)?, *text)))
+}
+
+/// Returns the content of the embedded file with this path in the repository.
+pub fn file(path: &str) -> Option<&'static [u8]> {
+    elpis_console_assets::files().iter().find(|(one, _)| *one == path).map(|(_, content)| *content)
 }
 
 /// Joins files of the `web` directory.

@@ -26,6 +26,13 @@ pub(super) fn render(name: &str, markdown: &str) -> RenderedPage {
                 .collect()
         }
         Event::End(TagEnd::Link) if in_dropped_link => Vec::new(),
+        // A picture links to itself, so that it can be enlarged on a small screen.
+        Event::Start(Tag::Image { link_type, dest_url, title, id }) => {
+            let dest_url = CowStr::from(format!("/manual/{}", dest_url.trim_start_matches("../")));
+            let link = Tag::Link { link_type, dest_url: dest_url.clone(), title: "".into(), id: "".into() };
+            vec![Event::Start(link), Event::Start(Tag::Image { link_type, dest_url, title, id })]
+        }
+        Event::End(TagEnd::Image) => vec![event, Event::End(TagEnd::Link)],
         // Wide content scrolls on its own, and must then be reachable by keyboard.
         Event::Start(Tag::Table(_) | Tag::CodeBlock(_)) => {
             vec![Event::Html(r#"<div class="scroll" tabindex="0">"#.into()), event]

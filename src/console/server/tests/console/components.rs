@@ -56,6 +56,13 @@ async fn serves_the_manual_without_sign_in() {
     let mut web = WebClient::open(&world).await;
     assert!(web.get("/manual").await.text.contains(r#"href="/manual/how-to/recover-quorum""#));
     assert!(web.get("/manual/how-to/backup").await.text.contains(r#"<h2 id="restore">"#));
+    assert!(web.get("/manual?q=lost+Quorum").await.text.contains(r#"href="/manual/how-to/recover-quorum#"#));
+    assert!(web.get("/manual?q=%3Cb%3Ezzz").await.text.contains(r#"value="&lt;b&gt;zzz""#));
+    assert!(
+        web.get("/manual/how-to/problems").await.text.contains(r#"<img src="/manual/images/problems.webp""#)
+    );
+    let picture = web.get("/manual/images/problems.webp").await;
+    assert!(picture.header("content-type") == "image/webp" && picture.bytes.starts_with(b"RIFF"));
     assert_eq!(web.get("/manual/../../Cargo.toml").await.status, 404);
 }
 
