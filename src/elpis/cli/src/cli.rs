@@ -29,6 +29,8 @@ mod import;
 mod import_comparison;
 mod incidents;
 pub(crate) mod machine;
+#[cfg(test)]
+mod manual_tests;
 mod maps;
 mod mibs;
 mod monitor;

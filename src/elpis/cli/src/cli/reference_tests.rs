@@ -11,7 +11,7 @@ const UPDATE: &str = "ELPIS_UPDATE_DOCS=1 scripts/nextest reference_tests";
 fn one_line(text: Option<&clap::builder::StyledStr>) -> String {
     let text = text.map(ToString::to_string).unwrap_or_default();
     let paragraphs: Vec<&str> = text.split("\n\n").map(|paragraph| paragraph.trim_end_matches('.')).collect();
-    paragraphs.join(". ").replace('\n', " ").replace('*', "\\*").replace('<', "\\<")
+    paragraphs.join(". ").replace('\n', " ").replace('*', "\\*").replace(" _", " \\_").replace('<', "\\<")
 }
 
 fn syntax(argument: &Arg) -> String {
@@ -55,7 +55,8 @@ fn describe(command: &Command, path: &str, seen: &mut HashMap<String, String>, p
         let positionals: String =
             command.get_positionals().map(|argument| format!(" {}", syntax(argument))).collect();
         let about = one_line(command.get_long_about().or(command.get_about()));
-        writeln!(page, "\n**`{path}{positionals}`**: {about}").unwrap();
+        let usage = if positionals.is_empty() { String::new() } else { format!("`{path}{positionals}`: ") };
+        writeln!(page, "\n### {path}\n{usage}{about}").unwrap();
         let visible = command.get_arguments().filter(|argument| !argument.is_hide_set());
         let (settings, others): (Vec<&Arg>, Vec<&Arg>) =
             visible.partition(|argument| argument.get_help_heading() == Some("Settings"));
@@ -72,7 +73,7 @@ fn describe(command: &Command, path: &str, seen: &mut HashMap<String, String>, p
             }
         }
         for first in repeated {
-            writeln!(page, "- Also takes settings of `{first}`").unwrap();
+            writeln!(page, "- Also takes settings of [`{first}`](#{})", first.replace(' ', "-")).unwrap();
         }
     }
     let mut subcommands: Vec<_> = command.get_subcommands().filter(|one| !one.is_hide_set()).collect();
@@ -95,7 +96,7 @@ fn render() -> String {
         writeln!(page, "\n## {heading}").unwrap();
         for command in names.iter().map(|name| root.find_subcommand(name).unwrap()) {
             match command.get_name() {
-                "dev" => writeln!(page, "\n**`elpis dev`**: {}. See `--help`", one_line(command.get_about()))
+                "dev" => writeln!(page, "\n### elpis dev\n{}. See `--help`", one_line(command.get_about()))
                     .unwrap(),
                 _ => describe(command, "elpis", &mut seen, &mut page),
             }
