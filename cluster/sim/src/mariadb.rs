@@ -3,7 +3,7 @@
 //!
 //! No I/O. The model reproduces the measured behaviour of MariaDB 10.11, including its flaws;
 //! `tests/sim/mariadb` runs the same scripts on the model and on real servers. A transaction is one row.
-//! Every server is configured like those on the nodes (docs/internals/decisions/0011-settings-of-mariadb.md): binary
+//! Every server is configured like those on the nodes (docs/internals/decisions/0010-settings-of-mariadb.md): binary
 //! log synced on each commit, `AFTER_SYNC`, no acknowledgement timeout, one GTID domain.
 
 mod replication;

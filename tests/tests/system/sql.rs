@@ -148,7 +148,7 @@ fn check_views(dev: &DevCluster) {
             .collect();
         assert!(leaks.is_empty(), "{name}: {leaks:?}");
     }
-    let manual = std::fs::read_to_string(root().join("docs/how-to/sql.md")).unwrap();
+    let manual = std::fs::read_to_string(root().join("docs/reference/sql.md")).unwrap();
     for example in manual.split("```sql\n").skip(1).map(|rest| rest.split("```").next().unwrap()) {
         dev.wait_for_json(example, TIMEOUT, &["database", "sql", example], |rows| rows[0].is_object());
     }

@@ -14,7 +14,7 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/cluster/emergency", &REVOKE, get(page::show))],
     forms: &[page!("/cluster/emergency", &CREATE, post(page::submit), actions: [("take-back", &REVOKE)])],
-    manual: "how-to/troubleshooting#emergency-shell",
+    manual: "how-to/emergency-access#emergency-shell",
     ..Feature::EMPTY
 };
 

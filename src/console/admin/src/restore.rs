@@ -14,7 +14,7 @@ use elpis_console_core::http::routing::post;
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     forms: &[page!("/restore/resume", &RESUME, post(page::resume))],
-    manual: "how-to/backup#after-a-restore",
+    manual: "how-to/restore#after-a-restore",
     ..Feature::EMPTY
 };
 

@@ -27,7 +27,7 @@ pub(super) static FEATURE: Feature = Feature {
         AgentTab { position: 50, path: "/agents/{key}/logs", label: "Logs" },
         AgentTab { position: 40, path: "/agents/{key}/inventory", label: "Inventory" },
     ],
-    manual: "how-to/agents#view-inventory-and-logs",
+    manual: "how-to/find-agents#view-inventory-and-logs",
     ..Feature::EMPTY
 };
 

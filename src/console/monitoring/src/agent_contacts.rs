@@ -15,7 +15,7 @@ pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[page!("/agents/{key}/contacts", &CONTACTS, get(page::show))],
     agent_tabs: &[AgentTab { position: 30, path: "/agents/{key}/contacts", label: "Contact rate" }],
-    manual: "how-to/agents#find-gaps-in-contact",
+    manual: "how-to/find-agents#find-gaps-in-contact",
     ..Feature::EMPTY
 };
 

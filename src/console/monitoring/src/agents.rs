@@ -62,7 +62,7 @@ pub(super) static FEATURE: Feature = Feature {
         AgentTab { position: 10, path: "/agents/{key}", label: "Overview" },
         AgentTab { position: 15, path: "/agents/{key}/modules", label: "Modules" },
     ],
-    manual: "how-to/agents#find-agents-and-modules",
+    manual: "how-to/find-agents#find-agents-and-modules",
     ..Feature::EMPTY
 };
 

@@ -34,7 +34,7 @@ pub(super) static FEATURE: Feature = Feature {
         page!("/downtimes/{id}/extend", &EXTEND, post(list_page::extend)),
         page!("/downtimes/{id}/end", &END, post(end_page::submit), actions: [("occurrence", &END_OCCURRENCE)]),
     ],
-    manual: "how-to/alerts#schedule-a-downtime",
+    manual: "how-to/downtimes#schedule-a-downtime",
     ..Feature::EMPTY
 };
 

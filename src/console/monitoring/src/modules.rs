@@ -28,7 +28,7 @@ use elpis_monitor::setting::{FieldType, module_settings};
 pub(super) static FEATURE: Feature = Feature {
     operations: OPERATIONS,
     pages: &[
-        page!("/modules", &LIST, get(list_page::list)).manual("how-to/agents#find-agents-and-modules"),
+        page!("/modules", &LIST, get(list_page::list)).manual("how-to/find-agents#find-agents-and-modules"),
         page!("/modules/change", &SET_MANY, get(edit_page::show_bulk)),
         page!("/modules/{id}", &SHOW, get(page::show)),
         page!("/modules/{id}/settings", &SET, get(edit_page::show)),

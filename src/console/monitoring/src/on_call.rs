@@ -36,7 +36,7 @@ pub(super) static FEATURE: Feature = Feature {
             post(delete_by_form(DeleteOverride, "/on-call"))
         ),
     ],
-    manual: "how-to/notifications#on-call-rotations",
+    manual: "how-to/on-call#set-up-an-on-call-rotation",
     ..Feature::EMPTY
 };
 

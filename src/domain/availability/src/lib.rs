@@ -1,5 +1,5 @@
 //! Availability: which status changes are recorded, and how metrics are calculated from them
-//! (docs/how-to/availability.md). Reads no clock and performs no I/O. All times are Unix seconds.
+//! (docs/reference/availability.md). Reads no clock and performs no I/O. All times are Unix seconds.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! Alerting: conditions, active hours, firing limits and notification targets (docs/how-to/alerts.md).
+//! Alerting: conditions, active hours, firing limits and notification targets (docs/reference/alerts.md).
 
 mod aggregate;
 mod calendar;

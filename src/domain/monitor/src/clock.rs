@@ -1,4 +1,4 @@
-//! Withstands a wrong cluster time (docs/how-to/clock.md). Times are Unix seconds.
+//! Withstands a wrong cluster time (docs/reference/clock.md). Times are Unix seconds.
 //!
 //! A clock that jumps ahead looks like a cluster that was switched off, and its correction looks like a clock that falls
 //! behind. The rules here are therefore safe in either case.

@@ -1,5 +1,5 @@
 //! Decides whether a module is shown as delayed: Elpis has fallen behind, so the module's status may be out of date
-//! (docs/how-to/overload.md). This is derived when a module is read, because storing it would add to the load.
+//! (docs/reference/overload.md). This is derived when a module is read, because storing it would add to the load.
 
 use crate::{Module, ModuleState, Status};
 

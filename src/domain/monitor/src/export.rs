@@ -1,4 +1,4 @@
-//! The types that the store and the senders of exported samples share (docs/how-to/export.md).
+//! The types that the store and the senders of exported samples share (docs/reference/export.md).
 
 use crate::{ModuleId, ModuleType, Value};
 use serde::{Deserialize, Serialize};

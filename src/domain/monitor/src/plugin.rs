@@ -1,4 +1,4 @@
-//! Plugins: external programs that the plugin server runs for checks (docs/how-to/plugins.md).
+//! Plugins: external programs that the plugin server runs for checks (docs/reference/plugins.md).
 //!
 //! Each console mirrors the uploaded plugins into its node's plugin directory, where the plugin server reads them:
 //! [`definition_file_name`] holds a [`PluginDefinition`] as JSON, and [`content_file_name`] the program. Uploaded alert

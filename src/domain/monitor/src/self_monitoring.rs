@@ -1,4 +1,4 @@
-//! The built-in agent through which the cluster monitors itself (docs/how-to/self-monitoring.md): its name, the
+//! The built-in agent through which the cluster monitors itself (docs/reference/self-monitoring.md): its name, the
 //! measurements in its reports, and how a measurement changes a module's state.
 
 use crate::event::status_change_event;

@@ -1,4 +1,4 @@
-//! Tags of agents and modules (docs/how-to/tags.md).
+//! Tags of agents and modules (docs/reference/tags.md).
 //!
 //! A tag is *assigned* by an operator, a template, discovery or an enrollment token, or *reported* by an agent.
 

@@ -1,5 +1,5 @@
 //! Parses and formats threshold ranges: `90..`, `>90`, `..10`, `<=10`, `10..20`, `!10..20`, `none`
-//! (docs/how-to/settings.md, "Set thresholds").
+//! (docs/reference/settings.md, "Set thresholds").
 
 use crate::{RangeBound, Threshold, parse_threshold_bound};
 

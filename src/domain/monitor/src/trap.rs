@@ -1,5 +1,5 @@
 //! SNMP traps: the received trap, the receiver's settings, filters that discard traps, and rules that raise and clear
-//! alerts (docs/how-to/traps.md).
+//! alerts (docs/reference/traps.md).
 
 /// Defines a setting: name, label, field type, help text, getter and setter.
 macro_rules! setting {

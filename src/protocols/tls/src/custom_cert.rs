@@ -79,8 +79,8 @@ impl CertInfo {
         };
         let text = || {
             format!(
-                "the certificate for browsers and agents {expiry}: install a new one (Cluster > \
-                 Certificate)"
+                "the certificate for browsers and agents {expiry}: install a new one (Administration > \
+                 Keys)"
             )
         };
         (left < EXPIRY_WARNING_S.min((self.not_after - self.not_before) / 4)).then(text)

@@ -1,4 +1,4 @@
-//! Keeps Elpis's own lag out of unknown detection and the status history (docs/how-to/overload.md).
+//! Keeps Elpis's own lag out of unknown detection and the status history (docs/reference/overload.md).
 //!
 //! A module times out by its **horizon** instead of the clock: the time up to which Elpis has requested and
 //! processed its data. While Elpis keeps up, the two are equal.

@@ -1,4 +1,4 @@
-//! Discovery tasks and the hosts that their scans found (docs/how-to/discovery.md).
+//! Discovery tasks and the hosts that their scans found (docs/reference/discovery.md).
 //!
 //! A task has at most one scan at a time, which the worker runs ([`scans`]). Each request increments the task's scan number,
 //! and every write of the worker names that number, so a cancelled or replaced scan can store nothing.

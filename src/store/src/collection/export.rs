@@ -1,4 +1,4 @@
-//! Export targets and their queues (docs/how-to/export.md).
+//! Export targets and their queues (docs/reference/export.md).
 //!
 //! Data servers append to a queue in the transaction of each batch, and the `export` job deletes the rows that it has
 //! sent. Appending touches no other row, so it never waits for the job.

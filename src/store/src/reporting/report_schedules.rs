@@ -1,4 +1,4 @@
-//! Reports that are sent by email (docs/how-to/scheduled-reports.md).
+//! Reports that are sent by email (docs/reference/scheduled-reports.md).
 //!
 //! The worker adds one **run** for each period of a schedule ([`planning`]). A console claims it and stores the generated
 //! email ([`generation`]), which the worker sends ([`delivery`]).

@@ -22,7 +22,7 @@ const INIT_SQL: &str = "CREATE DATABASE d;\nCREATE TABLE d.t (id BIGINT PRIMARY 
     CREATE USER app@localhost IDENTIFIED BY 'a';\nGRANT SELECT, INSERT ON d.* TO app@localhost;\n\
     CREATE USER repl@'127.0.0.1' IDENTIFIED BY 'r';\nGRANT REPLICATION SLAVE ON *.* TO repl@'127.0.0.1';\n";
 
-/// The settings of the nodes' servers (docs/internals/decisions/0011-settings-of-mariadb.md), with smaller buffers.
+/// The settings of the nodes' servers (docs/internals/decisions/0010-settings-of-mariadb.md), with smaller buffers.
 const SETTINGS: &str = "skip-ssl\nskip-name-resolve\nskip-slave-start\nread-only=ON\nlog-bin=bin\nlog-slave-updates=ON\n\
     relay-log=relay\nbinlog-format=ROW\nbinlog-row-image=FULL\nbinlog-annotate-row-events=OFF\ngtid-domain-id=0\n\
     gtid-strict-mode=ON\nsync-binlog=1\ninnodb-flush-log-at-trx-commit=1\nevent-scheduler=OFF\n\

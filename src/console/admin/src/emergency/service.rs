@@ -96,7 +96,7 @@ fn remove_code(dir: &Path) -> Result<()> {
 pub fn redeem(dir: &Path, input: &str) -> std::result::Result<(), String> {
     let io_error = |error: Error| format!("login failed: {error}");
     let missing_message = "there is no code for this machine: an administrator can create one in its console under Cluster > \
-        Actions > Emergency login";
+        Health > Emergency login";
     let (file, mut stored) = open_code_file(dir).map_err(io_error)?.ok_or(missing_message)?;
     // Count the attempt before verifying it, so that cutting the power does not yield a free attempt.
     stored.tries = stored.tries.saturating_sub(1);

@@ -105,7 +105,7 @@ fn commands(created: &CreatedEnrollmentToken) -> Markup {
             p.muted { "This node lacks " (created.missing_packages.join(", ")) ", so the command cannot install them." }
         }
         p.muted {
-            "A Pandora FMS agent on the machine is " a href="/manual/how-to/install-agent#replace-a-pandora-fms-agent" { "taken over" }
+            "A Pandora FMS agent on the machine is " a href="/manual/how-to/replace-pandora-agent#take-over" { "taken over" }
             ", and stopped once the first report is stored. The new agent runs under its account, usually root."
         }
         details.advanced #windows {

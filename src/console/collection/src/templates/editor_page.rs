@@ -69,7 +69,7 @@ async fn render(
             // Browsers drop a line break that directly follows the start tag.
             textarea #config-text name="source" rows="22" required spellcheck="false" autocomplete="off"
                 aria-describedby="config-hint" data-line-numbers { "\n" (source(form)) }
-            small #config-hint { "YAML in the " a href="/manual/how-to/templates#template-format" { "template format" } "." }
+            small #config-hint { "YAML in the " a href="/manual/reference/templates#template-format" { "template format" } "." }
         }
         (form.field("group", "Group").hint("Policies of this group and its subgroups can use the template.").select(groups))
     };

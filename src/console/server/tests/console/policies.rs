@@ -212,7 +212,7 @@ async fn the_examples_in_the_manual_can_be_applied() {
     let world = World::start().await;
     world.password().await;
     ok(&world, "POST", "agents", json!({ "name": "legacy-1" })).await;
-    let manual = std::fs::read_to_string("../../../docs/how-to/templates.md").unwrap();
+    let manual = std::fs::read_to_string("../../../docs/reference/templates.md").unwrap();
     let examples: Vec<_> =
         manual.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     ok(&world, "POST", "templates", json!({ "source": examples[0] })).await;

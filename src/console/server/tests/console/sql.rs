@@ -36,7 +36,7 @@ async fn runs_the_manuals_examples_within_limits_and_audits_them() {
     expect(query(&world, "SELECT 1").await, 503, "have not been created yet");
     install_views(&world).await;
 
-    let manual = std::fs::read_to_string("../../../docs/how-to/sql.md").unwrap();
+    let manual = std::fs::read_to_string("../../../docs/reference/sql.md").unwrap();
     let examples: Vec<&str> =
         manual.split("```sql\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     assert_eq!(examples.len(), 5);

@@ -1,4 +1,4 @@
-//! Alert evaluation: from module state, rules, suppression and time to notifications (docs/how-to/alerts.md).
+//! Alert evaluation: from module state, rules, suppression and time to notifications (docs/reference/alerts.md).
 //!
 //! ```text
 //! sample, no data, changed setting, timer ─► Evaluator ─► transition (one rule, one module) ─► Output

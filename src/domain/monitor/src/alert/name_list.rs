@@ -1,4 +1,4 @@
-//! The syntax of the lists that select agents and modules (docs/how-to/tags.md, "Select agents and modules").
+//! The syntax of the lists that select agents and modules (docs/reference/tags.md, "Select agents and modules").
 //!
 //! An entry is either plain, such as `disk*`, or quoted, such as `exact:"Disk, C" on "web-1"`. Quotes are ordinary
 //! characters in a plain entry, which is why a quoted one has a prefix. A plain entry may also be a

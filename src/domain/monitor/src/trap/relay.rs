@@ -1,4 +1,4 @@
-//! Decides whether a trap belongs to its sender, or to the device that it names (docs/how-to/traps.md, "Relays and NAT").
+//! Decides whether a trap belongs to its sender, or to the device that it names (docs/reference/traps.md, "Relays and NAT").
 
 use super::{SourcePattern, Trap, TrapVariable};
 use crate::AgentId;

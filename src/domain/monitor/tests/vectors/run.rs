@@ -179,7 +179,7 @@ pub(crate) fn run(case: &Json) -> Result<bool, String> {
     // The vector's source accepts this input as a number, but Elpis rejects it (docs/reference/monitoring.md,
     // "Numbers").
     let mut expected = if id == "numeric-009" { json!({"numeric": false}) } else { case["expected"].clone() };
-    // The `resource` token of web scripts has no effect (docs/how-to/web-checks.md, "Scripts").
+    // The `resource` token of web scripts has no effect (docs/reference/web-checks.md, "Scripts").
     for task in expected.get_mut("tasks").and_then(Json::as_array_mut).into_iter().flatten() {
         task.as_object_mut().unwrap().remove("resource");
     }

@@ -90,7 +90,7 @@ async fn a_trap_is_signed_and_encrypted_and_one_of_the_past_is_refused() {
     }
 }
 
-/// The same at `snmptrapd`, with the lines of `docs/how-to/notifications.md`.
+/// The same at `snmptrapd`, with the lines of `docs/reference/notifications.md`.
 #[tokio::test]
 async fn net_snmp_takes_them() {
     let folder = tempfile::tempdir().unwrap();

@@ -44,7 +44,7 @@ const SAME: &[(&str, &str)] = &[
     ("4x|b1bed2d4ccabcdf8", "B1 BE D2 D4 CC AB CD F8"),
 ];
 
-/// The differences that `docs/how-to/snmp.md` lists: the OID, the value, our result, and that of `snmpget`.
+/// The differences that `docs/reference/snmp.md` lists: the OID, the value, our result, and that of `snmpget`.
 const DIFFERENT: &[(&str, &str, &str, &str)] = &[
     (OID, "4|Küche", "Küche", "4B C3 BC 63 68 65"),
     (OID, "4x|4bfc636865", "Küche", "4B FC 63 68 65"),

@@ -32,7 +32,7 @@ const FIXTURE: &str = "SET @now=UNIX_TIMESTAMP();
     current_interval) SELECT seq+1000, 101+seq DIV 20, '12', 0, 0, @now, @now, @now, 3600 FROM seq_0_to_4999;
     INSERT INTO tstatus_change SELECT seq+1000, @now-399*86400, 0 FROM seq_0_to_4999";
 
-/// The example in `docs/how-to/sql.md`.
+/// The example in `docs/reference/sql.md`.
 const JOIN_BY_NAME: &str = "SELECT FROM_UNIXTIME(d.utimestamp DIV 3600 * 3600) AS hour, MIN(d.data) AS min, \
     ROUND(AVG(d.data), 9) AS avg, MAX(d.data) AS max FROM tagent a JOIN tagent_module m ON m.id_agent = a.id_agent \
     JOIN $VIEW d ON d.id_agent_module = m.id_agent_module \

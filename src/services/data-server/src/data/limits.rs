@@ -1,4 +1,4 @@
-//! Limits on the agents and modules that reports create (docs/how-to/agents.md, "Limits on new agents and modules").
+//! Limits on the agents and modules that reports create (docs/reference/agents.md, "Limits on new agents and modules").
 
 use super::auto_create::PendingCreate;
 use super::convert::ReportHeader;

@@ -1,4 +1,4 @@
-//! The `audit` job: makes the audit log tamper-evident and streams it (docs/how-to/audit.md).
+//! The `audit` job: makes the audit log tamper-evident and streams it (docs/reference/audit.md).
 //!
 //! Chaining, sealing and streaming run concurrently, so a long verification or an unreachable log server delays no
 //! record. Whatever invalidates their view of the chain, such as a restore, ends the run, and the next starts afresh.

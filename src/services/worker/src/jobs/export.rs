@@ -1,4 +1,4 @@
-//! The `export` job: sends the queued samples to their targets (docs/how-to/export.md). Each target has its own task, so
+//! The `export` job: sends the queued samples to their targets (docs/reference/export.md). Each target has its own task, so
 //! one that is slow or unreachable delays no other.
 
 mod target;

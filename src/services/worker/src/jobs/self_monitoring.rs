@@ -1,4 +1,4 @@
-//! Monitors the cluster itself (docs/how-to/self-monitoring.md).
+//! Monitors the cluster itself (docs/reference/self-monitoring.md).
 //!
 //! Every five seconds the job turns the cluster status into a report of the built-in agent, has a data server store it,
 //! and then records the time in its state row. That time proves that results are being stored: consoles, the heartbeat and

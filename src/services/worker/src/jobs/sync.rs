@@ -1,4 +1,4 @@
-//! The sync server: fetches reports from collection points in isolated networks (docs/how-to/isolated-networks.md).
+//! The sync server: fetches reports from collection points in isolated networks (docs/reference/isolated-networks.md).
 //! Each remote has its own task, so one that is slow or unreachable delays no other.
 
 mod files;

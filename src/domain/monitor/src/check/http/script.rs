@@ -1,4 +1,4 @@
-//! Parses transaction scripts in the `task_begin` syntax of Pandora FMS (docs/how-to/web-checks.md).
+//! Parses transaction scripts in the `task_begin` syntax of Pandora FMS (docs/reference/web-checks.md).
 //! Errors name the line but never quote it, because it may contain a secret.
 
 use super::address::{self, Address};

@@ -113,7 +113,7 @@ async fn reads_the_same_body_as_curl() {
 /// For these responses, some or all versions of curl have another result.
 #[tokio::test]
 async fn the_manual_lists_the_differences_from_curl() {
-    let manual = std::fs::read_to_string("../../../docs/how-to/web-checks.md").unwrap();
+    let manual = std::fs::read_to_string("../../../docs/reference/web-checks.md").unwrap();
     let gz = gzip(b"Welcome");
     for (response, expected, described) in [
         (status("HTTP/1.1  200  OK"), WELCOME, "irregular spacing"),

@@ -375,7 +375,7 @@ impl NodeModules<'_, '_> {
     }
 }
 
-/// Rates the spool's disk by the disk levels in docs/how-to/full-disk.md: space is low only if both the free
+/// Rates the spool's disk by the disk levels in docs/reference/full-disk.md: space is low only if both the free
 /// percentage and the free bytes are small.
 fn spool_disk((free_bytes, total_bytes): (u64, u64)) -> Disk {
     let is_below =
