@@ -17,7 +17,8 @@ use unsupported::{UnsupportedChecks, detect_unsupported, unsupported_type_reason
 const TICKS_PER_SCAN: usize = 10;
 /// Seconds for which the `derived` job may be late, so that its failover makes no module with a short interval unknown.
 const DERIVED_GRACE_S: i64 = 60;
-const NOT_CALCULATED: &str = "No new value was calculated; check the job \"derived\" under Cluster > Health > Jobs";
+const NOT_CALCULATED: &str =
+    "No new value was calculated; check the job \"derived\" under Cluster > Health > Jobs";
 
 /// Whether data can arrive for a module. Times are cluster time in Unix seconds.
 #[derive(Clone, Debug)]

@@ -75,7 +75,9 @@ pub(super) fn page(
         ),
         ClusterAction::RemoveAddress => return Err(not_found("virtual IP")),
         ClusterAction::AddNode | ClusterAction::AddAddress => {
-            return Err(ApiError::not_found("This action has no page of its own. Open Cluster > Health > Actions."));
+            return Err(ApiError::not_found(
+                "This action has no page of its own. Open Cluster > Health > Actions.",
+            ));
         }
     };
     let is_final =

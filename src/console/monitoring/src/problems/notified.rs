@@ -32,7 +32,7 @@ fn describe(view: &View, delivery: &ProblemDelivery) -> String {
 fn why_nobody(problem: &Problem) -> (&'static str, &'static str) {
     match problem.coverage {
         Coverage::NoRule => ("no rule", "no rule covers this problem"),
-        Coverage::Muted => ("muted", "alerts are muted"),
+        Coverage::Muted => ("muted", "alerts are muted or on standby"),
         Coverage::NoChannel => ("no channel", "the rule has no channels"),
         Coverage::Covered => match problem.attention() {
             Attention::Acknowledged => ("acknowledged", "the problem is acknowledged"),

@@ -132,6 +132,9 @@ async fn shows_who_was_notified_who_is_next_and_what_no_rule_covers() {
 
     world.db.execute("UPDATE tmodule_state SET status=1 WHERE id_agent_module=80").await.unwrap();
     assert!(web.get("/?q=store").await.text.contains("the rule has not fired yet"));
+    world.db.reconfigure("UPDATE talert_templates SET disabled=disabled|2").await.unwrap();
+    assert!(web.get("/?q=store").await.text.contains("muted or on standby"));
+    world.db.reconfigure("UPDATE talert_templates SET disabled=disabled&1").await.unwrap();
     world.db.execute("UPDATE tagent SET quiet=1 WHERE id_agent=4").await.unwrap();
     assert_eq!(get_json(&mut web, "/api/v1/problems?search=store").await[0]["coverage"], "muted");
 }

@@ -111,7 +111,7 @@ fn check_commands(root: &Command, line: &str) -> Result<(), String> {
 fn commands_and_options_in_the_manual_exist() {
     let mut root = super::command();
     root.build();
-    assert_eq!(check_commands(&root, "sudo elpis agent lsit"), Err("no command lsit".to_owned()));
+    assert_eq!(check_commands(&root, "sudo elpis agent dance"), Err("no command dance".to_owned()));
     assert_eq!(check_commands(&root, "a | elpis --dir d agent list --x"), Err("no option --x".to_owned()));
     check_manual(true, |line| check_commands(&root, line));
 }

@@ -125,7 +125,8 @@ SELECT r.id, r.name, COALESCE(f.description, '') AS description,
   r.time_threshold, r.max_alerts, r.min_alerts, SEC_TO_TIME(r.time_from) AS time_from, SEC_TO_TIME(r.time_to) AS time_to,
   r.monday, r.tuesday, r.wednesday, r.thursday, r.friday, r.saturday, r.sunday, r.recovery_notify,
   COALESCE(f.field2_recovery, '') AS field2_recovery, COALESCE(f.field3_recovery, '') AS field3_recovery,
-  r.priority, r.id_group, r.type AS condition_text, r.agents, r.modules, r.disabled
+  r.priority, r.id_group, r.type AS condition_text, r.agents, r.modules, r.disabled IN (1, 3) AS disabled,
+  r.disabled>=2 AS standby
 FROM talert_templates r LEFT JOIN talert_template_fields f ON f.id_alert_template=r.id
 
 -- talert_template_modules: The state of each rule for each module that has met its condition. The alert is firing while `times_fired` is positive. `force_execution` is always 0, because a forced alert fires immediately.

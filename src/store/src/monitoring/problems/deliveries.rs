@@ -90,7 +90,7 @@ pub enum Coverage {
     /// No enabled rule applies to the module in its current state.
     #[default]
     NoRule,
-    /// The module, its agent or its group is muted.
+    /// The module, its agent or its group is muted, or the rules are on standby.
     Muted,
     /// The rules that apply have no channels.
     NoChannel,
@@ -123,7 +123,7 @@ fn would_fire(rule: &Rule, problem: &Problem) -> bool {
 
 fn coverage<'a>(rules: impl Iterator<Item = &'a Rule>, is_muted: bool) -> Coverage {
     let of_rule = |rule: &Rule| match rule.channels.is_empty() {
-        _ if is_muted => Coverage::Muted,
+        _ if is_muted || rule.standby => Coverage::Muted,
         true => Coverage::NoChannel,
         false => Coverage::Covered,
     };

@@ -26,7 +26,7 @@ pub(super) fn panel(view: &View, channel: &str, test: Option<&NotificationRow>) 
             div.tools {
                 button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Send test" }
                 @if is_pending { a.button.no-script href=(page) { "Refresh" } }
-                a href={"/notifications?channel=" (elpis_console_core::ui::url_encode(channel))} { "Notification log" }
+                a href={"/notifications?channel=" (elpis_console_core::ui::url_encode(channel))} { "Delivery log" }
             }
         }
     } }

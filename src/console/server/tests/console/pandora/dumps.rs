@@ -73,13 +73,13 @@ async fn assert_complete_and_repeatable(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the dumps: make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_776_is_accounted_for_and_a_second_import_changes_nothing() {
     assert_complete_and_repeatable("776").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the dumps: make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_6_is_accounted_for_and_a_second_import_changes_nothing() {
     assert_complete_and_repeatable("6.0").await;
 }

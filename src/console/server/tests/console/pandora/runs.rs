@@ -376,7 +376,7 @@ mod recorded {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "needs the recorded cases; run make test-pandora"]
+    #[ignore = "needs the recorded cases: make test-pandora"]
     async fn the_page_shows_a_real_installation() {
         let world = World::start().await;
         let source = Pandora::dump(&world, "776").await;

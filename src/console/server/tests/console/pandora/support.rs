@@ -14,7 +14,8 @@ pub(crate) const PASSWORD: &str = "source-secret-4711";
 const TABLES: &str = "SET autocommit=1 /*!80000 , sql_require_primary_key=OFF */;
     CREATE TABLE tconfig (id_config INT AUTO_INCREMENT PRIMARY KEY, token VARCHAR(100), value TEXT);
     CREATE TABLE tgrupo (id_grupo INT PRIMARY KEY, nombre TEXT);
-    CREATE TABLE tagente (id_agente INT PRIMARY KEY, nombre TEXT, modo INT DEFAULT 1, intervalo INT DEFAULT 300);
+    CREATE TABLE tagente (id_agente INT PRIMARY KEY, nombre TEXT, modo INT DEFAULT 1, intervalo INT DEFAULT 300,
+        disabled INT DEFAULT 0);
     CREATE TABLE tagente_modulo (id_agente_modulo INT PRIMARY KEY, id_agente INT, nombre TEXT, id_tipo_modulo INT DEFAULT 1,
         id_modulo INT DEFAULT 1, history_data INT DEFAULT 1, delete_pending INT DEFAULT 0, disabled INT DEFAULT 0);
     CREATE TABLE tagente_estado (id_agente_estado INT AUTO_INCREMENT PRIMARY KEY, id_agente_modulo INT, datos TEXT, estado INT,

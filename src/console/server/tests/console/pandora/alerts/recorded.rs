@@ -78,7 +78,7 @@ fn rule_fact(config: &Value, rule: &Value, key: &str, expected: &Value) -> Value
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the recorded cases; run make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_776_has_the_expected_alerts() {
     let world = World::start().await;
     let (report, pairs) = import(&world, "776", "w.disabled>w.disabled_by_downtime").await;
@@ -111,7 +111,7 @@ async fn version_776_has_the_expected_alerts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the recorded cases; run make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_6_keeps_its_alerts() {
     let world = World::start().await;
     let (report, pairs) = import(&world, "6.0", "w.disabled").await;

@@ -227,7 +227,7 @@ impl Replay {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the recorded cases; run make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn responses_are_the_recorded_ones() {
     let world = World::start().await;
     let shift_ms = (RECORDED_AT - world.now()) * 1000;

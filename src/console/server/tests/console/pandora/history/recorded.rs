@@ -35,7 +35,7 @@ async fn import(version: &str) -> (World, Report) {
 }
 
 #[tokio::test]
-#[ignore = "needs recorded cases: make test-pandora CASES=DIRECTORY"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn the_history_of_776_has_the_expected_counts_and_facts() {
     let ((world, report), expected) = (import("776").await, expected());
     let one = async |sql: String| world.db.rows(&sql).await.unwrap().remove(0);
@@ -103,7 +103,7 @@ async fn the_history_of_776_has_the_expected_counts_and_facts() {
 }
 
 #[tokio::test]
-#[ignore = "needs recorded cases: make test-pandora CASES=DIRECTORY"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn the_history_of_6_0_is_complete_with_its_notes() {
     let (world, _) = import("6.0").await;
     let theirs =

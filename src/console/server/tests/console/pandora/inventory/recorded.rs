@@ -105,7 +105,7 @@ fn assert_module(agent: &LoadedAgent, name: &str, key: &str, expected: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs recorded cases: make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_776() {
     let world = World::start().await;
     let (source, expected) = (Pandora::dump(&world, "776").await, expected());
@@ -138,7 +138,7 @@ async fn version_776() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs recorded cases: make test-pandora"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_6() {
     let world = World::start().await;
     let source = Pandora::dump(&world, "6.0").await;

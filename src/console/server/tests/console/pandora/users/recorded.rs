@@ -43,7 +43,7 @@ fn list(value: &Value) -> &[Value] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the recorded cases"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_776() {
     let (world, expected) = (start().await, expected());
     let (source, report) = import(&world, "776").await;
@@ -104,7 +104,7 @@ fn check_slas(items: &Value, expect: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the recorded cases"]
+#[ignore = "needs the recorded cases: make test-pandora"]
 async fn version_6() {
     let world = start().await;
     let (source, report) = import(&world, "6.0").await;
