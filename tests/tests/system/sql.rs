@@ -33,7 +33,7 @@ check|add|snmp 127.0.0.1:$PORT 1.3.6.1.2.1.1.3.0 community hush-community|--agen
 check|add|tcp 127.0.0.1:$PORT send hush-send|--agent|web-1
 check|add|http http://127.0.0.1:$PORT/ header "X-Key: hush-header"|--agent|web-1
 alert|channel|set|Hook|--to|http://127.0.0.1:$PORT/hush-path|--secret-file|$SECRET
-alert|rule|set|Range|--modules|none, bo*|--when|outside 1.5..90|--notify|Hook after 5 min
+alert|rule|set|Range|--modules|none, bo*|--when|outside 1.5..90|--notify|Hook after 5 min|--standby|yes
 alert|compound|set|Both|--agent|web-1|--when|Requests and "Response time"
 trap|rule|set|Fans|--oid|1.3.6.1.4.1.32473
 export|add|metrics|prometheus|http://127.0.0.1:$PORT/hush-path|--secret-file|$SECRET
@@ -52,8 +52,8 @@ const EXPECTED: &[(&str, &str)] = &[
         "Plugin,queue",
     ),
     (
-        "SELECT type, matches_value, min_value, max_value FROM talert_templates WHERE name='Range'",
-        "max_min,1,1.5,90",
+        "SELECT type, matches_value, min_value, max_value, disabled, standby FROM talert_templates WHERE name='Range'",
+        "max_min,1,1.5,90,0,1",
     ),
     (
         "SELECT c.name, n.name, x.delay, t.name FROM talert_compound c JOIN talert_compound_actions x ON x.id_alert_compound=c.id \
