@@ -8,7 +8,7 @@ use crate::support::schema::{find_operation, validate};
 use crate::support::web::WebClient;
 use elpis_console::operations::OPERATIONS;
 use elpis_store::testdb::TestDb;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::HashSet;
 
 /// Requests in the order in which they are sent: method, path below `/api/v1` and body. The line `GET *` calls every
@@ -437,7 +437,10 @@ async fn every_operation_matches_its_schemas() {
     let history = TestDb::empty().await.unwrap();
     let snmpd = crate::snmpd::Snmpd::start("rocommunity public 127.0.0.1");
     let source = pandora::Pandora::new(&world).await;
-    source.db.execute("INSERT INTO tagente (id_agente, nombre) VALUES (1, 'imported')").await.unwrap();
+    source.insert("tagente", json!([{ "id_agente": 1, "nombre": "imported" }])).await;
+    source.insert("tagente_estado", json!([{ "current_interval": 300 }])).await;
+    source.insert("talert_templates", json!([{ "id": 1, "name": "Unused" }])).await;
+    source.insert("talert_template_modules", json!([{ "id": 1, "id_alert_template": 1 }])).await;
     let constants = [
         ("$SNMPD", format!("127.0.0.1:{}", snmpd.port)),
         ("$HISTORY", history.endpoint().url.replace("mysql://", "mysql://root@")),
