@@ -87,7 +87,7 @@ async fn layout(app: &App, title: &str, search: &str, content: &Markup, headers:
                 (notices)
                 form.manual-search action="/manual" role="search" {
                     input type="search" name="q" value=(search) maxlength=(MAX_SEARCH_CHARS) placeholder="Search the manual" aria-label="Search the manual";
-                    button { "Search" }
+                    button.button { "Search" }
                 }
                 div.cols { (content) }
             }
