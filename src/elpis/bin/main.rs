@@ -7,5 +7,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
     elpis_console_assets::install(include!(concat!(env!("OUT_DIR"), "/assets.rs")));
+    elpis_i18n::install(elpis_console_assets::files());
     elpis::main()
 }

@@ -1,4 +1,4 @@
-//! The files that the console serves: its styles and scripts, and the manual.
+//! The files that the console serves: its styles and scripts, the translations and the manual.
 //!
 //! No library contains them, so that editing one recompiles nothing but the binary's `main`. The binary embeds them
 //! and calls [`install`]; tests call [`install_from`].
@@ -13,6 +13,7 @@ use std::{fs, io};
 pub const SOURCES: &[&str] = &[
     "src/console/web",
     "src/console/web/remote",
+    "po",
     "docs/README.md",
     "docs/compliance.md",
     "docs/measurements.md",
@@ -21,7 +22,7 @@ pub const SOURCES: &[&str] = &[
     "docs/images",
     "docs/reference",
 ];
-const EXTENSIONS: [&str; 5] = ["css", "js", "md", "svg", "webp"];
+const EXTENSIONS: [&str; 6] = ["css", "js", "md", "po", "svg", "webp"];
 
 /// A file's path in the repository, and its content.
 pub type File = (&'static str, &'static [u8]);

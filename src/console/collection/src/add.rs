@@ -21,7 +21,8 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, op, operations};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 
 const PAGE: &str = "/add";
 

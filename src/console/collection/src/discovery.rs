@@ -19,8 +19,9 @@ use elpis_console_core::http::operation::{
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
 use elpis_console_core::ui::{View, url_encode};
+use elpis_i18n::html;
 use elpis_store::discovery::{DeleteTask, TASK_SETTINGS};
-use maud::{Markup, html};
+use maud::Markup;
 
 const PAGE: &str = "/discovery";
 const NEW_PAGE: &str = "/discovery/new";

@@ -24,7 +24,8 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, MODULE_ID, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::ui::url_encode;
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 
 pub(crate) const PAGE: &str = "/policies";
 /// Not below [`PAGE`], where it would hide a policy of the same name.

@@ -20,8 +20,9 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{delete_by_api, delete_by_form};
+use elpis_i18n::html;
 use elpis_store::templates::DeleteTemplate;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Not below [`PAGE`], where it would hide a template of the same name.
 const ADD_PAGE: &str = "/add-template";

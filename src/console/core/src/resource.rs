@@ -23,12 +23,13 @@ use crate::ui::form::FormState;
 use crate::ui::layout::View;
 use crate::ui::list::Column;
 use bytes::Bytes;
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_monitor::time::format_optional_instant;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::{AnyCommand, CommandResult, SaveMode, ScopedStore, StoreError, ensure_unchanged};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Serialize;
 
 /// A request to add or change an object.
@@ -174,7 +175,7 @@ pub async fn save<R: Resource>(
     // The command repeats this check atomically. Here it precedes the validation, because a form that is shown again
     // with an error expects the current values.
     if let Some((name, stored)) = rows.iter().find(|row| R::is_same(&R::key(row), &save.key)).map(R::parts) {
-        ensure_unchanged(&format!("the {} {name}", R::DESCRIPTION.noun), &expected, R::SETTINGS, stored)?;
+        ensure_unchanged(&tr!("the {} {name}", R::DESCRIPTION.noun), &expected, R::SETTINGS, stored)?;
     }
     R::validate(&save, &rows, app).await?;
     let result = Box::pin(caller.execute(app, &R::save_command(save)?.expecting(expected))).await?;
@@ -197,7 +198,8 @@ fn resolve_times<R: Resource>(
     values: &mut SettingValues,
     parse: impl Fn(&str, &str) -> Result<i64, ApiError>,
 ) -> Result<(), ApiError> {
-    let is_never = |text: &str| ["", "never"].iter().any(|word| text.trim().eq_ignore_ascii_case(word));
+    let is_never =
+        |text: &str| [tr(""), tr("never")].iter().any(|word| text.trim().eq_ignore_ascii_case(word));
     for name in time_settings::<R>() {
         if let Some(value) = values.get_mut(name).filter(|value| !is_never(value)) {
             *value = format_optional_instant(parse(name, value)?);

@@ -7,8 +7,9 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::node_status::Status;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{count_of, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_store::{JobState, ScopedStore, StoreError};
-use maud::{Markup, html};
+use maud::Markup;
 use std::net::SocketAddr;
 
 const NOTICE: &str = "setup checklist";
@@ -40,7 +41,7 @@ pub(crate) async fn render(view: &View, app: &App, store: &ScopedStore) -> Resul
         section.panel.checklist aria-labelledby="checklist" {
             header { h2 #checklist { "Finish setting up" } span.muted { (done) " of " (steps.len()) " done" } (view.dismiss_button(NOTICE)) }
             ol { @for step in &steps { li.done[step.is_done] {
-                (labelled_badge(if step.is_done { "normal" } else { "not_init" }, ""))
+                (labelled_badge(if step.is_done { "normal" } else { "not_init" }, tr("")))
                 div {
                     a href=(step.url) { (step.title) }
                     @if step.is_done { small { "Done" } } @else { small { span.vh { "To do: " } (step.hint) } }
@@ -68,30 +69,30 @@ async fn load_steps(
     let missing_nodes = count_of(MIN_NODES.saturating_sub(nodes), "more node");
     Ok([
         step(
-            "Add nodes",
+            tr("Add nodes"),
             "/cluster/accept",
-            &format!("Add {missing_nodes} to tolerate a failure. The third may be a small witness."),
+            &tr!("Add {missing_nodes} to tolerate a failure. The third may be a small witness."),
             nodes >= MIN_NODES,
         ),
         step(
-            "Set up notifications",
+            tr("Set up notifications"),
             "/settings/alerts",
-            "Create a channel and a rule that notifies it.",
+            tr("Create a channel and a rule that notifies it."),
             notifies,
         ),
-        step("Add a check", "/add", "Enter a URL, a host or a network.", sources.has_check),
+        step(tr("Add a check"), "/add", tr("Enter a URL, a host or a network."), sources.has_check),
         step(
-            "Connect an agent",
+            tr("Connect an agent"),
             "/agents/install",
-            &format!("Install it with one command. {}", agent_hint(cluster)),
+            &tr!("Install it with one command. {}", agent_hint(cluster)),
             sources.has_reporting_agent,
         ),
         step(
-            "Set up backups",
+            tr("Set up backups"),
             "/cluster/backups",
             match backups.is_configured() {
-                true => "The last backup failed; see why.",
-                false => "Choose a destination and create a key.",
+                true => tr("The last backup failed; see why."),
+                false => tr("Choose a destination and create a key."),
             },
             backups.is_configured() && backups.job.state != JobState::Failed,
         ),
@@ -106,15 +107,15 @@ fn agent_hint(cluster: &Status) -> String {
         (None, Some(node)) => match node.address.parse::<SocketAddr>() {
             // Development clusters listen on loopback, on ports that the console does not know.
             Ok(address) if address.ip().is_loopback() => {
-                return "Other agents report to the Tentacle address that “elpis dev status” shows."
+                return tr("Other agents report to the Tentacle address that “elpis dev status” shows.")
                     .to_owned();
             }
             Ok(address) => address.ip().to_string(),
             Err(_) => node.address.rsplit_once(':').map_or(&*node.address, |(host, _)| host).to_owned(),
         },
-        (None, None) => "any node".to_owned(),
+        (None, None) => tr("any node").to_owned(),
     };
-    format!("Other agents report to {host}, port {TENTACLE_PORT}, with TLS.")
+    tr!("Other agents report to {host}, port {TENTACLE_PORT}, with TLS.")
 }
 
 #[cfg(test)]

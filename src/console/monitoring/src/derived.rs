@@ -16,6 +16,7 @@ use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{Field, NO_PARAMS, Operation, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_derived::Kind;
+use elpis_i18n::tr;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -59,20 +60,26 @@ fn pages(kind: Kind) -> Pages {
     let (path, title, purpose, edit) = match kind {
         Kind::Service => (
             "/services",
-            "Services",
-            "A service combines modules, agents and other services into one status, and shows the root cause.",
+            tr("Services"),
+            tr(
+                "A service combines modules, agents and other services into one status, and shows the root cause.",
+            ),
             &SET_SERVICE,
         ),
         Kind::Synthetic => (
             "/synthetic-modules",
-            "Synthetic modules",
-            "A synthetic module calculates a value from other modules, such as a ratio or a sum over many agents.",
+            tr("Synthetic modules"),
+            tr(
+                "A synthetic module calculates a value from other modules, such as a ratio or a sum over many agents.",
+            ),
             &SET_SYNTHETIC,
         ),
         Kind::Prediction => (
             "/predictions",
-            "Predictions",
-            "A prediction tells when a disk will be full, or whether a value is unusual for the time of the week.",
+            tr("Predictions"),
+            tr(
+                "A prediction tells when a disk will be full, or whether a value is unusual for the time of the week.",
+            ),
             &SET_PREDICTION,
         ),
     };

@@ -17,11 +17,12 @@ use elpis_console_core::http::routing::get;
 use elpis_console_core::ui::assets;
 use elpis_console_core::ui::layout::{html_document_with_head, html_response, theme};
 use elpis_console_core::ui::wall::{stale_after_s, stale_banner, without_links};
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::format_duration;
 use elpis_reports::labels::format_in_zone;
 use elpis_store::ScopedStore;
 use elpis_store::share_links::{LinkState, ShareLink, SharedObject};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,17 +101,19 @@ fn render_error(request: &Parts, error: &ApiError) -> Response {
         StatusCode::NOT_FOUND => (
             error.status,
             INVALID_RETRY_S,
-            "This link does not work",
-            "It may be incomplete, or it has expired or was revoked. Ask the person who shared it for a new one.",
+            tr("This link does not work"),
+            tr(
+                "It may be incomplete, or it has expired or was revoked. Ask the person who shared it for a new one.",
+            ),
         ),
         StatusCode::TOO_MANY_REQUESTS => {
-            (error.status, RETRY_S, "Too many requests", "This page will try again automatically.")
+            (error.status, RETRY_S, tr("Too many requests"), tr("This page will try again automatically."))
         }
         _ => (
             StatusCode::SERVICE_UNAVAILABLE,
             RETRY_S,
-            "Temporarily unavailable",
-            "The current data cannot be loaded. This page will try again automatically.",
+            tr("Temporarily unavailable"),
+            tr("The current data cannot be loaded. This page will try again automatically."),
         ),
     };
     let body: Markup = html! { div.shared-error data-error=(status.as_u16()) { div.card {

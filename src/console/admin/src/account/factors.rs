@@ -9,11 +9,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::sign_in::error_line;
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_identity::recovery_codes;
 use elpis_store::sign_in::{
     AddFactor, Factor, FactorType, NewFactor, RemoveFactor, ReplaceRecoveryCodes, UserFactors,
 };
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ pub(super) fn panel(view: &View, all: &UserFactors) -> Markup {
                     li {
                         div {
                             strong { "Recovery codes" }
-                            @if all.recovery_codes < FEW_RECOVERY_CODES { " " (labelled_badge("warning", "running out")) }
+                            @if all.recovery_codes < FEW_RECOVERY_CODES { " " (labelled_badge("warning", tr("running out"))) }
                             small { (count_of(all.recovery_codes.unsigned_abs(), "unused code")) }
                         }
                         a.button href="/account/factors/recovery-codes" { "Replace…" span.vh { " recovery codes" } }
@@ -116,7 +117,7 @@ fn codes_page(view: &View, confirmation: &str, codes: &[String]) -> Response {
             div.tools { a.button.main href="/account" { "I have saved them" } }
         }
     };
-    render(view, "Save your recovery codes", &content)
+    render(view, tr("Save your recovery codes"), &content)
 }
 
 /// Stores a factor. After the first one, the response shows the recovery codes.
@@ -135,7 +136,7 @@ pub(super) async fn add(
     }
     app.sessions.evict_user_except(&command.user, None);
     view.person.required_step = None;
-    Ok(codes_page(view, "Second factor added. Your other sessions have been signed out.", &codes))
+    Ok(codes_page(view, tr("Second factor added. Your other sessions have been signed out."), &codes))
 }
 
 fn replacement_page(view: &View, error: &str) -> Response {
@@ -143,14 +144,14 @@ fn replacement_page(view: &View, error: &str) -> Response {
         form.pad method="post" action="/account/factors/recovery-codes" {
             (error_line(error))
             p { "You will get ten new codes. Your current codes will stop working." }
-            (confirmation_fields(view, "Replace recovery codes"))
+            (confirmation_fields(view, tr("Replace recovery codes")))
         }
     };
-    render(view, "Replace recovery codes", &content)
+    render(view, tr("Replace recovery codes"), &content)
 }
 
 pub(super) async fn confirm_replacement(view: View) -> Response {
-    replacement_page(&view, "")
+    replacement_page(&view, tr(""))
 }
 
 pub(super) async fn replace_codes(
@@ -165,7 +166,7 @@ pub(super) async fn replace_codes(
         Ok::<_, ApiError>(codes)
     };
     match Box::pin(replacement).await {
-        Ok(codes) => codes_page(&view, "Your earlier codes no longer work.", &codes),
+        Ok(codes) => codes_page(&view, tr("Your earlier codes no longer work."), &codes),
         Err(error) => (error.status, replacement_page(&view, &error.message)).into_response(),
     }
 }
@@ -184,10 +185,10 @@ async fn removal_page(view: &View, app: &App, id: u32, error: &str) -> Result<Re
                     requires a second factor, you will have to add a new one at once."
                 }
             }
-            (confirmation_fields(view, "Remove"))
+            (confirmation_fields(view, tr("Remove")))
         }
     };
-    Ok(render(view, &format!("Remove {}?", factor.name), &content))
+    Ok(render(view, &tr!("Remove {}?", factor.name), &content))
 }
 
 pub(super) async fn confirm_removal(
@@ -195,7 +196,7 @@ pub(super) async fn confirm_removal(
     State(app): State<Arc<App>>,
     Path(id): Path<u32>,
 ) -> Result<Response, ErrorPage> {
-    removal_page(&view, &app, id, "").await
+    removal_page(&view, &app, id, tr("")).await
 }
 
 pub(super) async fn remove(

@@ -15,7 +15,8 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::sign_in::error_line;
 use elpis_console_core::ui::time::zone_options;
 use elpis_console_core::ui::{ErrorPage, flash};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Query(query): Query<AccountQuery>,
 ) -> Result<Response, ErrorPage> {
-    render(&view, &app, "", query.changed.is_some()).await
+    render(&view, &app, tr(""), query.changed.is_some()).await
 }
 
 pub(crate) async fn submit(
@@ -70,15 +71,16 @@ pub(crate) async fn submit_time_zone(
 
 fn time_zone_panel(view: &View) -> Markup {
     let current = &view.person.zones.user;
-    let options = zone_options(current, "Automatic (from the browser)");
-    let hint =
-        "Applies to the times that you see and enter. Recurring schedules follow the cluster's time zone.";
+    let options = zone_options(current, tr("Automatic (from the browser)"));
+    let hint = tr(
+        "Applies to the times that you see and enter. Recurring schedules follow the cluster's time zone.",
+    );
     html! {
         section.panel.account #time-zone {
             header { h2 { "Time zone" } }
             form.pad method="post" action="/account/timezone" {
                 (view.csrf())
-                (FormState::default().field("timezone", "Show times in").default(current).hint(hint).select(options))
+                (FormState::default().field("timezone", tr("Show times in")).default(current).hint(hint).select(options))
                 button.button disabled[!view.writable] { "Save time zone" }
             }
         }
@@ -148,5 +150,5 @@ async fn render(view: &View, app: &App, error: &str, changed: bool) -> Result<Re
         }
     };
     // No auto-refresh: it would discard form input.
-    Ok(view.render("Account", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Account"), &LiveUpdate::Refresh(0), &body))
 }

@@ -13,8 +13,8 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::ApiResult;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::sign_in::{error_line, passkey_fields};
+use elpis_i18n::{html, tr};
 use elpis_store::sign_in::NewFactor;
-use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -42,15 +42,15 @@ fn render(view: &View, headers: &HeaderMap, name: &str, error: &str) -> Response
                 p { "The passkey will work only when you open the console as " strong { (party.host()) }
                     ", and only if your browser trusts its certificate." }
                 label { "Name, such as “Work laptop”" input type="text" name="name" value=(name) maxlength="64" autocomplete="off" pattern=".*\\S.*" required; }
-                (confirmation_fields(view, "Add passkey"))
+                (confirmation_fields(view, tr("Add passkey")))
             }
         },
     };
-    factors::render(view, "Add a passkey", &content)
+    factors::render(view, tr("Add a passkey"), &content)
 }
 
 pub(super) async fn show(view: View, headers: HeaderMap) -> Response {
-    render(&view, &headers, "", "")
+    render(&view, &headers, tr(""), tr(""))
 }
 
 pub(super) async fn challenge(

@@ -7,8 +7,9 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_i18n::{html, tr};
 use elpis_store::sign_in::{EndSessions, SessionOwner, SessionRow};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -55,5 +56,5 @@ pub(super) async fn submit(
     let keep_session = form.id.is_none().then(|| view.person.token.hash());
     let command = EndSessions { owner: SessionOwner::Own(user.clone()), id: form.id, user, keep_session };
     let ended = end(&view.caller, &app, &command).await?.ended;
-    Ok(flash::redirect_with_text(&view, "/account", &format!("{} ended.", count_of(ended, "session"))))
+    Ok(flash::redirect_with_text(&view, "/account", &tr!("{} ended.", count_of(ended, "session"))))
 }

@@ -10,10 +10,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::sign_in::error_line;
+use elpis_i18n::{html, tr};
 use elpis_identity::totp::{QrImage, TotpSecret};
 use elpis_store::Secret;
 use elpis_store::sign_in::NewFactor;
-use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -26,8 +26,8 @@ pub(super) struct TotpForm {
 }
 
 fn render(view: &View, secret: &TotpSecret, error: &str) -> Result<Response, ApiError> {
-    let cluster = view.cluster.as_ref().map_or("", |status| status.cluster.as_str());
-    let url = secret.url(format!("Elpis {cluster}").trim(), &view.person.name);
+    let cluster = view.cluster.as_ref().map_or(tr(""), |status| status.cluster.as_str());
+    let url = secret.url(tr!("Elpis {cluster}").trim(), &view.person.name);
     let image = url.as_deref().and_then(QrImage::encode);
     let image = image
         .ok_or_else(|| ApiError::internal("cannot create a QR code for this user name; add a passkey"))?;
@@ -40,14 +40,14 @@ fn render(view: &View, secret: &TotpSecret, error: &str) -> Result<Response, Api
             code.command { (key) }
             input type="hidden" name="secret" value=(key);
             label { "Six-digit code from the app" input type="text" name="code" inputmode="numeric" autocomplete="one-time-code" maxlength="7" required; }
-            (confirmation_fields(view, "Add authenticator app"))
+            (confirmation_fields(view, tr("Add authenticator app")))
         }
     };
-    Ok(factors::render(view, "Add an authenticator app", &content))
+    Ok(factors::render(view, tr("Add an authenticator app"), &content))
 }
 
 pub(super) async fn show(view: View) -> Result<Response, ErrorPage> {
-    Ok(render(&view, &TotpSecret::generate().ok_or_else(random_failure)?, "")?)
+    Ok(render(&view, &TotpSecret::generate().ok_or_else(random_failure)?, tr(""))?)
 }
 
 pub(super) async fn submit(
@@ -74,5 +74,5 @@ async fn add(
         ApiError::bad_request("The code is incorrect. Enter the current one, and check the clocks of your device and the cluster.")
     })?;
     let factor = NewFactor::Totp { secret: Secret::new(secret.to_base32()), step };
-    factors::add(view, app, "Authenticator app", factor).await
+    factors::add(view, app, tr("Authenticator app"), factor).await
 }

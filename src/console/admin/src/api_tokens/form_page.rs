@@ -11,8 +11,8 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::html;
 use std::sync::Arc;
 
 const LIFETIMES: [(&str, &str); 5] = [
@@ -29,17 +29,17 @@ async fn render_form(view: &View, app: &App, mut form: FormState) -> Result<Resp
     let roles = view.caller.store(app)?.roles().await?;
     let roles = roles.iter().map(|role| (role.name.as_str(), role.name.as_str()));
     let fields = html! {
-        (form.field("name", "Name").hint("What the token is for, such as dashboard. The audit log shows it.").required().text())
+        (form.field("name", tr("Name")).hint(tr("What the token is for, such as dashboard. The audit log shows it.")).required().text())
         @if view.caller.access().has(Permission::ManageUsers) {
-            (form.field("user", "User").hint("The token never has more access than this user.").required().text())
+            (form.field("user", tr("User")).hint(tr("The token never has more access than this user.")).required().text())
         }
-        (form.field("role", "Limit to a role")
-            .hint("The token gets at most the permissions that this role has now.")
-            .select([("", "No limit")].into_iter().chain(roles)))
-        (form.field("groups", "Limit to groups")
-            .hint("Groups, separated by commas; subgroups are included. Leave this empty for no limit.")
+        (form.field("role", tr("Limit to a role"))
+            .hint(tr("The token gets at most the permissions that this role has now."))
+            .select([(tr(""), tr("No limit"))].into_iter().chain(roles)))
+        (form.field("groups", tr("Limit to groups"))
+            .hint(tr("Groups, separated by commas; subgroups are included. Leave this empty for no limit."))
             .list_picker(Picker::Group))
-        (form.field("expires", "Expires").select(LIFETIMES))
+        (form.field("expires", tr("Expires")).select(LIFETIMES))
     };
     let body = html! {
         div.head { h1 { "Create an API token" } }
@@ -52,11 +52,11 @@ async fn render_form(view: &View, app: &App, mut form: FormState) -> Result<Resp
             }
         } }
     };
-    Ok(view.render("Create an API token", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Create an API token"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn render_created(view: &View, created: &CreatedApiToken) -> Response {
-    let title = format!("API token {} of {}", created.name, created.user);
+    let title = tr!("API token {} of {}", created.name, created.user);
     let body = html! {
         div.head { h1 { (title) } }
         @if let Some(notice) = &created.notice { p.note role="status" { (notice) } }

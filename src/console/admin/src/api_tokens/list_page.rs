@@ -11,7 +11,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
-use maud::html;
+use elpis_i18n::{html, tr};
 use std::sync::Arc;
 
 fn revoke_url(name: &str, user: &str) -> String {
@@ -20,18 +20,18 @@ fn revoke_url(name: &str, user: &str) -> String {
 
 fn columns(view: &View) -> Vec<Column<'_, ApiToken>> {
     let mut columns = vec![
-        Column::new("name", "Token", |one: &ApiToken| one.name.clone()).primary().markup(|one| {
+        Column::new("name", tr("Token"), |one: &ApiToken| one.name.clone()).primary().markup(|one| {
             html! {
                 (one.name)
                 @if one.state == "expired" { " " (labelled_badge("warning", "expired")) }
                 @if one.created_by != one.user { span.under-line { "created by " (one.created_by) } }
             }
         }),
-        Column::new("user", "User", |one: &ApiToken| one.user.clone())
+        Column::new("user", tr("User"), |one: &ApiToken| one.user.clone())
             .markup(|one| html! { span.phone-label { "User " } (one.user) }),
-        Column::new("limits", "Limits", ApiToken::describe_limits)
+        Column::new("limits", tr("Limits"), ApiToken::describe_limits)
             .markup(|one| html! { span.phone-label { "Limits " } (one.describe_limits()) }),
-        Column::new("expires", "Expires", |one: &ApiToken| view.export_time(one.expires_at.unwrap_or(0)))
+        Column::new("expires", tr("Expires"), |one: &ApiToken| view.export_time(one.expires_at.unwrap_or(0)))
             .rank(|one| one.expires_at.unwrap_or(i64::MAX))
             .markup(|one| {
                 html! {
@@ -39,7 +39,7 @@ fn columns(view: &View) -> Vec<Column<'_, ApiToken>> {
                     @if let Some(at) = one.expires_at { (view.timestamp(at)) } @else { "never" }
                 }
             }),
-        Column::new("used", "Last used", |one: &ApiToken| view.export_time(one.last_used_at.unwrap_or(0)))
+        Column::new("used", tr("Last used"), |one: &ApiToken| view.export_time(one.last_used_at.unwrap_or(0)))
             .rank(|one| one.last_used_at.unwrap_or(0))
             .markup(|one| {
                 html! {
@@ -81,7 +81,7 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("API tokens", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("API tokens"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_revocation(
@@ -91,7 +91,7 @@ pub(super) async fn confirm_revocation(
     Query(owner): Query<TokenOwnerQuery>,
 ) -> Result<Response, ErrorPage> {
     let token = service::find(&view.caller, &app, &name, owner.user.as_deref()).await?;
-    let title = format!("Revoke the token {} of {}?", token.name, token.user);
+    let title = tr!("Revoke the token {} of {}?", token.name, token.user);
     let body = html! {
         form.panel.sheet method="post" action=(revoke_url(&token.name, &token.user)) aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
@@ -121,5 +121,5 @@ pub(super) async fn revoke(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     service::revoke(&view.caller, &app, &name, owner.user.as_deref()).await?;
-    Ok(flash::redirect_with_text(&view, "/settings/tokens", "The token was revoked."))
+    Ok(flash::redirect_with_text(&view, "/settings/tokens", tr("The token was revoked.")))
 }

@@ -10,9 +10,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::audited_object;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::compat::current_name;
 use elpis_store::AuditFilter;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of objects on the page.
@@ -29,7 +30,7 @@ pub(super) async fn show(
     let filter = AuditFilter { before: Some(id.saturating_add(1)), limit: 1, ..AuditFilter::default() };
     let (changes, mut rows) = tokio::try_join!(store.audit_detail(id), store.audit(&filter))?;
     let row = rows.pop().ok_or_else(|| ApiError::not_found(format!("there is no audit log entry {id}")))?;
-    let (title, total) = (format!("Audit record {id}"), changes.len());
+    let (title, total) = (tr!("Audit record {id}"), changes.len());
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/settings/audit" { "Audit log" } }
         div.head { h1 { (title) } }
@@ -52,8 +53,8 @@ fn object_panel(object: &ChangedObject) -> Markup {
     let kind = if object.kind == "way" { "channel" } else { &object.kind };
     let changed = object.changes.iter().map(|(name, old, new)| (name, old.as_str(), new.as_str()));
     let snapshot = object.values.iter().map(|(name, value)| match object.action == "deleted" {
-        true => (name, value.as_str(), ""),
-        false => (name, "", value.as_str()),
+        true => (name, value.as_str(), tr("")),
+        false => (name, tr(""), value.as_str()),
     });
     let rows: Vec<_> = changed.chain(snapshot).collect();
     html! {

@@ -11,8 +11,9 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_store::{AuditFilter, AuditRow, Undo};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -46,9 +47,11 @@ pub(crate) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(
-        ["user", "object", "from", "to"].map(|name| (name.to_owned(), query.get(name).to_owned())).into(),
+        ["user", "object", tr("from"), tr("to")]
+            .map(|name| (name.to_owned(), query.get(name).to_owned()))
+            .into(),
     );
-    let [from, to] = ["from", "to"].map(|name| {
+    let [from, to] = [tr("from"), tr("to")].map(|name| {
         let at = form.date_time(name, view.now, &view.zone)?;
         form.set_date_time(name, at, &view.zone);
         Some(at)
@@ -78,24 +81,24 @@ pub(crate) async fn show(
         div.head { h1 { "Audit log" } span.sub { "who changed what; retained for 400 days" } }
         section.panel.audit-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Audit log", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Audit log"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn audit_list<'a>(view: &'a View, query: &ListQuery, form: &FormState) -> List<'a, AuditRow> {
     let mut columns = vec![
-        Column::new("", "Time", |row: &AuditRow| view.export_time(row.timestamp))
+        Column::new(tr(""), tr("Time"), |row: &AuditRow| view.export_time(row.timestamp))
             .markup(|row| view.exact_time(row.timestamp)),
-        Column::new("", "User", |row: &AuditRow| row.user.clone()).primary(),
-        Column::new("", "Source", |row: &AuditRow| match row.address.as_str() {
+        Column::new(tr(""), tr("User"), |row: &AuditRow| row.user.clone()).primary(),
+        Column::new(tr(""), tr("Source"), |row: &AuditRow| match row.address.as_str() {
             "" => row.source.clone(),
-            address => format!("{} from {address}", row.source),
+            address => tr!("{} from {address}", row.source),
         })
         .class("muted"),
-        Column::new("", "Operation", |row: &AuditRow| {
-            format!("{}{}", command_name(&row.operation), if row.refused { " (rejected)" } else { "" })
+        Column::new(tr(""), tr("Operation"), |row: &AuditRow| {
+            format!("{}{}", command_name(&row.operation), if row.refused { " (rejected)" } else { tr("") })
         })
         .markup(|row| html! { a href={"/settings/audit/" (row.id)} { (command_name(&row.operation)) } @if row.refused { " " (labelled_badge("critical", "rejected")) } }),
-        Column::new("", "Result", |row: &AuditRow| row.summary.clone())
+        Column::new(tr(""), tr("Result"), |row: &AuditRow| row.summary.clone())
             .class("text")
             .markup(|row| html! { (ellipsize(&row.summary, 400)) }),
     ];
@@ -103,12 +106,12 @@ fn audit_list<'a>(view: &'a View, query: &ListQuery, form: &FormState) -> List<'
         columns.push(Column::actions(|row| undo_button(view, row)));
     }
     let filters = html! {
-        (form.field("user", "User").inline().placeholder("Any user").picker(Picker::User))
-        (form.field("object", "Object").inline().placeholder("Any object").text())
-        (query.select("result", "Result", "Any result", [("rejected", "rejected")]))
-        div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
+        (form.field("user", tr("User")).inline().placeholder(tr("Any user")).picker(Picker::User))
+        (form.field("object", tr("Object")).inline().placeholder(tr("Any object")).text())
+        (query.select("result", tr("Result"), tr("Any result"), [("rejected", "rejected")]))
+        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
     };
-    List::new("audit record", columns)
+    List::new(tr("audit record"), columns)
         .filters(filters)
         .empty(html! { strong { "No audit records" } "Every change and sign-in is listed here." })
 }

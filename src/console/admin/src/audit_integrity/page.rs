@@ -10,8 +10,9 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PATH: &str = "/settings/audit-integrity";
@@ -50,7 +51,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         p.muted { "CLI: " code { "elpis audit verify" } "." }
     };
     // No auto-refresh: verification reads the whole log.
-    Ok(view.render("Audit log integrity", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Audit log integrity"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn findings_panel(view: &View, result: &AuditVerification, form: &FormState) -> Markup {
@@ -64,8 +65,8 @@ fn findings_panel(view: &View, result: &AuditVerification, form: &FormState) -> 
         }
         @if view.may(&super::ACCEPT) { form.pad method="post" action="/settings/audit-integrity/accept" {
             (view.csrf())
-            (form.with_summary(&form.field("reason", "Result of the investigation")
-                .hint("Accepting is recorded and signed, and every verification reports it.").required().text()))
+            (form.with_summary(&form.field("reason", tr("Result of the investigation"))
+                .hint(tr("Accepting is recorded and signed, and every verification reports it.")).required().text()))
             div.tools { button.button.danger disabled[!view.writable] { "Accept these findings" } }
         } }
     } }

@@ -10,9 +10,9 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::{AUDIT_STREAM_SETTINGS, SetAuditStream, SettingsUpdate};
-use maud::html;
 use std::sync::Arc;
 
 const PATH: &str = "/settings/audit-stream";
@@ -69,7 +69,7 @@ async fn render(
         @if view.may(&super::SET_STREAM) { section.panel {
             form.pad method="post" action=(PATH) {
                 (view.csrf())
-                (form.with_summary(&html! { (fields(&["server", "ca"])) (form::advanced("Client authentication", &fields(&["cert", "key"]))) }))
+                (form.with_summary(&html! { (fields(&["server", "ca"])) (form::advanced(tr("Client authentication"), &fields(&["cert", "key"]))) }))
                 div.tools { button.button.main disabled[!view.writable] { "Save settings" } }
             }
             @if !settings.server.is_empty() { form.pad method="post" action="/settings/audit-stream/test" {
@@ -79,5 +79,5 @@ async fn render(
         } }
         p.muted { "CLI: " code { "elpis audit stream show" } "." }
     };
-    Ok(view.render("Audit log streaming", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Audit log streaming"), &LiveUpdate::Refresh(0), &body))
 }

@@ -1,8 +1,9 @@
 //! The form for the backup destination, which has a field for each part of the destination's URL.
 
 use elpis_console_core::ui::form::{FormState, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_store::{GENERAL_SETTINGS, GeneralSettings};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The setting that holds the URL.
 const SETTING: &str = "backup_folder";
@@ -18,15 +19,15 @@ const PARTS: [&str; 8] = [TYPE, "directory", "bucket", "bucket_folder", "user", 
 /// Sets the fields from a destination URL.
 pub(super) fn set_fields(form: &mut FormState, url: &str) {
     if let Some(path) = url.strip_prefix("s3://") {
-        let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
+        let (bucket, folder) = path.split_once('/').unwrap_or((path, tr("")));
         [(TYPE, "s3"), ("bucket", bucket), ("bucket_folder", folder)]
             .into_iter()
             .for_each(|(name, value)| form.set_default(name, value));
     } else if let Some(location) = url.strip_prefix("sftp://") {
         let (server, folder) = location.split_at(location.find('/').unwrap_or(location.len()));
-        let (user, server) = server.split_once('@').unwrap_or(("", server));
+        let (user, server) = server.split_once('@').unwrap_or((tr(""), server));
         let (host, port) =
-            server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((server, ""));
+            server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((server, tr("")));
         let folder = folder.strip_prefix("/~/").unwrap_or(folder);
         for (name, value) in
             [(TYPE, "sftp"), ("user", user), ("host", host), ("port", port), ("folder", folder)]
@@ -34,7 +35,7 @@ pub(super) fn set_fields(form: &mut FormState, url: &str) {
             form.set_default(name, value);
         }
     } else {
-        form.set_default(TYPE, if url.is_empty() { "none" } else { "directory" });
+        form.set_default(TYPE, if url.is_empty() { tr("none") } else { "directory" });
         form.set_default("directory", url);
     }
 }
@@ -54,7 +55,7 @@ pub(super) fn read_fields(form: &mut FormState) {
             let host = if is_bare_ipv6 { format!("[{}]", get("host")) } else { get("host").to_owned() };
             let port = if get("port").is_empty() { String::new() } else { format!(":{}", get("port")) };
             let folder = get("folder").trim_start_matches("~/");
-            let home = if folder.starts_with('/') { "" } else { "/~/" };
+            let home = if folder.starts_with('/') { tr("") } else { "/~/" };
             (
                 format!("sftp://{}@{host}{port}{home}{folder}", get("user")),
                 &["host", "user", "folder", "sftp_key", "sftp_host_key"],
@@ -93,22 +94,22 @@ pub(super) fn fields(form: &FormState, general: &GeneralSettings) -> Markup {
         |name: &str| html! { @if let Some(setting) = find(name) { (form.setting(setting, general)) } };
     html! {
         input type="hidden" name={"was." (SETTING)} value=(general.backups.destination);
-        (form.field(TYPE, "Destination").hint("Every node must be able to reach it.").radios(TYPES))
+        (form.field(TYPE, tr("Destination")).hint(tr("Every node must be able to reach it.")).radios(TYPES))
         (shown_when(TYPE, &["s3"], &html! {
-            (form.field("bucket", "Bucket").text())
-            (form.field("bucket_folder", "Folder in the bucket (optional)").placeholder("elpis").text())
+            (form.field("bucket", tr("Bucket")).text())
+            (form.field("bucket_folder", tr("Folder in the bucket (optional)")).placeholder("elpis").text())
             @for name in ["s3_endpoint", "s3_region", "s3_addressing", "s3_access_key", "s3_secret_key"] { (setting(name)) }
         }))
         (shown_when(TYPE, &["sftp"], &html! {
-            (form.field("host", "Server").placeholder("backup.example.org").text())
-            (form.field("port", "Port").placeholder("22").number())
-            (form.field("user", "User").text())
-            (form.field("folder", "Folder").hint("Relative to the user's home directory, unless it starts with a slash.").text())
+            (form.field("host", tr("Server")).placeholder("backup.example.org").text())
+            (form.field("port", tr("Port")).placeholder("22").number())
+            (form.field("user", tr("User")).text())
+            (form.field("folder", tr("Folder")).hint(tr("Relative to the user's home directory, unless it starts with a slash.")).text())
             @if let Some(key) = find("sftp_key") { (form.setting_with(key, &(key.get)(general), |field| field.multiline_secret())) }
             (setting("sftp_host_key"))
         }))
-        (shown_when(TYPE, &["directory"], &form.field("directory", "Directory").placeholder("/var/lib/elpis/backups")
-            .hint("A network drive that is mounted at this path on every node.").text()))
+        (shown_when(TYPE, &["directory"], &form.field("directory", tr("Directory")).placeholder("/var/lib/elpis/backups")
+            .hint(tr("A network drive that is mounted at this path on every node.")).text()))
         (shown_when(TYPE, &["s3", "sftp", "directory"], &setting("backup_hours")))
     }
 }

@@ -16,9 +16,10 @@ use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const SETTING: &str = "backup_key";
@@ -31,8 +32,7 @@ async fn generate_pair(caller: &Caller, app: &App) -> Result<BackupKeyPair, ApiE
     caller
         .audit_local_change(app, &format!("generated the backup key {public_key}, which is not in use yet"))
         .await?;
-    let key_file =
-        SecretString(format!("# Elpis backup decryption key\n# public key: {public_key}\n{secret}\n"));
+    let key_file = SecretString(tr!("# Elpis backup decryption key\n# public key: {public_key}\n{secret}\n"));
     Ok(BackupKeyPair { public_key, key_file })
 }
 
@@ -58,16 +58,16 @@ pub(super) async fn generate(
                 p { "You need this key to restore a backup if all nodes are lost. Elpis does not store it and "
                     strong { "cannot show it again" } ". Store it apart from the backups, for example in a password manager." }
                 div.tools { a.button.soft download="elpis-backup.key" href={"data:text/plain," (url_encode(&key_file))} { "Download elpis-backup.key" } }
-                (form::advanced("Show the key", &html! { textarea.full.mono #key-file readonly rows="4" aria-label="Key file" { (key_file) } }))
+                (form::advanced(tr("Show the key"), &html! { textarea.full.mono #key-file readonly rows="4" aria-label="Key file" { (key_file) } }))
                 @if !current.is_empty() { p.note { strong { "This replaces the current key. " } "Existing backups still need the old key, so keep it too." } }
                 input type="hidden" name={"was." (SETTING)} value=(current);
                 input type="hidden" name=(SETTING) value=(public_key);
-                (FormState::default().field(CONFIRMATION, "I have saved the key").required().checkbox())
+                (FormState::default().field(CONFIRMATION, tr("I have saved the key")).required().checkbox())
                 div.tools { button.button.main disabled[!view.writable] { "Use this key" } a.button.quiet href=(PAGE_PATH) { "Cancel" } }
             }
         }
     };
-    Ok(view.render("Save your backup key", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Save your backup key"), &LiveUpdate::Refresh(0), &body))
 }
 
 /// Activates a generated or pasted public key.
@@ -81,7 +81,7 @@ pub(super) async fn activate(
     let error = match recipient {
         None => {
             // The input may be a private key, so it is neither quoted nor shown again.
-            submitted.set(SETTING, "");
+            submitted.set(SETTING, tr(""));
             ApiError::bad_request(format!(
                 "{SETTING}: this is not a valid public key; it starts with age1 and has 62 characters"
             ))
@@ -107,8 +107,8 @@ pub(super) fn panel(view: &View, current: &str, form: &FormState) -> Markup {
         (view.csrf())
         input type="hidden" name={"was." (SETTING)} value=(current);
         (form.with_summary(&html! {
-            (form.field(SETTING, "Public key").placeholder("age1…").required().text())
-            (form.field(CONFIRMATION, "I have the matching private key").required().checkbox())
+            (form.field(SETTING, tr("Public key")).placeholder("age1…").required().text())
+            (form.field(CONFIRMATION, tr("I have the matching private key")).required().checkbox())
         }))
         button.button disabled[!view.writable] { "Use this key" }
     } };

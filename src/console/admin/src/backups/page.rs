@@ -13,13 +13,14 @@ use elpis_console_core::ui::form::{self, ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
 use elpis_monitor::time::format_time;
 use elpis_node_api::{BackupInfo, BackupRequest, BackupState, HistoryCoverage, Method, NodeApiError};
 use elpis_store::{JobState, RunJob, SettingsUpdate};
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) const PAGE_PATH: &str = "/cluster/backups";
@@ -103,7 +104,11 @@ async fn render_page(
     };
     // Refresh while a backup is requested or running, so that the user sees its result.
     let has_feedback = test.is_some() || !form.is_valid() || !key_form.is_valid();
-    Ok(view.render("Backups", &LiveUpdate::Refresh(if is_running && !has_feedback { 5 } else { 0 }), &body))
+    Ok(view.render(
+        tr("Backups"),
+        &LiveUpdate::Refresh(if is_running && !has_feedback { 5 } else { 0 }),
+        &body,
+    ))
 }
 
 async fn render_feedback(view: &View, app: &App, feedback: Feedback) -> Result<Response, ErrorPage> {
@@ -171,28 +176,28 @@ fn next_backup(overview: &BackupOverview, now: i64, zone: &TimeZone) -> Markup {
 fn backup_list(view: &View) -> List<'_, BackupInfo> {
     let time = |at| view.format_time(at, "%Y-%m-%d %H:%M:%S");
     let verified = |backup: &BackupInfo| {
-        if backup.verified.is_some() { ("normal", "yes") } else { ("warning", "no (does not count)") }
+        if backup.verified.is_some() { ("normal", "yes") } else { ("warning", tr("no (does not count)")) }
     };
     let until = |backup: &BackupInfo| backup.until.max(backup.at);
     let columns = vec![
-        Column::new("verified", "Verified", move |backup| verified(backup).1.to_owned())
+        Column::new("verified", tr("Verified"), move |backup| verified(backup).1.to_owned())
             .markup(move |backup| labelled_badge(verified(backup).0, verified(backup).1)),
-        Column::new("created", "Created", move |backup: &BackupInfo| time(backup.at)).class("nowrap"),
-        Column::new("until", "Restorable until", move |backup| time(until(backup))).class("nowrap").markup(move |backup| {
-            html! { (time(until(backup))) @if backup.gap { " " (labelled_badge("warning", "followed by a gap")) } }
+        Column::new("created", tr("Created"), move |backup: &BackupInfo| time(backup.at)).class("nowrap"),
+        Column::new("until", tr("Restorable until"), move |backup| time(until(backup))).class("nowrap").markup(move |backup| {
+            html! { (time(until(backup))) @if backup.gap { " " (labelled_badge("warning", tr("followed by a gap"))) } }
         }),
-        Column::new("size", "Size", |backup: &BackupInfo| csv_size(backup.bytes))
+        Column::new("size", tr("Size"), |backup: &BackupInfo| csv_size(backup.bytes))
             .markup(|backup| html! { (format_size(backup.bytes as f64)) })
             .rank(|backup| i64::try_from(backup.bytes).unwrap_or(i64::MAX)).numeric().class("nowrap"),
-        Column::new("history", "Archived data", |backup: &BackupInfo| backup.history.label().to_owned()).markup(|backup| {
+        Column::new("history", tr("Archived data"), |backup: &BackupInfo| backup.history.label().to_owned()).markup(|backup| {
             match backup.history {
                 HistoryCoverage::Included => labelled_badge("normal", backup.history.label()),
                 HistoryCoverage::Missing | HistoryCoverage::Damaged => labelled_badge("critical", backup.history.label()),
                 _ => html! { span.muted { (backup.history.label()) } },
             }
         }).class("nowrap"),
-        Column::new("node", "Source node", |backup: &BackupInfo| backup.node.clone()).hide_on_phone(),
-        Column::new("name", "ID", |backup: &BackupInfo| backup.id.clone()).class("mono").class("nowrap"),
+        Column::new("node", tr("Source node"), |backup: &BackupInfo| backup.node.clone()).hide_on_phone(),
+        Column::new("name", tr("ID"), |backup: &BackupInfo| backup.id.clone()).class("mono").class("nowrap"),
     ];
     List::new("backup", columns)
         .empty(html! { strong { "No backups yet" } "Backups are listed here after the backup job has checked the destination." })
@@ -200,7 +205,8 @@ fn backup_list(view: &View) -> List<'_, BackupInfo> {
 
 /// Renders the restore instructions. There is no button, because a restore replaces the whole database.
 fn restore_instructions(overview: &BackupOverview) -> Markup {
-    let id = overview.backups.iter().find(|one| one.verified.is_some()).map_or("ID", |one| one.id.as_str());
+    let id =
+        overview.backups.iter().find(|one| one.verified.is_some()).map_or(tr("ID"), |one| one.id.as_str());
     let from =
         Some(overview.settings.destination.as_str()).filter(|url| !url.is_empty()).unwrap_or("DESTINATION");
     html! { section.panel {
@@ -288,7 +294,7 @@ fn csv_size(bytes: u64) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
     let amount = bytes as f64 / 1024_u64.pow(power) as f64;
     let decimals = usize::from(power > 0 && amount < 10.0);
-    format!("{amount:.decimals$} {}", ["B", "KiB", "MiB", "GiB", "TiB"][power as usize])
+    format!("{amount:.decimals$} {}", ["B", tr("KiB"), tr("MiB"), "GiB", "TiB"][power as usize])
 }
 
 #[cfg(test)]

@@ -3,40 +3,41 @@
 use elpis_console_core::node_status::{Database, Disk, Node, PrimaryWait, ReplicaStatus};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{View, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_size;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Renders the status of a database that a master has confirmed, as one short statement that an on-call operator
 /// can rely on. `is_readable` is whether this node can read from it.
 pub(super) fn summary(database: &Database, is_readable: bool) -> Markup {
     let location = match &database.primary {
-        Some(primary) => format!("primary on {primary}"),
-        None if database.mode.is_empty() => return labelled_badge("critical", "not configured"),
-        None => "external database".to_owned(),
+        Some(primary) => tr!("primary on {primary}"),
+        None if database.mode.is_empty() => return labelled_badge("critical", tr("not configured")),
+        None => tr("external database").to_owned(),
     };
     if database.waits.is_some() {
-        return html! { (labelled_badge("critical", "no primary")) small { "waiting for missing nodes" } };
+        return html! { (labelled_badge("critical", tr("no primary"))) small { "waiting for missing nodes" } };
     }
     if !is_readable && !database.failing_over {
         return html! { (labelled_badge("critical", "unreachable")) small { (location) } };
     }
     if database.primary.is_none() {
-        let (state, label) = if database.ready { ("normal", "ready") } else { ("warning", "not ready") };
+        let (state, label) = if database.ready { ("normal", "ready") } else { ("warning", tr("not ready")) };
         return html! { (emphasized_badge(state, label)) small { (location) } };
     }
     let ack_set = database.ack_set.join(", ");
     let (mark, label, detail) = match database.mode.as_str() {
-        _ if database.failing_over => ("critical", "no primary", "failover in progress".to_owned()),
+        _ if database.failing_over => ("critical", tr("no primary"), tr("failover in progress").to_owned()),
         "sync" => {
-            let choice = if database.ack_set.len() > 1 { "one of " } else { "" };
-            ("normal", "replicated", format!("every commit is also stored on {choice}{ack_set}"))
+            let choice = if database.ack_set.len() > 1 { tr("one of ") } else { tr("") };
+            ("normal", "replicated", tr!("every commit is also stored on {choice}{ack_set}"))
         }
         "waiting" => (
             "warning",
-            "catching up",
-            format!("replicating to {ack_set}; not yet confirmed to have all data"),
+            tr("catching up"),
+            tr!("replicating to {ack_set}; not yet confirmed to have all data"),
         ),
-        _ => ("critical", "no replica", "losing this node would lose data: add a node".to_owned()),
+        _ => ("critical", tr("no replica"), tr("losing this node would lose data: add a node").to_owned()),
     };
     html! { (emphasized_badge(mark, label)) small { @if !database.failing_over { (location) "; " } (detail) } }
 }
@@ -64,19 +65,18 @@ pub(super) fn primary_wait(view: &View, waits: &PrimaryWait) -> Markup {
 /// Renders a node's database role.
 pub(super) fn role_badge(node: &Node) -> Markup {
     let Some(ReplicaStatus { main, lag_ms, in_ack_set: in_s, is_working: works }) = &node.database else {
-        return labelled_badge("unknown", "unknown");
+        return labelled_badge(tr("unknown"), tr("unknown"));
     };
     if node.state == "down" && main != "none" {
-        return labelled_badge("unknown", "unreachable");
+        return labelled_badge(tr("unknown"), "unreachable");
     }
-    let lag =
-        lag_ms.filter(|ms| *ms >= 1000).map(|ms| format!(", {} s behind", ms / 1000)).unwrap_or_default();
+    let lag = lag_ms.filter(|ms| *ms >= 1000).map(|ms| tr!(", {} s behind", ms / 1000)).unwrap_or_default();
     match (main.as_str(), *in_s, *works) {
         ("primary", _, true) => labelled_badge("normal", "primary"),
-        ("primary", ..) => labelled_badge("critical", "primary, not writable"),
+        ("primary", ..) => labelled_badge("critical", tr("primary, not writable")),
         ("replica", true, true) => labelled_badge("normal", &format!("semi-sync replica{lag}")),
-        ("replica", true, false) => labelled_badge("critical", "semi-sync replica, not acknowledging"),
-        ("replica", ..) => labelled_badge("warning", &format!("async replica{lag}")),
+        ("replica", true, false) => labelled_badge("critical", tr("semi-sync replica, not acknowledging")),
+        ("replica", ..) => labelled_badge("warning", &tr!("async replica{lag}")),
         ("joining", ..) => labelled_badge("not_init", "seeding"),
         (other, ..) => html! { span.muted { (other) } },
     }
@@ -87,11 +87,11 @@ pub(super) fn disk_space(node: &Node) -> Markup {
     let Some(Disk { room, free_bytes, reserve_bytes, reserve_wanted_bytes, .. }) = &node.disk else {
         return html! { span.muted { "unknown" } };
     };
-    let free = format!("{} free", format_size(*free_bytes as f64));
-    let reserve_note = if reserve_bytes < reserve_wanted_bytes { ", reserve in use" } else { "" };
+    let free = tr!("{} free", format_size(*free_bytes as f64));
+    let reserve_note = if reserve_bytes < reserve_wanted_bytes { tr(", reserve in use") } else { tr("") };
     match room.as_str() {
         "enough" => html! { (free) },
-        "low" => labelled_badge("warning", &format!("low: {free}{reserve_note}")),
+        "low" => labelled_badge("warning", &tr!("low: {free}{reserve_note}")),
         level => labelled_badge("critical", &format!("{level}: {free}{reserve_note}")),
     }
 }

@@ -6,8 +6,9 @@ use crate::cluster_actions::service::ClusterAction;
 use elpis_console_core::node_status::{Node, Status};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{View, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::{format_rate, natural_cmp};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Renders a card for each node. `staleness` follows each last known state.
 pub(super) fn cards(view: &View, status: &Status, staleness: &Markup) -> Markup {
@@ -41,7 +42,7 @@ pub(super) fn cards(view: &View, status: &Status, staleness: &Markup) -> Markup 
 pub(crate) fn state_badge(node: &Node) -> Markup {
     let has_failed_service = node.services.values().any(|state| state != "up");
     let (state, label) = match node.state.as_str() {
-        "up" if node.lease_ms_left <= 0 => ("critical", "not responding"),
+        "up" if node.lease_ms_left <= 0 => ("critical", tr("not responding")),
         "up" if !node.health_error.is_empty() => ("critical", "unhealthy"),
         "up" if has_failed_service || check_failure(node).is_some() || node.unreachable.is_some() => {
             ("warning", "degraded")
@@ -50,8 +51,8 @@ pub(crate) fn state_badge(node: &Node) -> Markup {
         "draining" if node.shards == 0 && node.probes == 0 => ("warning", "drained"),
         "draining" => ("warning", "draining"),
         "joining" => ("not_init", "joining"),
-        state @ ("down" | "unreachable" | "no quorum") => ("critical", state),
-        other => ("unknown", other),
+        state @ ("down" | "unreachable" | tr("no quorum")) => ("critical", state),
+        other => (tr("unknown"), other),
     };
     emphasized_badge(state, label)
 }
@@ -78,7 +79,7 @@ fn facts(status: &Status, node: &Node, staleness: &Markup) -> Markup {
             @if is_online { (load(node)) }
             @if has_managed_database && !node.witness { dt { "Database" } dd { (database::role_badge(node)) } }
             @if has_managed_database && is_online && node.disk.is_some() { dt { "Disk" } dd { (database::disk_space(node)) } }
-            dt { "Services" } dd { @if is_online { (service_states(node)) } @else { (labelled_badge("unknown", "unknown")) } }
+            dt { "Services" } dd { @if is_online { (service_states(node)) } @else { (labelled_badge(tr("unknown"), tr("unknown"))) } }
             @if !node.roles_off.is_empty() && !node.witness { dt { "Roles" } dd { "disabled: " (node.roles_off.join(", ")) } }
             @if is_online && !node.health_error.is_empty() { dt { "Problem" } dd.stale { (without_cause(&node.health_error)) } }
             @if let Some(why) = check_failure(node).filter(|_| is_online) { dt { "Problem" } dd.stale { "cannot run checks: " (without_cause(why)) } }
@@ -91,13 +92,13 @@ fn facts(status: &Status, node: &Node, staleness: &Markup) -> Markup {
 /// Renders the node's checks and reports, unless it lacks the role.
 fn load(node: &Node) -> Markup {
     let has_role = |role: &str| !node.roles_off.iter().any(|disabled| disabled == role);
-    let rate = |per_second: f64| format!("{} per second", format_rate(per_second));
+    let rate = |per_second: f64| tr!("{} per second", format_rate(per_second));
     let checks =
         node.checks.zip(node.checks_per_second).map(|(count, runs)| format!("{count} ({})", rate(runs)));
     let reports = node.reports_per_second.map(rate);
     html! {
-        @if has_role("network-server") { dt { "Checks" } dd { (checks.as_deref().unwrap_or("unknown")) } }
-        @if has_role("data-server") { dt { "Reports" } dd { (reports.as_deref().unwrap_or("unknown")) } }
+        @if has_role("network-server") { dt { "Checks" } dd { (checks.as_deref().unwrap_or(tr("unknown"))) } }
+        @if has_role("data-server") { dt { "Reports" } dd { (reports.as_deref().unwrap_or(tr("unknown"))) } }
     }
 }
 
@@ -105,26 +106,26 @@ fn load(node: &Node) -> Markup {
 fn describe_work(node: &Node, total_shards: u64) -> String {
     let share = |shards: u64| match shards {
         0 => "no".to_owned(),
-        _ if shards >= total_shards => "all".to_owned(),
-        _ => format!("about {}\u{a0}% of", ((shards * 100 + total_shards / 2) / total_shards).clamp(1, 99)),
+        _ if shards >= total_shards => tr("all").to_owned(),
+        _ => tr!("about {}\u{a0}% of", ((shards * 100 + total_shards / 2) / total_shards).clamp(1, 99)),
     };
     match (node.shards, node.probes) {
-        _ if node.witness => "only votes; stores no monitoring data".to_owned(),
-        (0, 0) if node.drained => "none (drained)".to_owned(),
-        (0, 0) => "none".to_owned(),
+        _ if node.witness => tr("only votes; stores no monitoring data").to_owned(),
+        (0, 0) if node.drained => tr("none (drained)").to_owned(),
+        (0, 0) => tr("none").to_owned(),
         // Pinned and moved checks do not follow the shards, so a share could contradict their number.
-        (agents, _) if node.checks.is_some() => format!("{} agents", share(agents)),
-        (agents, checks) if agents == checks => format!("{} agents and checks", share(agents)),
-        (agents, checks) => format!("{} agents, {} checks", share(agents), share(checks)),
+        (agents, _) if node.checks.is_some() => tr!("{} agents", share(agents)),
+        (agents, checks) if agents == checks => tr!("{} agents and checks", share(agents)),
+        (agents, checks) => tr!("{} agents, {} checks", share(agents), share(checks)),
     }
 }
 
 fn service_states(node: &Node) -> Markup {
     let up = node.services.values().filter(|state| *state == "up").count();
     html! {
-        @if node.witness && up == node.services.len() { @if up == 0 { "none needed" } @else { (labelled_badge("normal", "database proxy up")) } }
-        @else if node.services.is_empty() { (labelled_badge("unknown", "unknown")) }
-        @else if up == node.services.len() { (labelled_badge("normal", &format!("all {up} up"))) }
+        @if node.witness && up == node.services.len() { @if up == 0 { "none needed" } @else { (labelled_badge("normal", tr("database proxy up"))) } }
+        @else if node.services.is_empty() { (labelled_badge(tr("unknown"), tr("unknown"))) }
+        @else if up == node.services.len() { (labelled_badge("normal", &tr!("all {up} up"))) }
         @else { div.services { @for (name, state) in node.services.iter().filter(|(_, state)| *state != "up") {
             @let mark = match state.as_str() { "starting" => "not_init", "hung" => "warning", _ => "critical" };
             (labelled_badge(mark, &format!("{name} {state}")))
@@ -144,20 +145,20 @@ fn actions(view: &View, status: &Status, node: &Node) -> Markup {
     html! {
         div.pad.tools {
             @if is_drained || (!is_down && status.nodes.len() > 1) {
-                @let (action, label) = if is_drained { (ClusterAction::Undrain, "Undrain") } else { (ClusterAction::Drain, "Drain") };
+                @let (action, label) = if is_drained { (ClusterAction::Undrain, tr("Undrain")) } else { (ClusterAction::Drain, tr("Drain")) };
                 form method="post" action="/cluster/actions" {
                     (hidden_fields(view, action, name))
                     button.button id={"drain-" (node.id)} { (label) span.vh { " " (name) } }
                 }
             }
-            @if !node.witness { (link("button", ClusterAction::Roles, "Roles")) }
-            @if can_be_primary { (link("button", ClusterAction::Switchover, "Make primary")) }
+            @if !node.witness { (link("button", ClusterAction::Roles, tr("Roles"))) }
+            @if can_be_primary { (link("button", ClusterAction::Switchover, tr("Make primary"))) }
             @if !is_down { a.button href={"/cluster/drill?node=" (url_encode(name))} { "Run a drill…" span.vh { " " (name) } } }
         }
         @if status.nodes.len() > 1 {
             div.final {
-                @if is_down { (link("button quiet", ClusterAction::Replace, "Replace")) }
-                (link("button quiet", ClusterAction::Remove, "Remove from cluster"))
+                @if is_down { (link(tr("button quiet"), ClusterAction::Replace, tr("Replace"))) }
+                (link(tr("button quiet"), ClusterAction::Remove, tr("Remove from cluster")))
             }
         }
     }

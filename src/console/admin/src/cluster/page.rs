@@ -11,7 +11,8 @@ use elpis_console_core::node_status::{Event, Profile, Status};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View, format_fault_tolerance};
 use elpis_console_core::ui::{ellipsize, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of failovers and events to show.
@@ -21,7 +22,7 @@ const ADD_NODE_PATH: &str = "/cluster/accept";
 
 pub(crate) async fn show(State(app): State<Arc<App>>, view: View) -> Response {
     let content = body(&app, &view).await;
-    view.render("Cluster", &LiveUpdate::Stream("/live/cluster"), &content)
+    view.render(tr("Cluster"), &LiveUpdate::Stream("/live/cluster"), &content)
 }
 
 /// Renders the part of the page that is updated live.
@@ -32,7 +33,7 @@ pub(crate) async fn body(app: &App, view: &View) -> Markup {
     };
     let Some(status) = status else {
         return html! {
-            div.head { h1 { "Cluster" } (labelled_badge("unknown", "unknown")) }
+            div.head { h1 { "Cluster" } (labelled_badge(tr("unknown"), tr("unknown"))) }
             p { "The node daemon is not responding. Check it with " code { "systemctl status elpis-node" } "." }
         };
     };
@@ -70,7 +71,7 @@ fn render(view: &View, status: &Status, staleness: &Markup) -> Markup {
 }
 
 fn summary(view: &View, status: &Status, staleness: &Markup) -> Markup {
-    let unknown = labelled_badge("unknown", "unknown");
+    let unknown = labelled_badge(tr("unknown"), tr("unknown"));
     let database = &status.database;
     html! {
         dl.tell.wraps {
@@ -80,7 +81,7 @@ fn summary(view: &View, status: &Status, staleness: &Markup) -> Markup {
                     (emphasized_badge(status.tolerance_state(), &format_fault_tolerance(status.can_lose))) small { (status.reason) }
                 } @else if let Some(loss) = &status.majority {
                     @let voters = status.nodes.iter().filter(|node| node.voter).count();
-                    (labelled_badge("critical", "no quorum"))
+                    (labelled_badge("critical", tr("no quorum")))
                     small { (voters.saturating_sub(loss.missing.len())) " of " (voters) " nodes reachable, " (voters / 2 + 1) " required" }
                 } @else { (unknown) small { (status.reason) } }
             } }
@@ -103,22 +104,22 @@ fn summary(view: &View, status: &Status, staleness: &Markup) -> Markup {
 /// Renders whether all agents are being monitored.
 fn monitoring(view: &View, status: &Status) -> Markup {
     let (state, label, detail) = match &view.fault {
-        Some(Fault::NotStoring(_)) => ("critical", "incomplete", "some results are not being stored"),
-        Some(Fault::NoReport) => ("unknown", "unknown", "no recent results were stored"),
-        Some(_) => ("critical", "stopped", "as seen from this node"),
-        None if !status.is_current() => ("unknown", "unknown", "no contact with a master"),
+        Some(Fault::NotStoring(_)) => ("critical", "incomplete", tr("some results are not being stored")),
+        Some(Fault::NoReport) => (tr("unknown"), tr("unknown"), tr("no recent results were stored")),
+        Some(_) => ("critical", tr("stopped"), tr("as seen from this node")),
+        None if !status.is_current() => (tr("unknown"), tr("unknown"), tr("no contact with a master")),
         None if status.database.failing_over || status.database.waits.is_some() => {
-            ("critical", "interrupted", "the database has no primary")
+            ("critical", tr("interrupted"), tr("the database has no primary"))
         }
         None if status.shards.owned < status.shards.total => {
-            ("critical", "incomplete", "some agents are not assigned to a working node")
+            ("critical", "incomplete", tr("some agents are not assigned to a working node"))
         }
         None if status.nodes.iter().any(|node| node.shards > 0 && !node.health_error.is_empty()) => {
-            ("critical", "incomplete", "some results are not being stored")
+            ("critical", "incomplete", tr("some results are not being stored"))
         }
-        None if !view.writable => ("unknown", "unknown", "this node is reconnecting"),
-        None if status.moves > 0 => ("normal", "running", "work is moving between nodes"),
-        None => ("normal", "running", "every agent is assigned to a node"),
+        None if !view.writable => (tr("unknown"), tr("unknown"), tr("this node is reconnecting")),
+        None if status.moves > 0 => ("normal", "running", tr("work is moving between nodes")),
+        None => ("normal", "running", tr("every agent is assigned to a node")),
     };
     html! { (emphasized_badge(state, label)) small { (detail) } }
 }
@@ -126,7 +127,7 @@ fn monitoring(view: &View, status: &Status) -> Markup {
 fn details(status: &Status) -> Markup {
     html! {
         dl.facts.pad {
-            dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) span.muted { " · grants leases and assigns work" } }
+            dt { "Master" } dd { (status.master.as_deref().unwrap_or(tr("none"))) span.muted { " · grants leases and assigns work" } }
             dt { "Generation" } dd { (status.generation) }
             dt { "Term" } dd { (status.term) }
             dt { "Shards" } dd {
@@ -146,12 +147,12 @@ fn details(status: &Status) -> Markup {
 fn profile_description(profile: &Profile) -> String {
     let Profile { lease_profile, waits, fits, .. } = profile;
     match (profile.settled, waits.is_empty(), fits.is_empty()) {
-        (false, true, _) => format!("change in progress; leases follow the {lease_profile} profile"),
+        (false, true, _) => tr!("change in progress; leases follow the {lease_profile} profile"),
         (false, false, _) => {
-            format!("change in progress; leases follow the {lease_profile} profile; waiting for {waits}")
+            tr!("change in progress; leases follow the {lease_profile} profile; waiting for {waits}")
         }
-        (true, _, true) => "sets failover speed".to_owned(),
-        (true, _, false) => format!("sets failover speed; measured delays allow the {fits} profile"),
+        (true, _, true) => tr("sets failover speed").to_owned(),
+        (true, _, false) => tr!("sets failover speed; measured delays allow the {fits} profile"),
     }
 }
 

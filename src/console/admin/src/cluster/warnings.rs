@@ -3,7 +3,8 @@
 use elpis_console_core::ui::View;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::outage::join_names;
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// Returns the node and the profile if this is a warning that a node is too slow for the timing profile.
 fn parse_slow_node(warning: &str) -> Option<(&str, &str)> {
@@ -17,7 +18,7 @@ pub(super) fn render(view: &View, warnings: &[String]) -> Markup {
     let (slow, others): (Vec<_>, Vec<_>) = warnings.iter().partition(|text| parse_slow_node(text).is_some());
     let (nodes, profiles): (Vec<_>, Vec<_>) = slow.iter().filter_map(|text| parse_slow_node(text)).unzip();
     let key =
-        profiles.first().map(|profile| format!("slow nodes {profile}")).filter(|key| !view.is_dismissed(key));
+        profiles.first().map(|profile| tr!("slow nodes {profile}")).filter(|key| !view.is_dismissed(key));
     html! {
         @if !others.is_empty() { ul.note { @for text in others { li { (with_code(text)) } } } }
         @if let Some(key) = key {

@@ -9,8 +9,9 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_node_api::{Role, RoleSelection};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The checkbox for the node's database replica. Each role's checkbox has the name of the role.
 const REPLICA_FIELD: &str = "database";
@@ -36,41 +37,41 @@ pub(super) fn page(
     let text = |text: &str| html! { p { (text) } };
     let (title, button, fields) = match action {
         ClusterAction::Drain => (
-            format!("Drain {}", node()?.name),
-            "Drain node",
-            text("Its work moves to other nodes without interruption."),
+            tr!("Drain {}", node()?.name),
+            tr("Drain node"),
+            text(tr("Its work moves to other nodes without interruption.")),
         ),
         ClusterAction::Undrain => {
-            (format!("Undrain {}", node()?.name), "Undrain node", text("It will be assigned work again."))
+            (tr!("Undrain {}", node()?.name), tr("Undrain node"), text(tr("It will be assigned work again.")))
         }
         ClusterAction::Roles => {
-            (format!("Roles of {target}"), "Save roles", role_fields(status, node()?, form))
+            (tr!("Roles of {target}"), tr("Save roles"), role_fields(status, node()?, form))
         }
         ClusterAction::Switchover => (
-            format!("Make {} the primary database", node()?.name),
-            "Make primary",
-            text("Writes pause briefly. No data is lost."),
+            tr!("Make {} the primary database", node()?.name),
+            tr("Make primary"),
+            text(tr("Writes pause briefly. No data is lost.")),
         ),
         ClusterAction::Replace => (
-            format!("Replace {}", node()?.name),
-            "Create join code",
-            text(
+            tr!("Replace {}", node()?.name),
+            tr("Create join code"),
+            text(tr(
                 "The machine that joins with this code takes over the node's name, and the old node is removed permanently. Do not boot the old disk again.",
-            ),
+            )),
         ),
         ClusterAction::Remove => (
-            format!("Remove {target} from the cluster"),
-            "Remove permanently",
+            tr!("Remove {target} from the cluster"),
+            tr("Remove permanently"),
             removal_fields(status, node()?, form),
         ),
         ClusterAction::RemoveAddress if status.addresses.contains_key(target) => (
-            format!("Remove the virtual IP {target}"),
-            "Remove virtual IP",
-            text("Agents and browsers that use this address will no longer reach the cluster."),
+            tr!("Remove the virtual IP {target}"),
+            tr("Remove virtual IP"),
+            text(tr("Agents and browsers that use this address will no longer reach the cluster.")),
         ),
         ClusterAction::Profile => (
-            format!("Switch to the timing profile {target}"),
-            "Switch profile",
+            tr!("Switch to the timing profile {target}"),
+            tr("Switch profile"),
             super::profile::consequences(target).ok_or_else(|| not_found("timing profile"))?,
         ),
         ClusterAction::RemoveAddress => return Err(not_found("virtual IP")),
@@ -110,7 +111,7 @@ fn removal_fields(status: &Status, node: &Node, form: &FormState) -> Markup {
             @if remaining < 3 { ", too few to tolerate a node failure" } "."
         }
         @if node.state == "up" { p { "For maintenance, drain the node instead." } }
-        (form.field("confirm", "Node name").hint("Enter it to confirm the removal.").required().text())
+        (form.field("confirm", tr("Node name")).hint(tr("Enter it to confirm the removal.")).required().text())
     }
 }
 
@@ -123,21 +124,21 @@ fn role_fields(status: &Status, node: &Node, form: &FormState) -> Markup {
     };
     html! {
         p { "A node hands over the work of the roles that it loses. At least one node must keep each role." }
-        (role(Role::TentacleServer, "Tentacle server", "Accepts connections from agents."))
-        (role(Role::DataServer, "Data server", "Evaluates and stores the data of agents and checks."))
-        (role(Role::NetworkServer, "Network server", "Runs checks."))
-        (role(Role::Console, "Console", "Serves these pages and the API."))
+        (role(Role::TentacleServer, tr("Tentacle server"), tr("Accepts connections from agents.")))
+        (role(Role::DataServer, tr("Data server"), tr("Evaluates and stores the data of agents and checks.")))
+        (role(Role::NetworkServer, tr("Network server"), tr("Runs checks.")))
+        (role(Role::Console, tr("Console"), tr("Serves these pages and the API.")))
         // Without a master, the replica's state is unknown, and leaving the checkbox out leaves it unchanged.
         @if node.database.is_some() && status.database.primary.is_some() {
-            (checkbox(REPLICA_FIELD, "Database replica", "Stores a copy of the database.", has_replica(node)))
+            (checkbox(REPLICA_FIELD, tr("Database replica"), tr("Stores a copy of the database."), has_replica(node)))
         }
     }
 }
 
 /// Returns the roles that a form selects, either as text in `roles` or with checkboxes.
 pub(super) fn selected_roles(form: &FormState) -> Option<String> {
-    if form.is_checked("witness") {
-        return Some("witness".to_owned());
+    if form.is_checked(tr("witness")) {
+        return Some(tr("witness").to_owned());
     }
     let is_submitted = |name: &str| form.values().contains_key(name);
     if !Role::SWITCHABLE.iter().all(|role| is_submitted(role.as_str())) {

@@ -14,8 +14,9 @@ use elpis_console_core::ui::flash::redirect_with_text;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -42,7 +43,7 @@ pub(crate) async fn show(
 ) -> Result<Response, ErrorPage> {
     let query = FormState::new(query);
     if query.get(ACTION_FIELD).is_empty() {
-        return Ok(actions_page(&view, &FormState::default(), ""));
+        return Ok(actions_page(&view, &FormState::default(), tr("")));
     }
     let action = ClusterAction::from_name(query.get(ACTION_FIELD))?;
     // Only the target is taken from the URL, so that a link cannot fill in the confirmation.
@@ -71,8 +72,8 @@ pub(crate) async fn submit(
         {
             Ok(response) => {
                 let mut message = result_message(action, &target, &response);
-                if form.is_checked("witness") {
-                    message.insert_str(0, "This code adds a witness. ");
+                if form.is_checked(tr("witness")) {
+                    message.insert_str(0, tr("This code adds a witness. "));
                 }
                 // A join code is a secret, so it must not be passed in a URL.
                 return Ok(match is_from_card && response.get("words").is_none() {
@@ -93,9 +94,9 @@ pub(crate) async fn submit(
     let page =
         is_from_card.then(|| confirm::page(&view, action, &target, &form, warning.as_deref()).ok()).flatten();
     if action != ClusterAction::AddAddress {
-        form.set("node", "");
+        form.set("node", tr(""));
     }
-    Ok((status, page.unwrap_or_else(|| actions_page(&view, &form, ""))).into_response())
+    Ok((status, page.unwrap_or_else(|| actions_page(&view, &form, tr("")))).into_response())
 }
 
 /// Returns the message that describes the result of an action.
@@ -104,27 +105,25 @@ fn result_message(action: ClusterAction, node: &str, response: &Value) -> String
     let (address, join_code) = (text("address"), text("words"));
     match action {
         ClusterAction::AddNode => {
-            format!("On the new machine, press j or run elpis join, and enter: {address} {join_code}")
+            tr!("On the new machine, press j or run elpis join, and enter: {address} {join_code}")
         }
         ClusterAction::Replace => {
-            format!(
-                "On the machine that replaces {node}, press j or run elpis join, and enter: {address} \
-                 {join_code}"
-            )
+            tr!("On the machine that replaces {node}, press j or run elpis join, and enter: {address} \
+                 {join_code}")
         }
-        ClusterAction::Drain => format!("{node} is being drained."),
-        ClusterAction::Profile => format!("The cluster is switching to the timing profile {node}."),
-        ClusterAction::Undrain => format!("{node} accepts work again."),
-        ClusterAction::Switchover => format!("{node} is becoming the primary database."),
+        ClusterAction::Drain => tr!("{node} is being drained."),
+        ClusterAction::Profile => tr!("The cluster is switching to the timing profile {node}."),
+        ClusterAction::Undrain => tr!("{node} accepts work again."),
+        ClusterAction::Switchover => tr!("{node} is becoming the primary database."),
         ClusterAction::Remove => {
-            format!("{node} was removed from the cluster. {}", text("pin_warning")).trim_end().to_owned()
+            tr!("{node} was removed from the cluster. {}", text("pin_warning")).trim_end().to_owned()
         }
         ClusterAction::AddAddress => {
-            format!("The virtual IP {node} will be assigned to a node shortly; the Cluster page shows which.")
+            tr!("The virtual IP {node} will be assigned to a node shortly; the Cluster page shows which.")
         }
-        ClusterAction::RemoveAddress => format!("The virtual IP {node} was removed."),
+        ClusterAction::RemoveAddress => tr!("The virtual IP {node} was removed."),
         ClusterAction::Roles => {
-            format!("The roles of {node} were set; its other work is moving to other nodes.")
+            tr!("The roles of {node} were set; its other work is moving to other nodes.")
         }
     }
 }
@@ -145,7 +144,7 @@ fn actions_page(view: &View, form: &FormState, message: &str) -> Response {
                     form.pad method="post" action="/cluster/actions" {
                         (view.csrf())
                         p { "To add a machine that shows no join code of its own, create one here and enter it on that machine. It admits one machine within 60 minutes." }
-                        (form.field("witness", "Add as a witness").hint(WITNESS_HINT).checkbox())
+                        (form.field(tr("witness"), tr("Add as a witness")).hint(WITNESS_HINT).checkbox())
                         button.button name=(ACTION_FIELD) value=(ClusterAction::AddNode.name()) { "Create join code" }
                     }
                 }
@@ -166,7 +165,7 @@ fn actions_page(view: &View, form: &FormState, message: &str) -> Response {
         (form.with_summary(&forms))
     };
     // No auto-refresh: it would discard form input.
-    view.render("Cluster actions", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Cluster actions"), &LiveUpdate::Refresh(0), &body)
 }
 
 fn virtual_ips(view: &View, form: &FormState) -> Markup {
@@ -180,8 +179,8 @@ fn virtual_ips(view: &View, form: &FormState) -> Markup {
         }
         form.pad method="post" action="/cluster/actions" {
             (view.csrf())
-            (form.field("node", "IP address").required().placeholder("10.0.0.50")
-                .hint("An unused IPv4 or IPv6 address in the nodes' subnet. It moves to another node if its node fails, so agents and browsers can always use it.").text())
+            (form.field("node", tr("IP address")).required().placeholder("10.0.0.50")
+                .hint(tr("An unused IPv4 or IPv6 address in the nodes' subnet. It moves to another node if its node fails, so agents and browsers can always use it.")).text())
             button.button.main name=(ACTION_FIELD) value=(ClusterAction::AddAddress.name()) { "Add virtual IP" }
         }
     }

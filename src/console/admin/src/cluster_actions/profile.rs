@@ -3,7 +3,8 @@
 use super::page::confirmation_url;
 use super::service::ClusterAction;
 use elpis_console_core::node_status::Profile;
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 
 const FAST: &str = "fast";
 const PROFILES: [(&str, &str); 4] = [

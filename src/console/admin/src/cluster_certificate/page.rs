@@ -11,10 +11,11 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::cluster_certificate::{ACME_SETTINGS, RequestRenewal};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PATH: &str = "/settings/certificate";
@@ -38,7 +39,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             @if view.may(&super::SET) { (actions(&view, &status)) }
         }
     };
-    Ok(view.render("Cluster certificate", &LiveUpdate::Refresh(3), &body))
+    Ok(view.render(tr("Cluster certificate"), &LiveUpdate::Refresh(3), &body))
 }
 
 fn details(view: &View, status: &ClusterCertificate) -> Markup {
@@ -97,11 +98,12 @@ fn form_page(view: &View, title: &str, action: &str, fields: &Markup) -> Respons
 }
 
 fn render_upload(view: &View, form: &FormState) -> Response {
-    let hint =
-        "Paste them in PEM format. The key must not be encrypted. Uploading a certificate turns ACME off.";
+    let hint = tr(
+        "Paste them in PEM format. The key must not be encrypted. Uploading a certificate turns ACME off.",
+    );
     let field =
-        form.field("pem", "Certificate, chain and private key").required().hint(hint).multiline_secret();
-    form_page(view, "Upload certificate", "upload", &form.with_summary(&field))
+        form.field("pem", tr("Certificate, chain and private key")).required().hint(hint).multiline_secret();
+    form_page(view, tr("Upload certificate"), "upload", &form.with_summary(&field))
 }
 
 pub(super) async fn upload_form(view: View) -> Response {
@@ -130,7 +132,7 @@ async fn render_acme(view: &View, app: &App, form: &FormState) -> Result<Respons
         }
         @for setting in ACME_SETTINGS { (form.setting(setting, &stored)) }
     };
-    Ok(form_page(view, "ACME settings", "acme", &form.with_summary(&fields)))
+    Ok(form_page(view, tr("ACME settings"), "acme", &form.with_summary(&fields)))
 }
 
 pub(super) async fn acme_form(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
@@ -161,7 +163,7 @@ pub(super) async fn renew(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &RequestRenewal).await?;
-    Ok(flash::redirect_with_text(&view, PATH, "Certificate requested."))
+    Ok(flash::redirect_with_text(&view, PATH, tr("Certificate requested.")))
 }
 
 pub(super) async fn delete(
@@ -170,5 +172,5 @@ pub(super) async fn delete(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     service::delete(&view.caller, &app).await?;
-    Ok(flash::redirect_with_text(&view, PATH, "Cluster certificate deleted."))
+    Ok(flash::redirect_with_text(&view, PATH, tr("Cluster certificate deleted.")))
 }

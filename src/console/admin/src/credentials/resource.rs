@@ -9,6 +9,7 @@ use elpis_console_core::resource::{self, Description, FormContent, Operations, R
 use elpis_console_core::ui::form::{self, FormState, Picker};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, count_of, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::GroupId;
 use elpis_monitor::setting::{Invalid, Setting};
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
@@ -17,7 +18,7 @@ use elpis_store::credentials::{
     is_private_key,
 };
 use elpis_store::{AnyCommand, CommandResult, SaveMode, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Number of checks and remote targets that a row of the list names.
 const USES_PER_ROW: usize = 3;
@@ -90,21 +91,21 @@ impl Resource for Credentials {
 
     fn columns(_: &View) -> Vec<Column<'_, api::Credential>> {
         vec![
-            Column::new("name", "Credential", |one: &api::Credential| one.name.clone()).primary().markup(|one| {
+            Column::new("name", tr("Credential"), |one: &api::Credential| one.name.clone()).primary().markup(|one| {
                 html! {
                     (one.name)
                     @if one.is_private_key { " " span.sub { "(private key)" } }
                     @if one.is_client_certificate { " " span.sub { "(client certificate)" } }
-                    @if one.state != "ok" { " " (labelled_badge("critical", "cannot be decrypted")) }
+                    @if one.state != "ok" { " " (labelled_badge("critical", tr("cannot be decrypted"))) }
                     @if !one.description.is_empty() { span.under-line { (one.description) } }
                 }
             }),
-            Column::new("user", "User name", |one: &api::Credential| one.user.clone()).hide_when_narrow(),
-            Column::new("group", "Owner group", |one: &api::Credential| one.group.clone()).hide_when_narrow(),
-            Column::new("targets", "Allowed targets", |one: &api::Credential| one.targets.clone()).markup(|one| {
+            Column::new("user", tr("User name"), |one: &api::Credential| one.user.clone()).hide_when_narrow(),
+            Column::new("group", tr("Owner group"), |one: &api::Credential| one.group.clone()).hide_when_narrow(),
+            Column::new("targets", tr("Allowed targets"), |one: &api::Credential| one.targets.clone()).markup(|one| {
                 html! { span.phone-label { "Allowed targets " } @if one.targets == "*" { "any" } @else { (one.targets) } }
             }),
-            Column::new("checks", "Used by", |one: &api::Credential| use_count(one).to_string())
+            Column::new("checks", tr("Used by"), |one: &api::Credential| use_count(one).to_string())
                 .rank(|one| use_count(one).cast_signed())
                 .class("reason")
                 .markup(|one| {
@@ -147,13 +148,13 @@ impl Resource for Credentials {
             @for setting in CREDENTIAL_SETTINGS {
                 @match setting.name {
                     "secret" => {
-                        (form.setting_with(setting, "", |field| match is_new {
-                            true => field.hint("The password, token or SNMP community. It is never shown again.").secret(),
-                            false => field.hint("Leave this empty to keep the stored secret. It is required if you allow more targets.").secret(),
+                        (form.setting_with(setting, tr(""), |field| match is_new {
+                            true => field.hint(tr("The password, token or SNMP community. It is never shown again.")).secret(),
+                            false => field.hint(tr("Leave this empty to keep the stored secret. It is required if you allow more targets.")).secret(),
                         }))
-                        (form::advanced("Use an SSH private key or a client certificate instead", &form.field(PRIVATE_KEY, "Private key").hint(
-                            "For SSH: in OpenSSH, PEM or PuTTY format; each session asks for its passphrase, if it has one. \
-                             For checks: the key and its certificate in PEM format, without a passphrase."
+                        (form::advanced(tr("Use an SSH private key or a client certificate instead"), &form.field(PRIVATE_KEY, tr("Private key")).hint(
+                            tr("For SSH: in OpenSSH, PEM or PuTTY format; each session asks for its passphrase, if it has one. \
+                             For checks: the key and its certificate in PEM format, without a passphrase.")
                         ).multiline_secret()))
                     },
                     "targets" => (form.setting_with(setting, &credential.targets.to_string(), |field| field.required().text())),
@@ -177,9 +178,9 @@ impl Resource for Credentials {
         match input.get(PRIVATE_KEY) {
             "" => resource::save::<Self>(&view.caller, app, save).await,
             key if !is_private_key(key) && !is_client_certificate(key) => {
-                refuse("this is not a private key; paste the whole file, not the .pub file")
+                refuse(tr("this is not a private key; paste the whole file, not the .pub file"))
             }
-            _ if save.values.contains_key("secret") => refuse("enter either a secret or a private key"),
+            _ if save.values.contains_key("secret") => refuse(tr("enter either a secret or a private key")),
             key => {
                 save.values.insert("secret".to_owned(), key.to_owned());
                 resource::save::<Self>(&view.caller, app, save).await.map_err(at_private_key)
@@ -194,7 +195,7 @@ impl Resource for Credentials {
                 html! { "No check or remote target uses it. Its secret will be deleted permanently." },
             );
         }
-        let uses = [(credential.checks, "check"), (credential.remote_targets, "remote target")];
+        let uses = [(credential.checks, "check"), (credential.remote_targets, tr("remote target"))];
         let uses: Vec<String> =
             uses.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| count_of(*count, noun)).collect();
         Err(

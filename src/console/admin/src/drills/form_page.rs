@@ -12,8 +12,9 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, preview_button, preview_region};
 use elpis_console_core::ui::labelled_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The action of the confirmation's button. Every other submission changes nothing.
@@ -53,7 +54,7 @@ pub(crate) async fn submit(
     let request = DrillRequest { node: form.get("node").to_owned(), abrupt: form.get("kind") == "abrupt" };
     if form.get(ACTION_FIELD) != START_ACTION {
         let preconditions = service::preconditions(&app, &request.node).await;
-        return render_confirmation(&view, &request, &preconditions, "");
+        return render_confirmation(&view, &request, &preconditions, tr(""));
     }
     match service::start(&view.caller, &app, &request).await {
         Ok(drill) => redirect(&format!("/cluster/drills/{}", drill.id)),
@@ -88,8 +89,8 @@ async fn render_form(view: &View, app: &App, form: &FormState) -> Response {
                     form.pad method="post" action="/cluster/drill" data-live-preview {
                         (view.csrf())
                         (form.with_summary(&html! {
-                            (form.field("node", "Node").select(options))
-                            (form.field("kind", "Failover").radios(KINDS))
+                            (form.field("node", tr("Node")).select(options))
+                            (form.field("kind", tr("Failover")).radios(KINDS))
                         }))
                         (preview_region("drill-effects", &effects(node, form.get("kind") == "abrupt")))
                         div.tools { button.button.main { "Review drill…" } (preview_button()) }
@@ -104,7 +105,7 @@ async fn render_form(view: &View, app: &App, form: &FormState) -> Response {
             }
         }
     };
-    view.render("Failover drill", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Failover drill"), &LiveUpdate::Refresh(0), &body)
 }
 
 fn render_confirmation(
@@ -114,7 +115,7 @@ fn render_confirmation(
     error: &str,
 ) -> Response {
     let (node, kind) = (&request.node, if request.abrupt { "abrupt" } else { "planned" });
-    let verb = if request.abrupt { "Crash" } else { "Drain" };
+    let verb = if request.abrupt { tr("Crash") } else { tr("Drain") };
     let is_ready = is_ready(preconditions);
     let body = html! {
         section.panel.sheet {
@@ -137,7 +138,7 @@ fn render_confirmation(
             }
         }
     };
-    view.render("Confirm the drill", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Confirm the drill"), &LiveUpdate::Refresh(0), &body)
 }
 
 fn is_ready(preconditions: &Preconditions) -> bool {
@@ -147,7 +148,7 @@ fn is_ready(preconditions: &Preconditions) -> bool {
 /// Returns a node's name with its special roles, such as `n1 (master)`.
 fn describe_node(view: &View, name: &str) -> String {
     let Some(status) = &view.cluster else { return name.to_owned() };
-    let holders = [(&status.master, "master"), (&status.database.primary, "primary database")];
+    let holders = [(&status.master, tr("master")), (&status.database.primary, tr("primary database"))];
     let roles: Vec<&str> =
         holders.iter().filter(|(holder, _)| holder.as_deref() == Some(name)).map(|(_, role)| *role).collect();
     if roles.is_empty() { name.to_owned() } else { format!("{name} ({})", roles.join(", ")) }
@@ -187,8 +188,8 @@ fn checklist(node: &str, preconditions: &Preconditions) -> Markup {
                 ul.drill-checks { @for precondition in all { li {
                     @match precondition.met {
                         Some(true) => (labelled_badge("normal", "met")),
-                        Some(false) => (labelled_badge("critical", "not met")),
-                        None => (labelled_badge("unknown", "unknown")),
+                        Some(false) => (labelled_badge("critical", tr("not met"))),
+                        None => (labelled_badge(tr("unknown"), tr("unknown"))),
                     }
                     div { (precondition.title) @for problem in &precondition.problems { small { (problem) } } }
                 } } }

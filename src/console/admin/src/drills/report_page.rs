@@ -10,7 +10,8 @@ use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The steps of a running drill, with their labels.
@@ -28,7 +29,7 @@ pub(crate) async fn show(
 ) -> Result<Response, ErrorPage> {
     let drill = service::find(&app, &id).await?;
     let is_running = drill.verdict.is_none();
-    let title = format!("{} failover drill of {}", kind_label(&drill), drill.node);
+    let title = tr!("{} failover drill of {}", kind_label(&drill), drill.node);
     let body = html! {
         div.head {
             h1 { (title) }
@@ -100,10 +101,10 @@ fn missed_runs(view: &View, drill: &Drill) -> Markup {
 
 fn details(view: &View, drill: &Drill) -> Markup {
     let roles = match (drill.was_master, drill.was_primary) {
-        (true, true) => ", the master and primary database",
-        (true, false) => ", the master",
-        (false, true) => ", the primary database",
-        (false, false) => "",
+        (true, true) => tr(", the master and primary database"),
+        (true, false) => tr(", the master"),
+        (false, true) => tr(", the primary database"),
+        (false, false) => tr(""),
     };
     html! {
         dl.facts.pad {
@@ -128,21 +129,21 @@ pub(crate) async fn list(
         Column::new(key, label, text).rank(move |drill| rank(drill).unwrap_or(-1)).numeric()
     };
     let columns = vec![
-        Column::new("started", "Started", |drill: &Drill| view.format_time(drill.started_ms / 1000, "%Y-%m-%d %H:%M:%S"))
+        Column::new("started", tr("Started"), |drill: &Drill| view.format_time(drill.started_ms / 1000, "%Y-%m-%d %H:%M:%S"))
             .markup(|drill| html! { a href={"/cluster/drills/" (drill.id)} { (view.timestamp(drill.started_ms / 1000)) } })
             .rank(|drill| drill.started_ms)
             .primary(),
-        Column::new("node", "Node", |drill: &Drill| drill.node.clone()),
-        Column::new("kind", "Failover", |drill: &Drill| kind_label(drill).to_owned()).hide_on_phone(),
-        Column::new("verdict", "Verdict", |drill: &Drill| drill.outcome().to_owned())
+        Column::new("node", tr("Node"), |drill: &Drill| drill.node.clone()),
+        Column::new("kind", tr("Failover"), |drill: &Drill| kind_label(drill).to_owned()).hide_on_phone(),
+        Column::new("verdict", tr("Verdict"), |drill: &Drill| drill.outcome().to_owned())
             .markup(|drill| labelled_badge(verdict_state(drill), drill.outcome())),
-        figure("detect", "Detect", 0, |drill| drill.detected_ms).hide_when_narrow(),
-        figure("reassign", "Reassign", 1, |drill| drill.reassigned_ms).hide_when_narrow(),
-        figure("result", "First result", 2, |drill| drill.first_result_ms).hide_on_phone(),
-        figure("missed", "Missed", 3, |drill| drill.runs_missed?.try_into().ok()).hide_on_phone(),
-        figure("duplicated", "Duplicated", 4, |drill| drill.runs_duplicated?.try_into().ok()).hide_when_narrow(),
-        figure("redundant", "Full redundancy", 5, |drill| drill.redundant_ms).hide_when_narrow(),
-        Column::new("user", "User", |drill: &Drill| drill.user.clone()).hide_when_narrow(),
+        figure("detect", tr("Detect"), 0, |drill| drill.detected_ms).hide_when_narrow(),
+        figure("reassign", tr("Reassign"), 1, |drill| drill.reassigned_ms).hide_when_narrow(),
+        figure("result", tr("First result"), 2, |drill| drill.first_result_ms).hide_on_phone(),
+        figure("missed", tr("Missed"), 3, |drill| drill.runs_missed?.try_into().ok()).hide_on_phone(),
+        figure("duplicated", tr("Duplicated"), 4, |drill| drill.runs_duplicated?.try_into().ok()).hide_when_narrow(),
+        figure("redundant", tr("Full redundancy"), 5, |drill| drill.redundant_ms).hide_when_narrow(),
+        Column::new("user", tr("User"), |drill: &Drill| drill.user.clone()).hide_when_narrow(),
     ];
     let list = List::new("drill", columns).empty(
         html! { strong { "No drills yet" } "A drill stops a node on purpose and measures the failover." },
@@ -159,11 +160,11 @@ pub(crate) async fn list(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Past drills", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(tr("Past drills"), &LiveUpdate::Refresh(10), &body))
 }
 
 fn kind_label(drill: &Drill) -> &'static str {
-    if drill.is_abrupt() { "Abrupt" } else { "Planned" }
+    if drill.is_abrupt() { tr("Abrupt") } else { tr("Planned") }
 }
 
 fn verdict_state(drill: &Drill) -> &'static str {

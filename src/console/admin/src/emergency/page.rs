@@ -9,7 +9,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use maud::html;
+use elpis_i18n::{html, tr};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -73,5 +73,5 @@ pub(crate) fn emergency_page(
         p.muted { "On the machine's screen or serial console, press " strong { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
             is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
     };
-    view.render("Emergency login", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Emergency login"), &LiveUpdate::Refresh(0), &body)
 }

@@ -12,11 +12,12 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::format_bool;
 use elpis_monitor::{GroupId, SettingValues};
 use elpis_reports::labels::group_label;
 use elpis_store::{AddGroup, DeleteGroup, Group, SetGroup};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -72,7 +73,7 @@ impl Groups {
 fn columns<'a>(view: &'a View, groups: &'a Groups, is_tree: bool) -> Vec<Column<'a, (Group, usize)>> {
     type Row = (Group, usize);
     let mut columns = vec![
-        Column::new("name", "Group", |(group, _): &Row| group_label(&group.name).to_owned()).primary().markup(
+        Column::new("name", tr("Group"), |(group, _): &Row| group_label(&group.name).to_owned()).primary().markup(
             move |(group, depth)| html! { div class={"depth-" (if is_tree { (*depth).min(4) } else { 0 })} {
                 a href={"/agents?group=" (group.id)} { (group_label(&group.name)) }
                 @if group_label(&group.name) != group.name { small { "named " (group.name) " in settings, commands and YAML" } }
@@ -82,8 +83,8 @@ fn columns<'a>(view: &'a View, groups: &'a Groups, is_tree: bool) -> Vec<Column<
                 }
             } },
         ),
-        Column::new("parent", "Parent group", |(group, _): &Row| groups.tree.label(group.parent).to_owned()).hide_on_phone(),
-        Column::new("agents", "Agents", |(group, _): &Row| groups.agent_count(group).to_string()).numeric(),
+        Column::new("parent", tr("Parent group"), |(group, _): &Row| groups.tree.label(group.parent).to_owned()).hide_on_phone(),
+        Column::new(tr("agents"), tr("Agents"), |(group, _): &Row| groups.agent_count(group).to_string()).numeric(),
     ];
     if view.may(&SET) {
         columns.push(Column::actions(|(group, _): &Row| html! {
@@ -102,12 +103,12 @@ fn name_and_parent(view: &View, form: &FormState, tree: &GroupTree, group: Optio
     });
     let parents = view
         .may_in(&SET, NO_PARENT)
-        .then_some(("", "None"))
+        .then_some((tr(""), tr("None")))
         .into_iter()
         .chain(parents.map(|one| (one.name.as_str(), group_label(&one.name))));
     html! {
-        (form.field("name", "Name").hint("New agents join the group whose name is in their reports.").required().text())
-        @if group.is_none_or(|group| view.may_in(&SET, group.parent)) { (form.field("parent", "Parent group").select(parents)) }
+        (form.field("name", tr("Name")).hint(tr("New agents join the group whose name is in their reports.")).required().text())
+        @if group.is_none_or(|group| view.may_in(&SET, group.parent)) { (form.field("parent", tr("Parent group")).select(parents)) }
     }
 }
 
@@ -136,36 +137,36 @@ fn list_page(
             } }
         }
     };
-    Ok(view.render("Groups", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Groups"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -> Response {
     form.set_default("name", &group.name);
-    form.set_default("parent", groups.tree.get(group.parent).map_or("", |parent| parent.name.as_str()));
+    form.set_default("parent", groups.tree.get(group.parent).map_or(tr(""), |parent| parent.name.as_str()));
     form.set_default("require_password", format_bool(groups.requiring_password.contains(&group.id)));
     form.set_default("pinned_nodes", groups.pinned_nodes(group).join(", "));
     form.set_default("pin_fallback", format_bool(groups.falling_back.contains(&group.id)));
-    form.set("group_password", "");
+    form.set("group_password", tr(""));
     let has_password = !group.password.expose().is_empty();
     let hint = match has_password {
-        true => "Leave empty to keep the current password.",
-        false => "Optional. New agents must send it as group_password to join the group.",
+        true => tr("Leave empty to keep the current password."),
+        false => tr("Optional. New agents must send it as group_password to join the group."),
     };
-    let title = format!("Edit group {}", group_label(&group.name));
+    let title = tr!("Edit group {}", group_label(&group.name));
     let body = html! {
         section.panel.sheet {
             header { h1 #group-title { (title) } }
             form.pad method="post" action=(PATH) {
                 (form.with_summary(&html! {
                     (name_and_parent(view, &form, &groups.tree, Some(group)))
-                    (form.field("pinned_nodes", "Pinned nodes")
-                        .hint("Optional. Only these nodes, separated by commas, will run the checks in this group and its subgroups.").text())
-                    (form.field("pin_fallback", "Fall back to any node")
-                        .hint("Other nodes will run the checks while the nodes above are unavailable or cannot reach the target.").checkbox())
-                    (form.field("group_password", "Group password").hint(hint).secret())
-                    (form.field("require_password", "Require the password in every report")
-                        .hint("Reports without it will be rejected, also from existing agents. Enrolled agents are exempt.").checkbox())
-                    @if has_password { (form.field("remove_password", "Remove the password").checkbox()) }
+                    (form.field("pinned_nodes", tr("Pinned nodes"))
+                        .hint(tr("Optional. Only these nodes, separated by commas, will run the checks in this group and its subgroups.")).text())
+                    (form.field("pin_fallback", tr("Fall back to any node"))
+                        .hint(tr("Other nodes will run the checks while the nodes above are unavailable or cannot reach the target.")).checkbox())
+                    (form.field("group_password", tr("Group password")).hint(hint).secret())
+                    (form.field("require_password", tr("Require the password in every report"))
+                        .hint(tr("Reports without it will be rejected, also from existing agents. Enrolled agents are exempt.")).checkbox())
+                    @if has_password { (form.field("remove_password", tr("Remove the password")).checkbox()) }
                 }))
                 (view.csrf()) input type="hidden" name="group" value=(group.name);
                 div.tools {
@@ -179,7 +180,7 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
 }
 
 fn delete_page(view: &View, groups: &Groups, group: &Group, error: &str) -> Response {
-    let title = format!("Delete group {}?", group_label(&group.name));
+    let title = tr!("Delete group {}?", group_label(&group.name));
     let agents = groups.agent_count(group);
     let subgroups = groups.tree.rows().iter().filter(|(one, _)| one.parent == group.id).count();
     let is_empty = agents + subgroups == 0;
@@ -228,7 +229,7 @@ pub(crate) async fn show_delete(
     let groups = Groups::load(&view, &app).await?;
     let group = groups.find(&id)?;
     view.require_in(&DELETE, group.parent)?;
-    Ok(delete_page(&view, &groups, group, ""))
+    Ok(delete_page(&view, &groups, group, tr("")))
 }
 
 /// Executes the submitted action, and returns the key of its confirmation.

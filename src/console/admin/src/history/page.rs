@@ -10,10 +10,11 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::{self, ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, format};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
 use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, ReleaseRetentionHold};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const SAME_HOST_FIELD: &str = "same_host";
@@ -33,7 +34,7 @@ async fn render_page(
     let form = FormState::new(input.clone()).with_errors(error);
     let is_unused = |name: &str| history.runs_on_nodes() && SERVER.contains(&name);
     let same_host = html! { @if view.caller.may(&super::SET) {
-        (form.field(SAME_HOST_FIELD, "Allow the history database to run on the same host as the main database").checkbox())
+        (form.field(SAME_HOST_FIELD, tr("Allow the history database to run on the same host as the main database")).checkbox())
     } };
     let fields = |is_basic: bool| {
         html! {
@@ -69,9 +70,9 @@ async fn render_page(
             @if let Some(test) = &test { (test_result(test)) }
             (form.with_summary(&html! {
                 (fields(true))
-                (form::advanced("Text samples, events and batches", &fields(false)))
+                (form::advanced(tr("Text samples, events and batches"), &fields(false)))
                 @if history.runs_on_nodes() {
-                    (form::advanced("Use an external server", &html! {
+                    (form::advanced(tr("Use an external server"), &html! {
                         @for setting in HISTORY_SETTINGS.iter().filter(|one| is_unused(one.name)) { (form.setting(setting, &history)) }
                         (same_host)
                     }))
@@ -93,7 +94,7 @@ async fn render_page(
         }
         }
     };
-    Ok(view.render("History database", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("History database"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn test_result(test: &HistoryTest) -> Markup {
@@ -115,7 +116,7 @@ fn test_result(test: &HistoryTest) -> Markup {
 
 fn progress_panel(view: &View, state: &HistoryStatus) -> Markup {
     let time = |at: i64| match at {
-        0 => "none yet".to_owned(),
+        0 => tr("none yet").to_owned(),
         at => view.format_time(at, "before %Y-%m-%d %H:%M"),
     };
     let (numbers, events, problem) = (&state.numbers, &state.events, &state.problem);
@@ -148,7 +149,7 @@ fn server_error_banner(problem: &str) -> Markup {
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, &SettingValues::new(), "", None).await
+    render_page(&view, &app, &SettingValues::new(), tr(""), None).await
 }
 
 pub(crate) async fn submit(
@@ -178,7 +179,7 @@ pub(crate) async fn submit(
     };
     values.insert(SAME_HOST_FIELD.to_owned(), format_bool(same_host));
     match result {
-        Ok(test) => render_page(&view, &app, &values, "", Some(test)).await,
+        Ok(test) => render_page(&view, &app, &values, tr(""), Some(test)).await,
         Err(error) => {
             Ok((error.status, render_page(&view, &app, &values, &error.message, None).await?).into_response())
         }

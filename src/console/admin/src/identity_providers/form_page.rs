@@ -14,11 +14,12 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_identity::{ProviderSetting, SECRET_SETTING};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
 use elpis_store::access::{Catalog, NamedGrant};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Number of rows for new mappings.
@@ -53,7 +54,7 @@ fn stored_values(provider: &Provider, catalog: &Catalog) -> FormState {
         form.set(&group, grant.group.unwrap_or_default());
     }
     for row in 0..EMPTY_ROWS {
-        form.set(&row_fields(provider.mappings.len() + row)[0], "");
+        form.set(&row_fields(provider.mappings.len() + row)[0], tr(""));
     }
     form
 }
@@ -96,8 +97,9 @@ fn read_mappings(
 fn setting_field(form: &FormState, setting: &ProviderSetting, provider: &Provider) -> Markup {
     let field = form.field(setting.name, setting.label).hint(setting.help).default(setting.default);
     if setting.name == SECRET_SETTING && !provider.secret.expose().is_empty() {
-        let hint = "Leave this empty to keep the stored one. It is required if you change where it is sent.";
-        return html! { (field.hint(hint).secret()) (form.field(REMOVE_SECRET, "Remove the stored secret").checkbox()) };
+        let hint =
+            tr("Leave this empty to keep the stored one. It is required if you change where it is sent.");
+        return html! { (field.hint(hint).secret()) (form.field(REMOVE_SECRET, tr("Remove the stored secret")).checkbox()) };
     }
     let field = if setting.is_required { field.required() } else { field };
     match setting.name {
@@ -111,7 +113,7 @@ fn setting_field(form: &FormState, setting: &ProviderSetting, provider: &Provide
 fn mapping_fields(form: &FormState, provider_type: ProviderType, catalog: &Catalog) -> Markup {
     let row = |number: usize, [external, role, group]: &[String; 3]| {
         let [external_label, role_label, group_label] =
-            ["External group", "Role", "Group"].map(|label| format!("{label} of mapping {number}"));
+            [tr("External group"), tr("Role"), tr("Group")].map(|label| tr!("{label} of mapping {number}"));
         let mut roles: Vec<(&str, String)> =
             catalog.roles.iter().map(|one| (one.name.as_str(), one.name.clone())).collect();
         // Otherwise the browser would silently select another role.
@@ -119,11 +121,11 @@ fn mapping_fields(form: &FormState, provider_type: ProviderType, catalog: &Catal
             roles.push((form.get(role), format!("{} (deleted)", form.get(role))));
         }
         html! { div.sentence {
-            (form.field(external, &external_label).placeholder("External group").inline().text())
+            (form.field(external, &external_label).placeholder(tr("External group")).inline().text())
             span { "gets" }
             (form.field(role, &role_label).inline().select(roles))
             span { "in" }
-            (form.field(group, &group_label).placeholder("all groups").inline().picker(Picker::Group))
+            (form.field(group, &group_label).placeholder(tr("all groups")).inline().picker(Picker::Group))
         } }
     };
     html! {
@@ -144,24 +146,22 @@ fn mapping_fields(form: &FormState, provider_type: ProviderType, catalog: &Catal
 fn render(view: &View, provider: &Provider, catalog: &Catalog, form: &FormState) -> Response {
     let (is_new, provider_type) = (provider.id == 0, provider.provider_type);
     let (title, action) = match is_new {
-        true => ("Add a sign-in provider".to_owned(), format!("{LIST_PATH}/new")),
-        false => {
-            (format!("Sign-in provider {}", provider.name), format!("{LIST_PATH}/{}/edit", provider.name))
-        }
+        true => (tr("Add a sign-in provider").to_owned(), format!("{LIST_PATH}/new")),
+        false => (tr!("Sign-in provider {}", provider.name), format!("{LIST_PATH}/{}/edit", provider.name)),
     };
     let fields = html! {
         @if is_new {
             input type="hidden" name="type" value=(provider_type.name());
-            (form.field("name", "Name").hint("A short name for URLs and the audit log. It cannot be changed later.").required().text())
+            (form.field("name", tr("Name")).hint(tr("A short name for URLs and the audit log. It cannot be changed later.")).required().text())
         }
         @if provider_type != ProviderType::Ldap {
-            (form.field(LABEL.0, "Label").hint("The text of its button on the sign-in page. Defaults to the name.").text())
+            (form.field(LABEL.0, tr("Label")).hint(tr("The text of its button on the sign-in page. Defaults to the name.")).text())
         }
         @for setting in types::settings(provider_type) { (setting_field(form, setting, provider)) }
         @if types::reports_second_factor(provider_type) {
-            (form.field(TRUST_SECOND_FACTOR.0, "Trust its second factor").hint(TRUST_SECOND_FACTOR.2).checkbox())
+            (form.field(TRUST_SECOND_FACTOR.0, tr("Trust its second factor")).hint(TRUST_SECOND_FACTOR.2).checkbox())
         }
-        (form.field(ENABLED.0, "Enabled").hint("Disabling a provider ends its users' sessions and deletes their API tokens.").checkbox())
+        (form.field(ENABLED.0, tr("Enabled")).hint(tr("Disabling a provider ends its users' sessions and deletes their API tokens.")).checkbox())
         (mapping_fields(form, provider_type, catalog))
     };
     let body = html! {
@@ -170,7 +170,7 @@ fn render(view: &View, provider: &Provider, catalog: &Catalog, form: &FormState)
             (view.csrf())
             (form.with_summary(&fields))
             div.tools {
-                button.button.main disabled[!view.writable] { (if is_new { "Add provider" } else { "Save provider" }) }
+                button.button.main disabled[!view.writable] { (if is_new { tr("Add provider") } else { tr("Save provider") }) }
                 a.button.quiet href=(LIST_PATH) { "Cancel" }
             }
         } }
@@ -188,7 +188,7 @@ fn render_type_choice(view: &View) -> Response {
             } }
         } }
     };
-    view.render("Add a sign-in provider", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Add a sign-in provider"), &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn show_new(
@@ -200,7 +200,7 @@ pub(super) async fn show_new(
         return Ok(render_type_choice(&view));
     };
     let (provider, catalog) =
-        (Provider::new("", provider_type), service::load(&view.caller, &app).await?.catalog);
+        (Provider::new(tr(""), provider_type), service::load(&view.caller, &app).await?.catalog);
     Ok(render(&view, &provider, &catalog, &stored_values(&provider, &catalog)))
 }
 
@@ -261,7 +261,7 @@ async fn submit(
         Ok(_) => flash::redirect_with_text(
             view,
             &format!("{LIST_PATH}/{}/test", provider.name),
-            "Saved. Now test it.",
+            tr("Saved. Now test it."),
         ),
         Err(error) => {
             form.add_errors(&error);

@@ -11,14 +11,15 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 fn state(view: &View, provider: &IdentityProvider) -> Markup {
     html! {
         @match provider.state.as_str() {
             "failing" => {
-                (labelled_badge("critical", "Failing"))
+                (labelled_badge("critical", tr("Failing")))
                 span.under-line { (view.relative_time(provider.last_error_time)) ": " (provider.last_error) }
             }
             "disabled" => "Disabled",
@@ -31,17 +32,19 @@ fn state(view: &View, provider: &IdentityProvider) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, IdentityProvider>> {
     let type_title = |one: &IdentityProvider| {
-        ProviderType::from_name(&one.provider_type).map_or("", types::title).to_owned()
+        ProviderType::from_name(&one.provider_type).map_or(tr(""), types::title).to_owned()
     };
     vec![
-        Column::new("name", "Provider", |one: &IdentityProvider| one.name.clone()).primary().markup(|one| {
-            html! { (one.name) @if one.label != one.name { span.under-line { (one.label) } } }
-        }),
-        Column::new("type", "Type", type_title),
-        Column::new("users", "Users", |one: &IdentityProvider| one.users.to_string())
+        Column::new("name", tr("Provider"), |one: &IdentityProvider| one.name.clone()).primary().markup(
+            |one| {
+                html! { (one.name) @if one.label != one.name { span.under-line { (one.label) } } }
+            },
+        ),
+        Column::new("type", tr("Type"), type_title),
+        Column::new("users", tr("Users"), |one: &IdentityProvider| one.users.to_string())
             .rank(|one| one.users)
             .hide_when_narrow(),
-        Column::new("state", "Status", |one: &IdentityProvider| one.state.clone())
+        Column::new("state", tr("Status"), |one: &IdentityProvider| one.state.clone())
             .class("reason")
             .markup(move |one| state(view, one)),
         Column::actions(|one: &IdentityProvider| {
@@ -76,7 +79,7 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Sign-in providers", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Sign-in providers"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -86,7 +89,7 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let list = service::load(&view.caller, &app).await?;
     let provider = service::describe(list.find(&name)?, &list);
-    let title = format!("Delete the provider {}?", provider.name);
+    let title = tr!("Delete the provider {}?", provider.name);
     let body = html! {
         form.panel.sheet method="post" action={(LIST_PATH) "/" (provider.name) "/delete"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }

@@ -11,17 +11,18 @@ use elpis_console_core::auth::providers::{ProviderType, types};
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::identity_providers::{ProviderList, ProviderRow};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn result_panel(test: &ProviderTest) -> Markup {
     html! {
         section.panel { div.pad {
-            h2 { (if test.ok { "The test passed" } else { "The test failed" }) }
+            h2 { (if test.ok { tr("The test passed") } else { tr("The test failed") }) }
             ol { @for step in &test.steps { li {
-                (if step.ok { labelled_badge("normal", "OK") } else { labelled_badge("critical", "Failed") })
+                (if step.ok { labelled_badge("normal", "OK") } else { labelled_badge("critical", tr("Failed")) })
                 " " strong { (step.name) } ": " (step.detail)
             } } }
             @if !test.groups.is_empty() {
@@ -40,7 +41,7 @@ fn render(
     test: Option<&ProviderTest>,
 ) -> Response {
     let (provider, provider_type) = (service::describe(row, list), row.provider.provider_type);
-    let title = format!("Test the provider {}", provider.name);
+    let title = tr!("Test the provider {}", provider.name);
     let body = html! {
         div.head {
             h1 { (title) } span.sub { (types::title(provider_type)) }
@@ -55,10 +56,10 @@ fn render(
             (view.csrf())
             @for (label, url) in &provider.service_urls { p { (label) ": " code { (url) } } }
             @if provider_type == ProviderType::Ldap {
-                (form.field("user", "User name").hint("Optional. Shows this user's groups and roles.").text())
-                (form.field("password", "Password").hint("Optional. A wrong one counts towards the directory's lock-out.").secret())
+                (form.field("user", tr("User name")).hint(tr("Optional. Shows this user's groups and roles.")).text())
+                (form.field("password", tr("Password")).hint(tr("Optional. A wrong one counts towards the directory's lock-out.")).secret())
             } @else {
-                (form.field("groups", "External groups").hint("Optional, one per line. Shows the roles that a member would get.").multiline())
+                (form.field("groups", tr("External groups")).hint(tr("Optional, one per line. Shows the roles that a member would get.")).multiline())
             }
             div.tools { button.button.main { "Run test" } a.button.quiet href=(LIST_PATH) { "All providers" } }
         } }

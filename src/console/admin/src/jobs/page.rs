@@ -9,11 +9,12 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_quantity;
 use elpis_monitor::time::format_time;
 use elpis_store::{JobRow, JobState, RunJob};
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Delay in seconds after which a run is overdue, which suggests that no worker is available to start it.
@@ -34,7 +35,7 @@ pub(crate) async fn show(
         div.head { h1 { "Jobs" } span.sub { "background tasks that run on one node for the whole cluster" } a href="/cluster" { "Back to cluster" } }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Jobs", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(tr("Jobs"), &LiveUpdate::Refresh(5), &body))
 }
 
 fn job_list(view: &View) -> List<'_, JobRow> {
@@ -44,20 +45,20 @@ fn job_list(view: &View) -> List<'_, JobRow> {
         JobState::New | JobState::Running => String::new(),
     };
     let mut columns = vec![
-        Column::new("status", "Status", |job| state(job).1.to_owned())
+        Column::new("status", tr("Status"), |job| state(job).1.to_owned())
             .markup(|job| labelled_badge(state(job).0, state(job).1)),
-        Column::new("name", "Job", |job: &JobRow| job.name.clone())
+        Column::new("name", tr("Job"), |job: &JobRow| job.name.clone())
             .primary()
             .markup(|job| html! { (job.name) small { (job.description) } }),
-        Column::new("node", "Node", |job: &JobRow| job.node.clone()).hide_on_phone(),
-        Column::new("started", "Last run", move |job: &JobRow| time(job.started))
+        Column::new("node", tr("Node"), |job: &JobRow| job.node.clone()).hide_on_phone(),
+        Column::new("started", tr("Last run"), move |job: &JobRow| time(job.started))
             .markup(|job| view.relative_time(job.started))
             .hide_on_phone(),
-        Column::new("", "Duration", duration).numeric().class("nowrap").hide_when_narrow(),
-        Column::new("", "Result", |job: &JobRow| job.result.clone())
+        Column::new(tr(""), tr("Duration"), duration).numeric().class("nowrap").hide_when_narrow(),
+        Column::new(tr(""), tr("Result"), |job: &JobRow| job.result.clone())
             .class("text")
             .markup(|job| html! { (ellipsize(&job.result, 400)) }),
-        Column::new("next", "Next run", move |job: &JobRow| time(job.next_run))
+        Column::new("next", tr("Next run"), move |job: &JobRow| time(job.next_run))
             .class("nowrap")
             .hide_on_phone()
             .markup(|job| next_run_label(job, view.now, &view.zone)),
@@ -73,7 +74,7 @@ fn job_list(view: &View) -> List<'_, JobRow> {
 /// Returns the state to show for a job, and its label.
 fn state(job: &JobRow) -> (&'static str, &'static str) {
     match job.state {
-        JobState::New => ("not_init", "not run yet"),
+        JobState::New => ("not_init", tr("not run yet")),
         JobState::Running => ("normal", "running"),
         JobState::Done => ("normal", "done"),
         JobState::Failed => ("critical", "failed"),
@@ -85,7 +86,7 @@ fn next_run_label(job: &JobRow, now: i64, zone: &TimeZone) -> Markup {
     match job.state {
         JobState::Running => html! { span.muted { "after the current run" } },
         _ if due == 0 => html! { span.muted { "not scheduled yet" } },
-        _ if now - due > OVERDUE_AFTER_S => labelled_badge("warning", "overdue: is a worker running?"),
+        _ if now - due > OVERDUE_AFTER_S => labelled_badge("warning", tr("overdue: is a worker running?")),
         _ if job.requested_at > 0 => html! { "in a few seconds" },
         _ => html! { (format_time(due, now, zone)) },
     }

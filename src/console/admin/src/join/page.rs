@@ -12,8 +12,9 @@ use elpis_console_core::node_status::{JoinProgress, Status};
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ pub(crate) struct JoinQuery {
 }
 
 pub(crate) async fn show(view: View, Query(query): Query<JoinQuery>) -> Response {
-    join_page(&view, &query.address, false, "")
+    join_page(&view, &query.address, false, tr(""))
 }
 
 pub(crate) async fn submit(
@@ -36,7 +37,7 @@ pub(crate) async fn submit(
     let request = JoinRequest {
         address: form.get("address").to_owned(),
         join_code: SecretString(form.get("words").to_owned()),
-        witness: form.is_checked("witness"),
+        witness: form.is_checked(tr("witness")),
     };
     Ok(match start_join(&view.caller, &app, &request).await {
         // The cluster page updates live and shows the progress of the join.
@@ -59,9 +60,9 @@ pub(crate) fn join_page(view: &View, address: &str, is_witness: bool, error: &st
     let waiting: Vec<_> = view.cluster.iter().flat_map(|status| &status.waiting).collect();
     let form = FormState::default().with_errors(error);
     let fields = html! {
-        (form.field("address", "Appliance address").default(address).required().hint("Its IP address, as shown on its screen.").text())
-        (form.field("words", "Join code").required().hint("The six words on the appliance's screen.").text())
-        (form.field("witness", "Add as a witness").default(if is_witness { "yes" } else { "no" }).hint(WITNESS_HINT).checkbox())
+        (form.field("address", tr("Appliance address")).default(address).required().hint(tr("Its IP address, as shown on its screen.")).text())
+        (form.field("words", tr("Join code")).required().hint(tr("The six words on the appliance's screen.")).text())
+        (form.field(tr("witness"), tr("Add as a witness")).default(if is_witness { "yes" } else { "no" }).hint(WITNESS_HINT).checkbox())
     };
     let body = html! {
         div.head { h1 { "Add a node" } a href="/cluster" { "Back to cluster" } }
@@ -82,7 +83,7 @@ pub(crate) fn join_page(view: &View, address: &str, is_witness: bool, error: &st
             ". API: " code { "POST /api/v1/cluster/accept" } "." }
     };
     // No auto-refresh: it would discard form input.
-    view.render("Add a node", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Add a node"), &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders the machines that are waiting to join, and the progress of the most recent join.
@@ -100,18 +101,18 @@ pub(crate) fn waiting_machines(status: &Status, may_accept: bool) -> Markup {
 fn join_progress(accept: &JoinProgress) -> Markup {
     let name = if accept.name.is_empty() { &accept.address } else { &accept.name };
     let step = match accept.step.as_str() {
-        "connect" => "is being contacted",
-        "prove" => "is verifying the join code",
-        "check" => "is reporting its identity and whether it can join",
-        "offer" => "is receiving the cluster's address",
-        "join" => "is discarding its own cluster and joining this one, which takes a minute or two",
-        _ => "is about to join",
+        "connect" => tr("is being contacted"),
+        "prove" => tr("is verifying the join code"),
+        "check" => tr("is reporting its identity and whether it can join"),
+        "offer" => tr("is receiving the cluster's address"),
+        "join" => tr("is discarding its own cluster and joining this one, which takes a minute or two"),
+        _ => tr("is about to join"),
     };
     html! {
         p.pad role="status" {
-            @if !accept.error.is_empty() { (labelled_badge("critical", "join failed")) " " (name) ": " (accept.error) }
+            @if !accept.error.is_empty() { (labelled_badge("critical", tr("join failed"))) " " (name) ": " (accept.error) }
             @else if accept.done { (labelled_badge("normal", "joined")) " " (name) " is now a cluster member" }
-            @else { (labelled_badge("not_init", "in progress")) " " (name) " " (step) }
+            @else { (labelled_badge("not_init", tr("in progress"))) " " (name) " " (step) }
         }
     }
 }

@@ -10,8 +10,8 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::{ErrorPage, View};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::html;
 
 const TAB: &str = "/access";
 
@@ -39,7 +39,7 @@ pub(super) async fn submit(
 }
 
 async fn save(machine: &Machine, input: &SettingValues) -> Result<MachineOutcome, ApiError> {
-    let value = |name: &str| input.get(name).map_or("", String::as_str);
+    let value = |name: &str| input.get(name).map_or(tr(""), String::as_str);
     if machine.caller.performs(&UNLOCK_SCREEN) {
         return machine.set_screen_password(None).await;
     }
@@ -47,7 +47,7 @@ async fn save(machine: &Machine, input: &SettingValues) -> Result<MachineOutcome
         return machine.set_screen_password(Some(SecretString(value("password").to_owned()))).await;
     }
     if machine.status().await?.ssh_keys.join(",") != value("was.ssh") {
-        let why = "ssh: somebody else has changed the keys; repeat your change";
+        let why = tr("ssh: somebody else has changed the keys; repeat your change");
         return Err(ApiError::new(StatusCode::CONFLICT, why));
     }
     machine.set_ssh_keys(value("ssh")).await
@@ -70,8 +70,8 @@ async fn render(
                 form.pad method="post" action=(machine.url(TAB)) {
                     (view.csrf())
                     input type="hidden" name="was.ssh" value=(status.ssh_keys.join(","));
-                    (ssh.with_summary(&ssh.field("ssh", "Public keys").default(&status.ssh_keys.join("\n"))
-                        .hint("One per line, as in a .pub file. Each gives full control of the node and all data. Remove all to disable SSH and end its sessions.").code()))
+                    (ssh.with_summary(&ssh.field("ssh", tr("Public keys")).default(&status.ssh_keys.join("\n"))
+                        .hint(tr("One per line, as in a .pub file. Each gives full control of the node and all data. Remove all to disable SSH and end its sessions.")).code()))
                     div.tools { button.button.main { "Save keys" } }
                 }
             }
@@ -79,8 +79,8 @@ async fn render(
                 header { h2 { "Screen lock" } span.muted { @if status.has_screen_password { "enabled" } @else { "disabled" } } }
                 form.pad method="post" action=(machine.url(TAB)) {
                     (view.csrf())
-                    (screen.with_summary(&screen.field("password", "New screen password").required()
-                        .hint("Without one, anyone at the display or serial port can reset the admin password. The screen has a US keyboard layout.").secret()))
+                    (screen.with_summary(&screen.field("password", tr("New screen password")).required()
+                        .hint(tr("Without one, anyone at the display or serial port can reset the admin password. The screen has a US keyboard layout.")).secret()))
                     div.tools {
                         button.button.main name=(ACTION_FIELD) value="lock" { "Set password" }
                         @if status.has_screen_password { button.button name=(ACTION_FIELD) value="unlock" formnovalidate { "Remove password" } }

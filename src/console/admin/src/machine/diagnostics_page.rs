@@ -7,8 +7,8 @@ use elpis_api::machine::{DiagnosticRequest, DiagnosticResult};
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::{View, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::html;
 
 const TAB: &str = "/diagnostics";
 const TOOLS: [(&str, &str); 3] = [("ping", "Ping"), ("traceroute", "Traceroute"), ("lookup", "DNS lookup")];
@@ -24,7 +24,7 @@ pub(super) async fn submit(
 ) -> Response {
     let form = FormState::new(input);
     let request =
-        DiagnosticRequest { tool: form.get("tool").to_owned(), target: form.get("target").to_owned() };
+        DiagnosticRequest { tool: form.get("tool").to_owned(), target: form.get(tr("target")).to_owned() };
     match machine.diagnose(request).await {
         Ok(result) => render(&view, &machine, &form, Some(&result)),
         Err(error) => {
@@ -37,9 +37,9 @@ fn render(view: &View, machine: &Machine, form: &FormState, result: Option<&Diag
     let content = html! {
         section.panel { form.pad method="post" action=(machine.url(TAB)) {
             (view.csrf())
-            (form.with_summary_heading("Not run.", &html! {
-                (form.field("target", "Target").hint("A host name or IP address.").required().text())
-                (form.field("tool", "Test").default("ping").radios(TOOLS))
+            (form.with_summary_heading(tr("Not run."), &html! {
+                (form.field(tr("target"), tr("Target")).hint(tr("A host name or IP address.")).required().text())
+                (form.field("tool", tr("Test")).default("ping").radios(TOOLS))
             }))
             div.tools { button.button.main { "Run on " (machine.node) } span.muted { "Takes up to 12 seconds." } }
         } }

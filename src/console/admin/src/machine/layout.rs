@@ -7,7 +7,8 @@ use elpis_api::machine::{MachineOutcome, MachineStatus};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// The end of each tab's path, and its label.
 const TABS: [(&str, &str); 5] = [
@@ -21,7 +22,7 @@ const TABS: [(&str, &str); 5] = [
 pub(super) fn render(view: &View, machine: &Machine, tab: &str, content: &Markup) -> Response {
     let node = view.cluster.as_ref().map(|status| status.nodes.iter().find(|node| node.name == machine.node));
     if node == Some(None) {
-        let why = format!("The cluster has no node {:.64}. Select one on the Cluster page.", machine.node);
+        let why = tr!("The cluster has no node {:.64}. Select one on the Cluster page.", machine.node);
         return ErrorPage(ApiError::not_found(why)).into_response();
     }
     let body = html! {
@@ -34,8 +35,8 @@ pub(super) fn render(view: &View, machine: &Machine, tab: &str, content: &Markup
         }
         (content)
     };
-    let label = TABS.iter().find(|(path, _)| *path == tab).map_or("", |(_, label)| label);
-    view.render(&format!("{label} of {}", machine.node), &LiveUpdate::Refresh(0), &body)
+    let label = TABS.iter().find(|(path, _)| *path == tab).map_or(tr(""), |(_, label)| label);
+    view.render(&tr!("{label} of {}", machine.node), &LiveUpdate::Refresh(0), &body)
 }
 
 /// Renders a tab that only an appliance has.

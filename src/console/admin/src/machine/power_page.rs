@@ -8,13 +8,17 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::html;
 
 pub(super) async fn show(view: View, machine: Machine) -> Result<Response, ErrorPage> {
     let (verb, path, consequence) = match view.caller.performs(&POWER_OFF) {
-        true => ("Power off", "/power-off", "The console cannot turn it on again."),
-        false => ("Restart", "/restart", "If its disk has a passphrase, you must enter that on its screen."),
+        true => (tr("Power off"), "/power-off", tr("The console cannot turn it on again.")),
+        false => (
+            tr("Restart"),
+            "/restart",
+            tr("If its disk has a passphrase, you must enter that on its screen."),
+        ),
     };
     let (title, risks) = (format!("{verb} {}", machine.node), machine.shutdown_risks().await?);
     let body = html! {
@@ -24,7 +28,7 @@ pub(super) async fn show(view: View, machine: Machine) -> Result<Response, Error
                 (view.csrf())
                 p { @if risks.is_empty() { "The node first hands over its work to the others. " } (consequence) }
                 @for risk in &risks { p.note.bad { (risk) } }
-                @if !risks.is_empty() { (FormState::default().field("force", "Proceed anyway").required().checkbox()) }
+                @if !risks.is_empty() { (FormState::default().field("force", tr("Proceed anyway")).required().checkbox()) }
                 div.tools {
                     button.button.danger { (title) }
                     a.button.quiet href=(machine.url("/system")) data-close { "Cancel" }

@@ -10,12 +10,13 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use std::net::IpAddr;
 
 fn tab(is_network: bool) -> &'static str {
-    if is_network { "" } else { "/system" }
+    if is_network { tr("") } else { "/system" }
 }
 
 pub(super) async fn show<const IS_NETWORK: bool>(
@@ -50,8 +51,7 @@ async fn save(
 ) -> Result<MachineOutcome, ApiError> {
     for MachineSetting { name, value, .. } in machine.status().await?.settings {
         if expected.get(&name).is_some_and(|expected| *expected != value) {
-            let why =
-                format!("{name}: it has changed to {value:?} in the meantime; save again to replace that");
+            let why = tr!("{name}: it has changed to {value:?} in the meantime; save again to replace that");
             return Err(ApiError::new(StatusCode::CONFLICT, why));
         }
     }
@@ -64,7 +64,7 @@ pub(super) async fn confirm(
     _: CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     Ok(match machine.confirm_network().await {
-        Ok(outcome) => layout::redirect(&view, &machine, "", &outcome),
+        Ok(outcome) => layout::redirect(&view, &machine, tr(""), &outcome),
         Err(error) => {
             let form = FormState::default().with_errors(&error);
             (error.status, render(&view, &machine, true, &form).await?).into_response()
@@ -111,7 +111,7 @@ async fn render(
 /// Renders the fields. Each further network interface is folded away.
 fn fields(form: &FormState, settings: &[&MachineSetting]) -> Markup {
     let field = |setting: &MachineSetting| {
-        let hint = format!("{} Example: {}", sentence(&setting.help), setting.example);
+        let hint = tr!("{} Example: {}", sentence(&setting.help), setting.example);
         html! {
             input type="hidden" name={"was." (setting.name)} value=(setting.value);
             (form.field(&setting.name, &setting.label).hint(&hint).default(&setting.value).text())
@@ -133,9 +133,9 @@ fn notices(view: &View, machine: &Machine, status: &MachineStatus) -> Markup {
                 (view.csrf())
                 span { (with_code(&sentence(&trial.summary))) }
                 @if trial.needs_confirmation && view.may(&super::CONFIRM_NETWORK) { button.button.main { "Keep these settings" } }
-                @if trial.seconds_left.is_some() { a.button href=(machine.url("")) { "Refresh" } }
+                @if trial.seconds_left.is_some() { a.button href=(machine.url(tr(""))) { "Refresh" } }
                 @if let Some(host) = static_host(&status.settings).filter(|_| trial.needs_confirmation) {
-                    a.button href={"https://" (host) (machine.url(""))} { "Open at " (host) }
+                    a.button href={"https://" (host) (machine.url(tr("")))} { "Open at " (host) }
                 }
             }
         }
@@ -160,7 +160,7 @@ fn ports(status: &MachineStatus) -> Markup {
             tbody { @for port in &status.ports { tr {
                 td { (port.name) }
                 td {
-                    @if port.has_link { (labelled_badge("normal", "up")) } @else { (labelled_badge("unknown", "no link")) }
+                    @if port.has_link { (labelled_badge("normal", "up")) } @else { (labelled_badge(tr("unknown"), tr("no link"))) }
                     @if let Some(speed) = port.speed_mbps { " " span.muted { (speed) "\u{a0}Mbit/s" } }
                 }
                 td.mono { @for address in &port.addresses { div { (address) } } }
@@ -175,7 +175,7 @@ fn time_sources(status: &MachineStatus) -> Markup {
     html! { section.panel {
         header {
             h2 { "Clock" }
-            @if is_synchronized { (labelled_badge("normal", "synchronized")) } @else { (labelled_badge("warning", "not synchronized")) }
+            @if is_synchronized { (labelled_badge("normal", "synchronized")) } @else { (labelled_badge("warning", tr("not synchronized"))) }
         }
         @if let Some(error) = &status.time_error { p.pad { (sentence(error)) } }
         @else if status.time_sources.is_empty() { p.pad { "No time server was found. Set one below, or check the DNS servers." } }

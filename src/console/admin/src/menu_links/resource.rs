@@ -10,12 +10,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{self, Description, Operations, Resource, Routes, Save};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
 use elpis_store::menu_links::{MenuLink, parse_url};
 use elpis_store::record::{DeleteRecord, Record, SaveRecord};
 use elpis_store::{AnyCommand, ScopedStore};
-use maud::html;
 
 pub(super) struct MenuLinks;
 
@@ -55,7 +55,7 @@ impl Resource for MenuLinks {
             html! { (ellipsize(&link.url, 120)) @if parse_url(&link.url).is_err() { span.under-line { "Not valid, and not shown in the menu." } } }
         };
         vec![
-            Column::new("name", "Name", |link: &api::MenuLink| link.name.clone()).primary(),
+            Column::new("name", tr("Name"), |link: &api::MenuLink| link.name.clone()).primary(),
             Column::new("url", "URL", |link: &api::MenuLink| link.url.clone()).markup(url).class("text"),
         ]
     }
@@ -78,7 +78,7 @@ impl Resource for MenuLinks {
 
     fn export(exporter: &mut Exporter, name: &str, link: &MenuLink) -> Option<Object> {
         // An invalid URL is reported as omitted, and the link cannot be applied without it.
-        let item = exporter.settings(&["menu link", name], Self::SETTINGS, link, &MenuLink::default());
+        let item = exporter.settings(&[tr("menu link"), name], Self::SETTINGS, link, &MenuLink::default());
         Some(item).filter(|item| !item.is_empty())
     }
 }

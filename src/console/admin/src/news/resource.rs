@@ -9,12 +9,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{self, Description, Operations, Resource, Routes, Save};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
 use elpis_store::news::NewsItem;
 use elpis_store::record::{DeleteRecord, Record, SaveRecord};
 use elpis_store::{AnyCommand, ScopedStore};
-use maud::html;
 
 pub(super) struct News;
 
@@ -60,14 +60,14 @@ impl Resource for News {
             None => html! { "Does not expire" },
         };
         vec![
-            Column::new("title", "Title", |item: &api::NewsItem| item.title.clone()).primary(),
-            Column::new("text", "Text", |item: &api::NewsItem| item.text.clone())
+            Column::new("title", tr("Title"), |item: &api::NewsItem| item.title.clone()).primary(),
+            Column::new("text", tr("Text"), |item: &api::NewsItem| item.text.clone())
                 .markup(|item| html! { (ellipsize(&item.text, 120)) })
                 .class("text"),
-            Column::new("posted", "Posted", |item: &api::NewsItem| view.export_time(item.posted_at))
+            Column::new("posted", tr("Posted"), |item: &api::NewsItem| view.export_time(item.posted_at))
                 .markup(|item| view.timestamp(item.posted_at))
                 .hide_on_phone(),
-            Column::new("expires", "Expiry", |item: &api::NewsItem| {
+            Column::new("expires", tr("Expiry"), |item: &api::NewsItem| {
                 view.export_time(item.expires_at.unwrap_or(0))
             })
             .markup(expiry),

@@ -2,16 +2,17 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_store::ScopedStore;
 use elpis_store::news::NewsItem;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Maximum number of items that are shown unfolded, so that the problems stay in view.
 const MAX_UNFOLDED: usize = 2;
 
 /// An item that is edited appears again for users who have dismissed it.
 fn dismissal_key(item: &NewsItem) -> String {
-    format!("news {} {} {}", item.id, item.title, item.text)
+    tr!("news {} {} {}", item.id, item.title, item.text)
 }
 
 fn content(view: &View, item: &NewsItem) -> Markup {

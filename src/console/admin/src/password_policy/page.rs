@@ -8,10 +8,10 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::access::{PASSWORD_POLICY_SETTINGS, SetPasswordPolicy};
-use maud::html;
 use std::sync::Arc;
 
 const PAGE_PATH: &str = "/settings/password-policy";
@@ -27,7 +27,7 @@ async fn render_page(view: &View, app: &App, form: &FormState) -> Result<Respons
             @if view.caller.may(&SET) { div.tools { button.button.main disabled[!view.writable] { "Save policy" } } }
         } }
     };
-    Ok(view.render("Password policy", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Password policy"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

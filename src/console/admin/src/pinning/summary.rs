@@ -1,15 +1,16 @@
 //! Shows a pin on the pages of agents, modules and groups.
 
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::pinning::{Pin, PinOrigin};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Renders a pin's nodes, each with its state unless it is up, and its fallback.
 pub(crate) fn nodes(view: &View, names: &[String], has_fallback: bool) -> Markup {
     let state = |name: &str| match view.cluster.as_ref()?.nodes.iter().find(|node| node.name == name) {
         Some(node) => Some(node.state.as_str()).filter(|state| *state != "up"),
-        None => Some("not in the cluster"),
+        None => Some(tr("not in the cluster")),
     };
     html! {
         @for (index, name) in names.iter().enumerate() {

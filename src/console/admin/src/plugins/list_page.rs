@@ -10,9 +10,10 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::{ellipsize, format_size};
 use elpis_monitor::plugin::builtin_plugin;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Number of checks that a row of the list names.
@@ -38,24 +39,24 @@ fn actions(plugin: &Plugin) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, Plugin>> {
     let mut columns = vec![
-        Column::new("name", "Plugin", |one: &Plugin| one.name.clone()).primary().markup(|one| {
+        Column::new("name", tr("Plugin"), |one: &Plugin| one.name.clone()).primary().markup(|one| {
             html! { (one.name) @if !one.description.is_empty() { span.under-line { (one.description) } } }
         }),
-        Column::new("output", "Output format", |one: &Plugin| one.output.clone()).hide_when_narrow(),
-        Column::new("sha256", "SHA-256", |one: &Plugin| one.sha256.clone()).hide_when_narrow().markup(|one| {
+        Column::new("output", tr("Output format"), |one: &Plugin| one.output.clone()).hide_when_narrow(),
+        Column::new("sha256", tr("SHA-256"), |one: &Plugin| one.sha256.clone()).hide_when_narrow().markup(|one| {
             html! { @if let Some(size) = one.size {
                 span.mono title=(one.sha256) { (ellipsize(&one.sha256, SHORT_HASH_CHARS)) }
                 span.under-line { (format_size(f64::from(size))) }
             } }
         }),
-        Column::new("uploader", "Uploaded by", |one: &Plugin| one.uploader.clone()).markup(move |one| {
+        Column::new("uploader", tr("Uploaded by"), |one: &Plugin| one.uploader.clone()).markup(move |one| {
             html! {
                 @if let Some(at) = one.uploaded_at {
                     span.phone-label { "Uploaded by " } (one.uploader) span.under-line { (view.timestamp(at)) }
                 } @else { "built in" }
             }
         }),
-        Column::new("checks", "Used by", |one: &Plugin| one.checks.to_string())
+        Column::new("checks", tr("Used by"), |one: &Plugin| one.checks.to_string())
             .rank(|one| one.checks.cast_signed())
             .class("reason")
             .markup(|one| html! { span.phone-label { "Used by " } (check_links(one, CHECKS_PER_ROW)) }),
@@ -86,7 +87,7 @@ pub(super) async fn show(
         }
         div.stack { (pending) section.panel.stacked-list { (list.render(&view, &query, &page)) } (policy) }
     };
-    Ok(view.render("Plugins", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Plugins"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -97,8 +98,7 @@ pub(super) async fn confirm_deletion(
     let plugin = service::describe(&service::find_uploaded(&view.caller, &app, &name).await?);
     let replaces_builtin = builtin_plugin(&name).is_some();
     let is_needed = plugin.checks > 0 && !replaces_builtin;
-    let title =
-        if is_needed { format!("The plugin {name} is in use") } else { format!("Delete the plugin {name}?") };
+    let title = if is_needed { tr!("The plugin {name} is in use") } else { tr!("Delete the plugin {name}?") };
     let body = html! {
         form.panel.sheet method="post" action={(PAGE) "/" (name) "/delete"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }

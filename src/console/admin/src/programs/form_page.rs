@@ -13,11 +13,12 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::plugin::MAX_FILE_BYTES;
 use elpis_store::plugins::{ProgramInfo, find_pending};
 use elpis_store::{SaveMode, SettingsUpdate};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The form has fewer fields than this.
@@ -52,19 +53,19 @@ fn render<P: Programs>(view: &View, stored: Option<&Stored>, form: &FormState) -
     let program = stored.map_or(&new, |stored| &stored.program);
     let url = format!("{}/{}", P::PAGE, program.name);
     let (title, action, verb) = match stored {
-        None => (format!("Upload a new {kind}"), format!("{}/new", P::PAGE), "Upload"),
-        Some(_) => (format!("Edit the {kind} {}", program.name), format!("{url}/edit"), "Save"),
+        None => (tr!("Upload a new {kind}"), format!("{}/new", P::PAGE), tr("Upload")),
+        Some(_) => (tr!("Edit the {kind} {}", program.name), format!("{url}/edit"), tr("Save")),
     };
-    let keep = if stored.is_some() { " Leave this empty to keep the stored file." } else { "" };
-    let hint = format!(
+    let keep = if stored.is_some() { tr(" Leave this empty to keep the stored file.") } else { tr("") };
+    let hint = tr!(
         "A script that starts with #!, or a Linux executable, of up to {} MiB.{keep}",
         MAX_FILE_BYTES >> 20
     );
-    let file = form.field("file", "File").hint(&hint);
+    let file = form.field("file", tr("File")).hint(&hint);
     let fields = html! {
         @if stored.is_none() {
             (file.required().typed("file"))
-            (form.field("name", "Name (optional)").hint("Defaults to the file's name. It cannot be changed later.").text())
+            (form.field("name", tr("Name (optional)")).hint(tr("Defaults to the file's name. It cannot be changed later.")).text())
         } @else {
             (file.typed("file"))
         }
@@ -131,10 +132,8 @@ struct Submission {
 
 async fn read_submission(mut form: Multipart) -> Result<Submission, ApiError> {
     let invalid = |error: MultipartError| {
-        let text = format!(
-            "cannot read the upload ({error}); choose a file of at most {} MiB",
-            MAX_FILE_BYTES >> 20
-        );
+        let text =
+            tr!("cannot read the upload ({error}); choose a file of at most {} MiB", MAX_FILE_BYTES >> 20);
         ApiError::new(error.status(), text)
     };
     let mut submission = Submission::default();
@@ -157,7 +156,7 @@ async fn submit<P: Programs>(
     form: Multipart,
 ) -> Result<Response, ErrorPage> {
     let Submission { texts, file } = read_submission(form).await?;
-    let text = |name: &str| texts.get(name).map_or("", |text| text.trim());
+    let text = |name: &str| texts.get(name).map_or(tr(""), |text| text.trim());
     check_csrf(&view.person, text("csrf"))?;
     let (name, mode) = match (stored, &file) {
         (Some(stored), _) => (stored.program.name.clone(), SaveMode::Change),
@@ -167,7 +166,7 @@ async fn submit<P: Programs>(
     let (values, mut expected) = form::changed_values(&texts);
     expected.retain(|_, _| stored.is_some());
     let update = SettingsUpdate { expected, ..SettingsUpdate::new(name, values.clone()) };
-    let saved = format!("The {} {} was saved.", P::KIND.name(), update.id);
+    let saved = tr!("The {} {} was saved.", P::KIND.name(), update.id);
     match service::save(&view.caller, app, P::KIND, update, file.map(|(_, content)| content), mode).await {
         Ok((_, notices)) => {
             Ok(flash::redirect_with_text(view, P::PAGE, &[vec![saved], notices].concat().join(" ")))

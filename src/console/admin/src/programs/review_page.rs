@@ -10,10 +10,11 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::approval::{ReviewPage, policy_panel, submitted_approval, submitted_policy};
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::approval::ApprovalSubject;
 use elpis_store::plugins::ApproveProgram;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const SUBJECT: ApprovalSubject = ApprovalSubject::Programs;
@@ -42,7 +43,7 @@ pub async fn show<P: Programs>(
 ) -> Result<Response, ErrorPage> {
     let review = service::review(&view.caller, &app, P::KIND, &name).await?;
     let policy = view.caller.store(&app)?.approval_policy(SUBJECT).await?;
-    let (title, url) = (format!("Review the {} {name}", P::KIND.name()), format!("{}/{name}", P::PAGE));
+    let (title, url) = (tr!("Review the {} {name}", P::KIND.name()), format!("{}/{name}", P::PAGE));
     let page =
         ReviewPage { title: &title, url: &url, download: &format!("{url}/file?pending=true"), back: P::PAGE };
     Ok(page.render(&view, &policy, &review))
@@ -56,7 +57,7 @@ pub async fn approve<P: Programs>(
 ) -> Result<Response, ErrorPage> {
     let command = ApproveProgram { kind: P::KIND, name, approval: submitted_approval(&view, &input) };
     view.caller.execute(&app, &command).await?;
-    Ok(flash::redirect_with_text(&view, P::PAGE, "Approved. The nodes run this version from now on."))
+    Ok(flash::redirect_with_text(&view, P::PAGE, tr("Approved. The nodes run this version from now on.")))
 }
 
 pub async fn reject<P: Programs>(
@@ -66,7 +67,7 @@ pub async fn reject<P: Programs>(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute_delete(&app, &P::reject(name)).await?;
-    Ok(flash::redirect_with_text(&view, P::PAGE, "The change was rejected."))
+    Ok(flash::redirect_with_text(&view, P::PAGE, tr("The change was rejected.")))
 }
 
 pub async fn set_approval<P: Programs>(

@@ -9,8 +9,9 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_store::ScopedStore;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Renders the banner, which is empty unless something is still paused.
@@ -18,7 +19,7 @@ pub async fn banner(view: &View, store: &ScopedStore) -> Result<Markup, ErrorPag
     let (pause, history) = (store.restore_pause().await?, store.history_settings().await?);
     let button = |choice: &str, action: &str| {
         let label =
-            if pause.heartbeat { format!("Resume and {}", action.to_lowercase()) } else { action.to_owned() };
+            if pause.heartbeat { tr!("Resume and {}", action.to_lowercase()) } else { action.to_owned() };
         html! { button.button name="notifications" value=(choice) disabled[!view.writable] { (label) } }
     };
     Ok(html! {
@@ -27,7 +28,7 @@ pub async fn banner(view: &View, store: &ScopedStore) -> Result<Markup, ErrorPag
             @if view.caller.may(&super::RESUME) { div.tools {
                 (view.csrf())
                 @if pause.heartbeat { button.button disabled[!view.writable] { "Resume heartbeat" } }
-                @if pause.notifications > 0 { (button("resend", "Send notifications")) (button("dismiss", "Dismiss notifications")) }
+                @if pause.notifications > 0 { (button("resend", tr("Send notifications"))) (button("dismiss", tr("Dismiss notifications"))) }
             } }
         } }
         @if let Some(notice) = history.hold_notice().filter(|_| history.hold.paused) {

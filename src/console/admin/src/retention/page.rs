@@ -13,9 +13,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, format};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::{CompactionSettings, CompactionSkipReason};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Module count above which a history database is recommended instead of downsampling.
@@ -53,12 +54,12 @@ pub(super) async fn render_page(
                 form.pad method="post" action="/settings/retention" {
                     (view.csrf())
                     (form.with_summary(&html! {
-                        (number("samples", "Numeric data (days)", "Deleted in whole months. 0 = forever.", days.samples))
-                        (number("texts", "Text data (days)", "0 = forever.", days.texts))
-                        (number("events", "Events (days)", "0 = forever.", days.events))
-                        (number("statuses", "Status history (days)", "Limits how far back availability reports reach. 0 = forever.", days.statuses))
-                        (number("compact_after", "Downsample numeric data after (days)", "Irreversible, and frees no disk space. 0 = never.", compaction.days))
-                        (number("compact_step", "Downsampling interval (hours)", "Min, max and avg are retained for each interval.", compaction.step_h.max(1)))
+                        (number("samples", tr("Numeric data (days)"), tr("Deleted in whole months. 0 = forever."), days.samples))
+                        (number("texts", tr("Text data (days)"), tr("0 = forever."), days.texts))
+                        (number("events", tr("Events (days)"), tr("0 = forever."), days.events))
+                        (number("statuses", tr("Status history (days)"), tr("Limits how far back availability reports reach. 0 = forever."), days.statuses))
+                        (number("compact_after", tr("Downsample numeric data after (days)"), tr("Irreversible, and frees no disk space. 0 = never."), compaction.days))
+                        (number("compact_step", tr("Downsampling interval (hours)"), tr("Min, max and avg are retained for each interval."), compaction.step_h.max(1)))
                     }))
                     (downsampling_note(&compaction, modules))
                     @if view.caller.may(&super::SET) { button.button.main disabled[!view.writable] { "Save settings" } }
@@ -67,7 +68,7 @@ pub(super) async fn render_page(
             @if view.caller.may(&super::SET) { (purge_page::panel(view, purge)) }
         }
     };
-    Ok(view.render("Retention", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Retention"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -12,9 +12,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, format};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{ModuleType, SettingValues};
 use elpis_store::RequestPurge;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const SELECTION_FIELDS: [&str; 5] = ["agent", "group", "type", "older_than", "include_archived"];
@@ -25,12 +26,12 @@ pub(super) fn panel(view: &View, form: &FormState) -> Markup {
         header { h2 { "Purge data" } span.muted { "delete old data of specific modules before it expires" } }
         form.pad method="post" action="/settings/purge" {
             (view.csrf())
-            (form.with_summary_heading("Nothing was deleted.", &html! {
-                (form.field("agent", "Agent").placeholder("any").picker(Picker::Agent))
-                (form.field("group", "Group").placeholder("any").picker(Picker::Group))
-                (form.field("type", "Module type").select(std::iter::once(("", "any")).chain(types)))
-                (form.field("older_than", "Older than (days)").required().number())
-                (form.field("include_archived", "Include archived data").checkbox())
+            (form.with_summary_heading(tr("Nothing was deleted."), &html! {
+                (form.field(tr("agent"), tr("Agent")).placeholder(tr("any")).picker(Picker::Agent))
+                (form.field("group", tr("Group")).placeholder(tr("any")).picker(Picker::Group))
+                (form.field("type", tr("Module type")).select(std::iter::once((tr(""), tr("any"))).chain(types)))
+                (form.field("older_than", tr("Older than (days)")).required().number())
+                (form.field("include_archived", tr("Include archived data")).checkbox())
             }))
             button.button { "Preview purge…" }
         }
@@ -85,7 +86,7 @@ fn confirmation_page(view: &View, form: &FormState, command: &RequestPurge) -> R
                 p { "Deleted data can be recovered only from a backup." }
                 @for name in SELECTION_FIELDS { input type="hidden" name=(name) value=(form.get(name)); }
                 input type="hidden" name="rows" value=(rows);
-                (form.field("confirm", &format!("Type {rows} to confirm")).required().number())
+                (form.field("confirm", &tr!("Type {rows} to confirm")).required().number())
                 div.tools {
                     button.button.danger disabled[!view.writable] { "Delete " (count_of(rows, "row")) }
                     a.button.quiet href="/settings/retention" { "Cancel" }
@@ -93,5 +94,5 @@ fn confirmation_page(view: &View, form: &FormState, command: &RequestPurge) -> R
             } }
         }
     };
-    view.render("Purge data", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Purge data"), &LiveUpdate::Refresh(0), &body)
 }

@@ -11,10 +11,11 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
 use elpis_store::access::{DeleteRole, Role, RoleUpdate, SaveRole};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PAGE_PATH: &str = "/settings/roles";
@@ -26,7 +27,8 @@ fn optional_permissions() -> impl Iterator<Item = Permission> {
 }
 
 fn permission_hint(permission: Permission) -> String {
-    let condition = if permission.is_cluster_wide() { " Only in a grant for all groups." } else { "" };
+    let condition =
+        if permission.is_cluster_wide() { tr(" Only in a grant for all groups.") } else { tr("") };
     format!("{}.{condition}", permission.description())
 }
 
@@ -34,7 +36,7 @@ fn permission_hint(permission: Permission) -> String {
 fn fields(view: &View, form: &FormState, role: &Role) -> Markup {
     html! {
         @if !role.is_preset() {
-            (form.field("description", "Description (optional)").default(&role.description).text())
+            (form.field("description", tr("Description (optional)")).default(&role.description).text())
             fieldset.fields {
                 legend { "Permissions, in addition to view" }
                 @for permission in optional_permissions().filter(|one| view.caller.access().has_everywhere(*one)) {
@@ -43,7 +45,7 @@ fn fields(view: &View, form: &FormState, role: &Role) -> Markup {
                 }
             }
         }
-        (form.field(SECOND_FACTOR, "Require a second factor").hint("Users with this role must set one up before they can continue.")
+        (form.field(SECOND_FACTOR, tr("Require a second factor")).hint(tr("Users with this role must set one up before they can continue."))
             .default(&format_bool(role.requires_second_factor)).checkbox())
     }
 }
@@ -66,12 +68,12 @@ async fn render_list(
     form: &FormState,
 ) -> Result<Response, ErrorPage> {
     let columns = vec![
-        Column::new("name", "Name", |role: &Role| role.name.clone())
+        Column::new("name", tr("Name"), |role: &Role| role.name.clone())
             .markup(|role| html! { a.identifier href={(PAGE_PATH) "/" (url_encode(&role.name))} { (role.name) } @if role.is_preset() { small { "preset" } } })
             .primary(),
-        Column::new("permissions", "Permissions", |role: &Role| role.permission_names().join(", ")),
-        Column::new("second_factor", "Second factor", |role: &Role| {
-            if role.requires_second_factor { "Required" } else { "Optional" }.to_owned()
+        Column::new("permissions", tr("Permissions"), |role: &Role| role.permission_names().join(", ")),
+        Column::new("second_factor", tr("Second factor"), |role: &Role| {
+            if role.requires_second_factor { tr("Required") } else { tr("Optional") }.to_owned()
         })
         .hide_on_phone(),
     ];
@@ -89,7 +91,7 @@ async fn render_list(
                 form.pad method="post" action=(PAGE_PATH) {
                     (view.csrf())
                     (form.with_summary(&html! {
-                        (form.field("name", "Name").hint("Up to 64 characters. It is stored in lower case.").required().text())
+                        (form.field("name", tr("Name")).hint(tr("Up to 64 characters. It is stored in lower case.")).required().text())
                         (fields(view, form, &Role::default()))
                     }))
                     button.button.main disabled[!view.writable] { "Add role" }
@@ -97,7 +99,7 @@ async fn render_list(
             } }
         }
     };
-    Ok(view.render("Roles", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Roles"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn list(

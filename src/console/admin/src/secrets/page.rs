@@ -15,7 +15,8 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ fn if_entered(field: SecretString) -> Option<SecretString> {
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    render(&view, &app, "").await
+    render(&view, &app, tr("")).await
 }
 
 pub(super) async fn encrypt(
@@ -50,7 +51,7 @@ pub(super) async fn encrypt(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     let result = service::encrypt(&view.caller, &app).await;
-    respond(&view, &app, result, "Encryption is enabled.").await
+    respond(&view, &app, result, tr("Encryption is enabled.")).await
 }
 
 pub(super) async fn rotate(
@@ -59,7 +60,7 @@ pub(super) async fn rotate(
     CsrfForm(form): CsrfForm<KeyForm>,
 ) -> Result<Response, ErrorPage> {
     let result = service::rotate(&view.caller, &app, RotateKeyRequest { key: if_entered(form.key) }).await;
-    respond(&view, &app, result, "The new key is active.").await
+    respond(&view, &app, result, tr("The new key is active.")).await
 }
 
 pub(super) async fn decrypt(
@@ -68,7 +69,7 @@ pub(super) async fn decrypt(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     let result = service::decrypt(&view.caller, &app).await;
-    respond(&view, &app, result, "Encryption is off for seven days.").await
+    respond(&view, &app, result, tr("Encryption is off for seven days.")).await
 }
 
 pub(super) async fn recover(
@@ -78,7 +79,7 @@ pub(super) async fn recover(
 ) -> Result<Response, ErrorPage> {
     let request = RecoverKeysRequest { backup_key: if_entered(form.backup_key), key: None };
     let result = service::recover(&view.caller, &app, request).await;
-    respond(&view, &app, result, "Keys recovered.").await
+    respond(&view, &app, result, tr("Keys recovered.")).await
 }
 
 pub(super) async fn discard(
@@ -88,7 +89,8 @@ pub(super) async fn discard(
 ) -> Result<Response, ErrorPage> {
     let confirm = form.confirm.trim().eq_ignore_ascii_case("discard");
     let result = service::discard(&view.caller, &app, DiscardRequest { confirm }).await;
-    respond(&view, &app, result, "The unreadable values that cannot be entered again were discarded.").await
+    respond(&view, &app, result, tr("The unreadable values that cannot be entered again were discarded."))
+        .await
 }
 
 async fn respond(
@@ -129,13 +131,13 @@ async fn render(view: &View, app: &App, error: &str) -> Result<Response, ErrorPa
         p.muted { "CLI: " code { "elpis secret status" } "." }
     };
     // No auto-refresh: it would discard form input, and the status reads every credential.
-    Ok(view.render("Encryption", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Encryption"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn credentials_panel(kinds: &[CredentialCounts]) -> Markup {
     let counts = |kind: &CredentialCounts| [kind.encrypted, kind.old_key, kind.clear_text, kind.unreadable];
     let stored: Vec<_> = kinds.iter().filter(|kind| counts(kind) != [0; 4]).collect();
-    let labels = ["Encrypted", "Retired key", "Clear text", "Unreadable"];
+    let labels = [tr("Encrypted"), tr("Retired key"), tr("Clear text"), tr("Unreadable")];
     html! { section.panel.stacked-list {
         header { h2 { "Stored credentials" } }
         @if stored.is_empty() { p.pad.muted { "No credentials are stored yet." } } @else {
@@ -180,13 +182,13 @@ fn encrypt_panel(view: &View) -> Markup {
 
 fn rotate_form(view: &View, status: &EncryptionStatus) -> Markup {
     let form = FormState::default();
-    let label = if status.enabled { "Rotate the key" } else { "Encrypt with your own key" };
+    let label = if status.enabled { tr("Rotate the key") } else { tr("Encrypt with your own key") };
     html! { details.advanced {
         summary { (label) "…" }
         form.fields method="post" action="/settings/encryption/rotate" {
             (view.csrf())
             p { "All credentials are encrypted with the new key while monitoring continues." }
-            (form.field("key", "Your own key (optional)").hint("32 random bytes in hex or Base64. Leave it empty to generate a key.").secret())
+            (form.field("key", tr("Your own key (optional)")).hint(tr("32 random bytes in hex or Base64. Leave it empty to generate a key.")).secret())
             div.tools { button.button disabled[!view.writable] { (label) } }
         }
     } }
@@ -213,7 +215,7 @@ fn discard_form(view: &View) -> Markup {
             p { "This permanently removes unreadable earlier and uploaded configurations and console certificates. \
                 If the enrollment keys are unreadable, they are replaced, and every enrolled agent must be enrolled \
                 again. Passwords are never removed." }
-            (form.field("confirm", "Type discard to confirm").required().text())
+            (form.field("confirm", tr("Type discard to confirm")).required().text())
             div.tools { button.button.danger disabled[!view.writable] { "Discard unreadable values" } }
         }
     } }
@@ -225,8 +227,8 @@ fn recover_panel(view: &View) -> Markup {
         header { h2 { "Recover keys" } }
         form.pad method="post" action="/settings/encryption/recover" {
             (view.csrf())
-            (form.field("backup_key", "Backup key of the other cluster")
-                .hint("Paste the key file. If you supplied your own data key instead, run: elpis secret recover --key-file FILE")
+            (form.field("backup_key", tr("Backup key of the other cluster"))
+                .hint(tr("Paste the key file. If you supplied your own data key instead, run: elpis secret recover --key-file FILE"))
                 .required().multiline_secret())
             div.tools { button.button.main disabled[!view.writable] { "Recover keys" } }
         }

@@ -7,9 +7,9 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_store::ServerRow;
-use maud::html;
 use std::sync::Arc;
 
 pub(crate) async fn show(
@@ -35,14 +35,14 @@ pub(crate) async fn show(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Servers", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(tr("Servers"), &LiveUpdate::Refresh(5), &body))
 }
 
 /// Returns a server's status. Its row is not updated without a master, so `up` then means nothing.
 fn status(view: &View, server: &ServerRow) -> &'static str {
     match view.cluster.as_ref().is_some_and(|cluster| cluster.is_current()) {
         true => server_status(server, view.now),
-        false => "unknown",
+        false => tr("unknown"),
     }
 }
 
@@ -51,24 +51,24 @@ fn columns(view: &View) -> Vec<Column<'_, ServerRow>> {
         if status(view, server) == "up" { text } else { String::new() }
     };
     vec![
-        Column::new("status", "Status", move |server: &ServerRow| status(view, server).to_owned()).markup(move |server| {
+        Column::new("status", tr("Status"), move |server: &ServerRow| status(view, server).to_owned()).markup(move |server| {
             let status = status(view, server);
             let state = match status {
                 "up" => "normal",
                 "stopped" => "not_init",
                 "down" => "critical",
-                _ => "unknown",
+                _ => tr("unknown"),
             };
             html! { (labelled_badge(state, status)) @if status == "unknown" { small { "last seen " (view.timestamp(server.keepalive)) } } }
         }),
-        Column::new("node", "Node", |server: &ServerRow| server.name.clone()).primary().markup(move |server| {
+        Column::new("node", tr("Node"), |server: &ServerRow| server.name.clone()).primary().markup(move |server| {
             html! { (server.name) @if server.is_master && status(view, server) == "up" { small { "master" } } }
         }),
-        Column::new("type", "Type", |server: &ServerRow| server_type(server).to_owned()),
-        Column::new("queued", "Queued", move |server: &ServerRow| if_up(server, server.queued.to_string())).numeric(),
-        Column::new("lag", "Lag (s)", move |server: &ServerRow| if_up(server, server.lag_s.to_string())).numeric(),
-        Column::new("threads", "Max. tasks", move |server: &ServerRow| if_up(server, server.threads.to_string())).numeric().hide_on_phone(),
-        Column::new("started", "Started", move |server: &ServerRow| if_up(server, view.format_time(server.started, "%Y-%m-%d %H:%M"))).hide_on_phone(),
-        Column::new("version", "Version", |server: &ServerRow| server.version.clone()).hide_on_phone(),
+        Column::new("type", tr("Type"), |server: &ServerRow| server_type(server).to_owned()),
+        Column::new("queued", tr("Queued"), move |server: &ServerRow| if_up(server, server.queued.to_string())).numeric(),
+        Column::new("lag", tr("Lag (s)"), move |server: &ServerRow| if_up(server, server.lag_s.to_string())).numeric(),
+        Column::new("threads", tr("Max. tasks"), move |server: &ServerRow| if_up(server, server.threads.to_string())).numeric().hide_on_phone(),
+        Column::new("started", tr("Started"), move |server: &ServerRow| if_up(server, view.format_time(server.started, "%Y-%m-%d %H:%M"))).hide_on_phone(),
+        Column::new("version", tr("Version"), |server: &ServerRow| server.version.clone()).hide_on_phone(),
     ]
 }

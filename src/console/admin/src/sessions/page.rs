@@ -11,8 +11,9 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_store::sign_in::{Lockout, SessionRow, UserFactors};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -53,17 +54,17 @@ fn post_button(
 fn columns<'a>(view: &'a View, shown: &'a str) -> Vec<Column<'a, SessionRow>> {
     let current = view.person.token.session_id();
     vec![
-        Column::new("user", "User", |one: &SessionRow| one.user.clone()).primary().markup(move |one| {
+        Column::new("user", tr("User"), |one: &SessionRow| one.user.clone()).primary().markup(move |one| {
             html! { a href=(page_url(&one.user)) { (one.user) } @if one.id == current { span.under-line { "this session" } } }
         }),
-        Column::new("method", "Method", describe_method),
-        Column::new("address", "Address", |one: &SessionRow| one.address.clone()),
-        Column::new("browser", "Browser", |one: &SessionRow| one.browser.clone()),
-        Column::new("started", "Signed in", move |one: &SessionRow| view.export_time(one.created))
+        Column::new("method", tr("Method"), describe_method),
+        Column::new("address", tr("Address"), |one: &SessionRow| one.address.clone()),
+        Column::new("browser", tr("Browser"), |one: &SessionRow| one.browser.clone()),
+        Column::new("started", tr("Signed in"), move |one: &SessionRow| view.export_time(one.created))
             .rank(|one| one.created)
             .markup(move |one| view.timestamp(one.created))
             .hide_when_narrow(),
-        Column::new("active", "Last activity", move |one: &SessionRow| view.export_time(one.last_activity))
+        Column::new("active", tr("Last activity"), move |one: &SessionRow| view.export_time(one.last_activity))
             .rank(|one| one.last_activity)
             .markup(move |one| html! { span.phone-label { "Last activity " } (view.timestamp(one.last_activity)) }),
         Column::actions(move |one: &SessionRow| {
@@ -95,12 +96,12 @@ fn lockout_panel(view: &View, shown: &str, lockouts: &[Lockout]) -> Markup {
 /// Renders the form that selects a user, and the actions for the selected one.
 fn user_panel(view: &View, user: &str, factors: &UserFactors) -> Markup {
     let form = FormState::default();
-    let hint = "Select a user to end all their sessions, or to reset their second factors.";
+    let hint = tr("Select a user to end all their sessions, or to reset their second factors.");
     let names: Vec<&str> = factors.factors.iter().map(|factor| factor.name.as_str()).collect();
     html! {
         section.panel {
             form.pad method="get" action=(PATH) data-submit-on-pick {
-                (form.field("user", "User").default(user).hint(hint).picker(Picker::User))
+                (form.field("user", tr("User")).default(user).hint(hint).picker(Picker::User))
                 div.tools { button.button { "Show user" } }
             }
             @if !user.is_empty() {
@@ -125,8 +126,8 @@ pub(super) async fn show(
     let sessions = store.managed_sessions(access, user, view.now).await?;
     let lockouts = store.lockouts(access, user, view.now).await?;
     let subtitle = match access.is_administrator() {
-        true => "who is signed in or locked out",
-        false => "who is signed in or locked out, of the users whom you manage",
+        true => tr("who is signed in or locked out"),
+        false => tr("who is signed in or locked out, of the users whom you manage"),
     };
     let factors = store.factors(user).await?;
     let list = List::new("session", columns(&view, user)).filters(query.hidden("user"));
@@ -140,7 +141,7 @@ pub(super) async fn show(
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
         (lockout_panel(&view, user, &lockouts))
     };
-    Ok(view.render("Sessions", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Sessions"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn end(
@@ -149,7 +150,7 @@ pub(super) async fn end(
     CsrfForm(form): CsrfForm<Selection>,
 ) -> Result<Response, ErrorPage> {
     let result = service::end_managed(&view.caller, &app, form.id, form.user).await?;
-    let text = format!("{} of {} ended.", count_of(result.ended, "session"), result.user);
+    let text = tr!("{} of {} ended.", count_of(result.ended, "session"), result.user);
     Ok(flash::redirect_with_text(&view, &page_url(&form.shown), &text))
 }
 
@@ -161,11 +162,11 @@ pub(super) async fn unlock(
     let request =
         UnlockRequest { user: Some(form.user).filter(|user| !user.is_empty()), address: form.address };
     service::unlock(&view.caller, &app, request).await?;
-    Ok(flash::redirect_with_text(&view, &page_url(&form.shown), "Unlocked."))
+    Ok(flash::redirect_with_text(&view, &page_url(&form.shown), tr("Unlocked.")))
 }
 
 pub(super) async fn confirm_reset(view: View, Query(query): Query<Selection>) -> Response {
-    let title = format!("Reset the second factors of {}?", query.user);
+    let title = tr!("Reset the second factors of {}?", query.user);
     let body = html! {
         form.panel.sheet method="post" action={(PATH) "/reset-factors"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
@@ -190,6 +191,6 @@ pub(super) async fn reset_factors(
     CsrfForm(form): CsrfForm<Selection>,
 ) -> Result<Response, ErrorPage> {
     let removed = service::reset_factors(&view.caller, &app, &form.user).await?;
-    let text = format!("{} removed.", count_of(removed as u64, "second factor"));
+    let text = tr!("{} removed.", count_of(removed as u64, "second factor"));
     Ok(flash::redirect_with_text(&view, &page_url(&form.user), &text))
 }

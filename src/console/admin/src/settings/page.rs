@@ -10,9 +10,9 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::time::zone_options;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::{GENERAL_SETTINGS, SettingsUpdate};
-use maud::html;
 use std::sync::Arc;
 
 /// The settings that are not folded away.
@@ -48,7 +48,7 @@ async fn render_page(
             @for setting in GENERAL_SETTINGS.iter().filter(|one| !super::service::is_backup_setting(one) && part_of(one.name) == part) {
                 @if setting.name == "timezone" {
                     @let current = &general.monitoring.timezone;
-                    (form.setting_with(setting, current, |field| field.select(zone_options(current, "Each node's local time zone"))))
+                    (form.setting_with(setting, current, |field| field.select(zone_options(current, tr("Each node's local time zone")))))
                 } @else { (form.setting(setting, &general)) }
             }
         }
@@ -59,17 +59,17 @@ async fn render_page(
             (view.csrf())
             (form.with_summary(&html! {
                 (fields(Part::Basic))
-                (form::advanced("Remote sessions", &fields(Part::RemoteAccess)))
-                (form::advanced("Advanced settings", &fields(Part::Advanced)))
+                (form::advanced(tr("Remote sessions"), &fields(Part::RemoteAccess)))
+                (form::advanced(tr("Advanced settings"), &fields(Part::Advanced)))
             }))
             @if view.caller.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.render("General", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("General"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, &SettingValues::new(), "").await
+    render_page(&view, &app, &SettingValues::new(), tr("")).await
 }
 
 pub(crate) async fn submit(

@@ -7,10 +7,10 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::sign_in::{SIGN_IN_SETTINGS, SetSignIn};
-use maud::html;
 use std::sync::Arc;
 
 /// The heading before the first setting of each part of the form.
@@ -38,7 +38,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
             @if view.may(&super::SET) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.render("Sign-in", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Sign-in"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

@@ -12,11 +12,12 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::count_of;
 use elpis_store::SettingsUpdate;
 use elpis_store::sql::{SQL_ACCESS_SETTINGS, SetSqlAccess};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PAGE_PATH: &str = "/settings/sql";
@@ -52,7 +53,7 @@ fn account_panel(view: &View, status: &SqlAccess) -> Markup {
             @if view.caller.may(&NEW_PASSWORD) {
                 @if let Some(at) = status.password_changed {
                     input type="hidden" name=(REPLACED_FIELD) value=(at);
-                    (FormState::default().field(CONFIRM_FIELD, "Replace the current password").required().checkbox())
+                    (FormState::default().field(CONFIRM_FIELD, tr("Replace the current password")).required().checkbox())
                 }
                 div.tools { button.button disabled[!view.writable] { "Generate a new password" } }
             }
@@ -78,13 +79,15 @@ fn result_table(result: &SqlQueryResponse) -> Markup {
 }
 
 fn query_panel(view: &View, input: &Input) -> Markup {
-    let statement =
-        input.query.field("statement", "Statement").hint("One SELECT statement. SHOW TABLES lists the views");
+    let statement = input
+        .query
+        .field("statement", tr("Statement"))
+        .hint("One SELECT statement. SHOW TABLES lists the views");
     html! { section.panel {
         header { h2 { "Query" } }
         form.pad method="post" action="/settings/sql/query" {
             (view.csrf())
-            (input.query.with_summary_heading("Query failed.", &statement.required().code()))
+            (input.query.with_summary_heading(tr("Query failed."), &statement.required().code()))
             div.tools { button.button.main { "Run query" } }
         }
         @if let Some(result) = &input.result { (result_table(result)) }
@@ -164,7 +167,9 @@ pub(super) async fn new_password(
     if let Some(current) = &access.password {
         // Reloading the result submits the form again, which must not replace the password that was just copied.
         if form.get(REPLACED_FIELD).parse::<i64>() != Ok(current.created) {
-            let text = "The password has already been changed. To replace it, open Administration > Integrations > SQL access again.";
+            let text = tr(
+                "The password has already been changed. To replace it, open Administration > Integrations > SQL access again.",
+            );
             return Err(ApiError::new(StatusCode::CONFLICT, text).into());
         }
         if !form.is_checked(CONFIRM_FIELD) {
@@ -174,7 +179,7 @@ pub(super) async fn new_password(
         }
     }
     let generated = service::new_password(&view.caller, &app).await?;
-    let title = "Password of the SQL account";
+    let title = tr("Password of the SQL account");
     let body = html! {
         div.head { h1 { (title) } }
         section.panel { div.pad {

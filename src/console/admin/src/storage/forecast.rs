@@ -3,11 +3,12 @@
 use super::service::Storage;
 use elpis_api::database::{PredictedSize, StorageForecast};
 use elpis_console_core::ui::form::FormState;
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_size;
 use elpis_monitor::setting::parse_u32;
 use elpis_monitor::time::{Unit, parse_duration_in};
 use elpis_reports::storage::predict_sizes;
-use maud::{Markup, html};
+use maud::Markup;
 
 const MAX_MODULES: u32 = 100_000_000;
 const MAX_INTERVAL_S: u32 = 31 * 86_400;
@@ -30,14 +31,14 @@ pub(super) fn predict(storage: &Storage, modules: Option<u32>, interval_s: Optio
 
 pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {
     let size = |size: PredictedSize| match size.per_year {
-        true => format!("{} more each year", format_size(size.bytes)),
-        false => format!("up to {}", format_size(size.bytes)),
+        true => tr!("{} more each year", format_size(size.bytes)),
+        false => tr!("up to {}", format_size(size.bytes)),
     };
     html! { section.panel #forecast {
         header { h2 { "Forecast" } span.muted { "numeric samples, with the current retention and without self-monitoring" } }
         form.pad method="get" action="/cluster/storage#forecast" {
-            (form.field("modules", "Numeric modules").placeholder(&forecast.modules.to_string()).number())
-            (form.field("interval", "Interval").hint("Such as 60s or 5m. Leave empty to use the current modules' intervals.").text())
+            (form.field("modules", tr("Numeric modules")).placeholder(&forecast.modules.to_string()).number())
+            (form.field("interval", tr("Interval")).hint(tr("Such as 60s or 5m. Leave empty to use the current modules' intervals.")).text())
             button.button { "Predict disk usage" }
         }
         dl.facts.pad {
@@ -45,12 +46,12 @@ pub(super) fn panel(forecast: &StorageForecast, form: &FormState) -> Markup {
             dt { "Main database, per node" } dd { (size(forecast.main)) }
             @if let Some(history) = forecast.history { dt { "History database" } dd { (size(history)) } }
             dt { "Based on" } dd {
-                (format!("{:.0} samples per module and day, ", forecast.samples_per_module_day))
+                (tr!("{:.0} samples per module and day, ", forecast.samples_per_module_day))
                 @match forecast.saved {
-                    Some(saved) => { (format!("{:.0} % of them unchanged", saved * 100.0)) }
+                    Some(saved) => { (tr!("{:.0} % of them unchanged", saved * 100.0)) }
                     None => { "all of them stored" }
                 }
-                (format!(", and {:.1} bytes per stored sample", forecast.bytes_per_row))
+                (tr!(", and {:.1} bytes per stored sample", forecast.bytes_per_row))
             }
         }
     } }

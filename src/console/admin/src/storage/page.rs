@@ -12,9 +12,10 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, format_utc, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_size;
 use elpis_store::TableSize;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Number of tables to list, largest first.
@@ -49,14 +50,14 @@ pub(crate) async fn show(
                 } }
             } }
             (forecast::panel(&forecast::predict(&storage, modules, interval_s), &form))
-            (tables_panel("Tables", &storage.info.tables))
+            (tables_panel(tr("Tables"), &storage.info.tables))
             @if let Some((_, history)) = &storage.history {
-                @if !history.tables.is_empty() { (tables_panel("Tables of the history database", &history.tables)) }
+                @if !history.tables.is_empty() { (tables_panel(tr("Tables of the history database"), &history.tables)) }
             }
             p.muted { "CLI: " code { "elpis database show" } ". " a href="/settings/retention" { "Retention and purge" } " · " a href="/settings/history" { "History database" } }
         }
     };
-    Ok(view.render("Storage", &LiveUpdate::Refresh(60), &body))
+    Ok(view.render(tr("Storage"), &LiveUpdate::Refresh(60), &body))
 }
 
 fn tables_panel(title: &str, tables: &[TableSize]) -> Markup {
@@ -87,7 +88,7 @@ fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes
                 (format_size(history.tables.iter().map(table_bytes).sum::<i64>() as f64))
                 small { @if url == "here" { "on the nodes" } @else { "server: " (history.server) } }
             } @else {
-                (labelled_badge("unknown", "unavailable")) small { "its size cannot be read" }
+                (labelled_badge(tr("unknown"), tr("unavailable"))) small { "its size cannot be read" }
             } } }
         }
         div { dt { "Numeric data growth" } dd { @match samples.growth(now) {
@@ -115,7 +116,7 @@ fn time_until_full(disk: &Disk, storage: &Storage, now: i64) -> Markup {
         Some(days) if days < CRITICAL_DAYS_LEFT => labelled_badge("critical", &count_of(days, "day")),
         Some(days) if days < FORECAST_HORIZON_DAYS => html! { (count_of(days, "day")) },
         _ if storage.samples.growth(now).is_none() => html! { span.muted { "not known yet" } },
-        _ => labelled_badge("normal", "not expected to fill up"),
+        _ => labelled_badge("normal", tr("not expected to fill up")),
     }
 }
 

@@ -7,9 +7,10 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash, format};
+use elpis_i18n::html;
 use elpis_monitor::clock::ClockHistory;
 use elpis_store::ConfirmTime;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(crate) fn notice(view: &View, clock: &ClockHistory) -> Markup {

@@ -18,8 +18,9 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use serde_json::json;
 use std::io::Error;
@@ -46,7 +47,7 @@ pub(crate) struct UpdatePlan {
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Response {
-    render(&view, &app, "").await
+    render(&view, &app, tr("")).await
 }
 
 async fn render(view: &View, app: &App, error: &str) -> Response {
@@ -85,7 +86,7 @@ pub(crate) async fn submit_image(
     }
     let field = form.next_field().await.map_err(invalid)?;
     let Some(mut field) = field.filter(|field| field.name() == Some("image")) else {
-        return Ok(render(&view, &app, "Choose an image file first.").await);
+        return Ok(render(&view, &app, tr("Choose an image file first.")).await);
     };
     let (sender, mut receiver) = mpsc::channel::<Result<Bytes, Error>>(BUFFERED_CHUNKS);
     let body = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
@@ -145,7 +146,7 @@ pub(crate) async fn submit_action(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let action = form.get(ACTION_FIELD).map_or("", String::as_str);
+    let action = form.get(ACTION_FIELD).map_or(tr(""), String::as_str);
     let with_pause = form.get("with_pause").is_some_and(|value| value != "no");
     let (path, body) = match action {
         "start" => ("/v1/update/start", json!({ "with_pause": with_pause })),
@@ -155,7 +156,7 @@ pub(crate) async fn submit_action(
             return Ok((refused.status, render(&view, &app, &refused.message).await).into_response());
         }
     };
-    Ok(match view.caller.cluster_command(&app, path, &body, &format!("update {action}")).await {
+    Ok(match view.caller.cluster_command(&app, path, &body, &tr!("update {action}")).await {
         Ok(_) => Redirect::to("/cluster/update").into_response(),
         Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
     })
@@ -207,7 +208,7 @@ pub(crate) fn update_page(
         p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
     };
     // Refresh only during a rollout; at other times it would clear the selected file.
-    view.render("Update", &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }), &body)
+    view.render(tr("Update"), &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }), &body)
 }
 
 fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Markup {
@@ -222,7 +223,7 @@ fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Markup {
                 (view.csrf())
                 p { (window.summary) }
                 @if let Some(text) = &window.mariadb { p { (with_code(text)) } }
-                (FormState::default().field("confirm", "Type \"finish\" to convert them now").hint("This cannot be undone. Take a backup first.").required().text())
+                (FormState::default().field("confirm", tr("Type \"finish\" to convert them now")).hint(tr("This cannot be undone. Take a backup first.")).required().text())
                 button.button.danger disabled[!view.writable] { "Finish update" }
             }
         } @else {
@@ -243,8 +244,8 @@ fn image_forms(view: &View, image_url: &str) -> Markup {
             }
             form.pad method="post" action="/cluster/update/fetch" {
                 (view.csrf())
-                (form.field("url", "Image URL").default(image_url).placeholder("https://").required()
-                    .hint("Instead of an upload, this node downloads the image.").typed("url"))
+                (form.field("url", tr("Image URL")).default(image_url).placeholder("https://").required()
+                    .hint(tr("Instead of an upload, this node downloads the image.")).typed("url"))
                 button.button { "Download image" }
             }
         }
@@ -263,7 +264,7 @@ fn start_form(view: &View, plan: Result<&UpdatePlan, &str>) -> Markup {
             p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (count_of(plan.seconds / 60, "minute")) ". Each node "
                 "is drained, restarted and monitored for a minute before the next one is updated." }
             @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (with_code(text)) } } } }
-            @if needs_pause { (FormState::default().field("with_pause", "Allow monitoring to pause during the update").checkbox()) }
+            @if needs_pause { (FormState::default().field("with_pause", tr("Allow monitoring to pause during the update")).checkbox()) }
             button.button.main name="order" value="start" { "Update all nodes" }
         }
     }
@@ -284,9 +285,9 @@ fn version_table(status: &Status) -> Markup {
 
 fn rollout_progress(view: &View, update: &Update) -> Markup {
     let (state, label) = match update.state.as_str() {
-        "going" => ("unknown", "in progress"),
+        "going" => (tr("unknown"), tr("in progress")),
         "done" => ("normal", "done"),
-        _ => ("critical", "stopped"),
+        _ => ("critical", tr("stopped")),
     };
     html! {
         header { h2 { "Update to version " (update.version) } (labelled_badge(state, label))

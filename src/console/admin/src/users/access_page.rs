@@ -11,10 +11,11 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, error_banner};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::group_label;
 use elpis_store::access::{Catalog, Role};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PAGE_PATH: &str = "/settings/users/access";
@@ -31,13 +32,13 @@ pub(super) fn grant_fields(view: &View, catalog: &Catalog, form: &FormState) -> 
     let is_grantable =
         |role: &&Role| role.permissions.iter().all(|one| one.is_cluster_wide() || access.has(*one));
     let roles = catalog.roles.iter().filter(is_grantable).map(|role| (&role.name, &role.name));
-    let all_groups = scope.is_all().then_some(("", "All groups"));
+    let all_groups = scope.is_all().then_some((tr(""), tr("All groups")));
     let groups = all_groups
         .into_iter()
         .chain(catalog.group_names(&scope).into_iter().map(|name| (name, group_label(name))));
     html! {
-        (form.field("role", "Role").default(Preset::Viewer.name()).select(roles))
-        (form.field("group", "Group").hint("The role also applies in the group's subgroups.").select(groups))
+        (form.field("role", tr("Role")).default(Preset::Viewer.name()).select(roles))
+        (form.field("group", tr("Group")).hint(tr("The role also applies in the group's subgroups.")).select(groups))
     }
 }
 
@@ -73,7 +74,7 @@ fn roles_panel(view: &View, access: &UserAccess, may_revoke: bool, is_emergency_
                     thead { tr { th { "Role" } th { "Group" } th { "Granted" } @if may_revoke { th { span.vh { "Actions" } } } } }
                     tbody { @for grant in &access.grants { tr {
                         td { a href={"/settings/roles/" (url_encode(&grant.role))} { (grant.role) } }
-                        td { (grant.group.as_deref().map_or("All groups", group_label)) }
+                        td { (grant.group.as_deref().map_or(tr("All groups"), group_label)) }
                         td { @if grant.from_provider { "By " (access.provider) } @else { "Manually" } }
                         @if may_revoke { td {
                             @if is_protected(grant) { (page::emergency_account_label()) }
@@ -145,7 +146,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, query.get("name"), &FormState::default(), "").await
+    render_page(&view, &app, query.get("name"), &FormState::default(), tr("")).await
 }
 
 /// Shows the signed-in user's own access. A user without a role is sent here.
@@ -166,7 +167,7 @@ pub(crate) async fn show_own(view: View, State(app): State<Arc<App>>) -> Result<
             (roles_panel(&view, &access, false, false)) (permissions_panel(&access))
         }
     };
-    Ok(view.render("Your access", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Your access"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn submit(
@@ -183,7 +184,7 @@ pub(crate) async fn submit(
             let is_visible = report::directory(&view.caller, &app).await?.account(&name).is_ok();
             let target = if is_visible { url(&name) } else { page::PAGE_PATH.to_owned() };
             return Ok(match result.notice {
-                Some(notice) => flash::redirect_with_text(&view, &target, &format!("Saved. {notice}")),
+                Some(notice) => flash::redirect_with_text(&view, &target, &tr!("Saved. {notice}")),
                 None => flash::redirect_with(&target, if result.changed { "saved" } else { "same" }),
             });
         }
@@ -191,7 +192,7 @@ pub(crate) async fn submit(
     };
     let page = match view.caller.performs(&REVOKE) {
         true => render_page(&view, &app, &name, &FormState::default(), &error.message).await?,
-        false => render_page(&view, &app, &name, &form.with_errors(&error), "").await?,
+        false => render_page(&view, &app, &name, &form.with_errors(&error), tr("")).await?,
     };
     Ok((error.status, page).into_response())
 }

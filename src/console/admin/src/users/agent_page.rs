@@ -9,7 +9,7 @@ use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
-use maud::html;
+use elpis_i18n::{html, tr};
 use std::sync::Arc;
 
 pub(crate) async fn show(
@@ -21,11 +21,12 @@ pub(crate) async fn show(
     let row = find_agent(&view.caller.store(&app)?, &key, app.now()).await?;
     let access = report::agent_access(&view.caller, &app, &row).await?;
     let columns = vec![
-        Column::new("name", "Name", |user: &AgentViewer| user.name.clone())
+        Column::new("name", tr("Name"), |user: &AgentViewer| user.name.clone())
             .markup(|user| html! { a href=(access_page::url(&user.name)) { (user.name) } })
             .primary(),
-        Column::new("full_name", "Full name", |user: &AgentViewer| user.full_name.clone()).hide_on_phone(),
-        Column::new("roles", "Roles", |user: &AgentViewer| Grant::describe(&user.grants)),
+        Column::new("full_name", tr("Full name"), |user: &AgentViewer| user.full_name.clone())
+            .hide_on_phone(),
+        Column::new("roles", tr("Roles"), |user: &AgentViewer| Grant::describe(&user.grants)),
     ];
     let list = List::new("user", columns);
     let page = list.paginate(&query, access.users);
@@ -42,5 +43,5 @@ pub(crate) async fn show(
             }
         }
     };
-    Ok(view.render(&format!("Access · {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("Access · {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }

@@ -14,10 +14,11 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, error_banner};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::access::{Account, Directory};
 use elpis_store::sign_in::FactorTypesByUser;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) const PAGE_PATH: &str = "/settings/users";
@@ -25,8 +26,8 @@ pub(super) const PAGE_PATH: &str = "/settings/users";
 /// Returns the role that a plain viewer or administrator can be switched to, and the action's label.
 fn role_switch(view: &View, user: &Account) -> Option<(Preset, &'static str)> {
     match user.legacy_preset().filter(|_| view.caller.access().is_administrator())? {
-        Preset::Administrator => Some((Preset::Viewer, "Make viewer")),
-        _ => Some((Preset::Administrator, "Make admin")),
+        Preset::Administrator => Some((Preset::Viewer, tr("Make viewer"))),
+        _ => Some((Preset::Administrator, tr("Make admin"))),
     }
 }
 
@@ -43,7 +44,7 @@ fn row_actions(view: &View, user: &Account) -> Markup {
     };
     html! {
         @if let Some((_, label)) = role_switch(view, user) { (link("role", label)) }
-        (link("delete", "Delete"))
+        (link("delete", tr("Delete")))
     }
 }
 
@@ -53,20 +54,21 @@ fn user_list<'a>(
     factors: &'a FactorTypesByUser,
 ) -> List<'a, Account> {
     let (catalog, emergency_account) = (&directory.catalog, directory.emergency_account());
-    let sign_in_method =
-        |user: &Account| if user.provider.is_empty() { "Password".to_owned() } else { user.provider.clone() };
+    let sign_in_method = |user: &Account| {
+        if user.provider.is_empty() { tr("Password").to_owned() } else { user.provider.clone() }
+    };
     let mut columns = vec![
-        Column::new("name", "Name", |user: &Account| user.name.clone())
+        Column::new("name", tr("Name"), |user: &Account| user.name.clone())
             .markup(|user| html! { a.identifier href=(access_page::url(&user.name)) { (user.name) } })
             .primary(),
-        Column::new("full_name", "Full name", |user: &Account| user.full_name.clone()).hide_on_phone(),
-        Column::new("role", "Roles", |user: &Account| catalog.describe(user)),
-        Column::new("provider", "Signs in with", sign_in_method).hide_when_narrow(),
-        Column::new("second_factor", "Second factor", |user: &Account| {
+        Column::new("full_name", tr("Full name"), |user: &Account| user.full_name.clone()).hide_on_phone(),
+        Column::new("role", tr("Roles"), |user: &Account| catalog.describe(user)),
+        Column::new("provider", tr("Signs in with"), sign_in_method).hide_when_narrow(),
+        Column::new("second_factor", tr("Second factor"), |user: &Account| {
             describe_second_factors(&report::second_factors(factors, user), &user.provider)
         })
         .hide_on_phone(),
-        Column::new("sign_in", "Last sign-in", |user: &Account| match user.last_sign_in {
+        Column::new("sign_in", tr("Last sign-in"), |user: &Account| match user.last_sign_in {
             0 => String::new(),
             at => view.format_time(at, "%Y-%m-%d %H:%M:%S"),
         })
@@ -98,8 +100,8 @@ async fn render_page(
         return Ok(list.csv(&page)?);
     }
     let subtitle = match view.may_view_system() {
-        true => "accounts that can sign in",
-        false => "your account, and those that you manage",
+        true => tr("accounts that can sign in"),
+        false => tr("your account, and those that you manage"),
     };
     let body = html! {
         div.head { h1 { "Users" } span.sub { (subtitle) } }
@@ -111,8 +113,8 @@ async fn render_page(
                 form.pad method="post" action=(PAGE_PATH) {
                     (view.csrf())
                     (form.with_summary(&html! {
-                        (form.field("name", "Username").hint("A password is generated and shown once.").required().text())
-                        (form.field("full_name", "Full name (optional)").text())
+                        (form.field("name", tr("Username")).hint(tr("A password is generated and shown once.")).required().text())
+                        (form.field("full_name", tr("Full name (optional)")).text())
                         (grant_fields(view, &directory.catalog, form))
                     }))
                     button.button.main name=(ACTION_FIELD) value="add" disabled[!view.writable] { "Add user" }
@@ -120,7 +122,7 @@ async fn render_page(
             } }
         }
     };
-    Ok(view.render("Users", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Users"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(
@@ -145,10 +147,12 @@ pub(crate) async fn confirm_switch(
     })?;
     let (noun, effect) = match role {
         Preset::Administrator => (
-            "an administrator",
-            "have every permission in all groups except upload-plugins, and can manage users and the cluster",
+            tr("an administrator"),
+            tr(
+                "have every permission in all groups except upload-plugins, and can manage users and the cluster",
+            ),
         ),
-        _ => ("a viewer", "still see all groups, but will no longer be able to make changes"),
+        _ => (tr("a viewer"), tr("still see all groups, but will no longer be able to make changes")),
     };
     let body = html! {
         form.panel.sheet method="post" action=(PAGE_PATH) {
@@ -163,7 +167,7 @@ pub(crate) async fn confirm_switch(
             }
         }
     };
-    Ok(view.render("Change role", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Change role"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn confirm_delete(
@@ -187,7 +191,7 @@ pub(crate) async fn confirm_delete(
             }
         }
     };
-    Ok(view.render("Delete user", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Delete user"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn submit(

@@ -2,13 +2,14 @@
 
 use crate::checks::line::{DOCUMENTS, Kind, URL, endpoint};
 use elpis_console_core::ui::form::{FormState, advanced, default_input, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_monitor::check::snmp::V3_PARAMETERS;
 use elpis_monitor::check::{CHECK_TYPES, definition};
 use elpis_monitor::setting::{
     FieldType, Invalid, Setting, apply_changes, may_contain_secret, module_settings,
 };
 use elpis_monitor::{Module, SettingValues};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The type under which the definition is edited as one line.
 pub(super) const TEXT: &str = "text";
@@ -65,7 +66,7 @@ pub(super) fn line(form: &FormState) -> Result<String, String> {
 /// Applies the fields that a line cannot express to a check, or to one that accompanies it.
 pub(super) fn complete(form: &FormState, module: &mut Module, is_companion: bool) -> Result<(), Invalid> {
     let is_web = module.check_type().is_some_and(|one| one.name == "http");
-    let body = (is_web || !is_companion).then_some(("body", "body", ""));
+    let body = (is_web || !is_companion).then_some(("body", "body", tr("")));
     for (field, setting, _) in
         body.into_iter().chain(TIME_THRESHOLDS.into_iter().filter(|_| is_web && is_companion))
     {
@@ -110,8 +111,8 @@ pub(super) fn set_target(form: &mut FormState, kind: &Kind, host: &str, port: u1
         Some("url") if kind.check_type.name == "metrics" => form.set("url", endpoint(host, &port)),
         Some("url") if matches!(port.as_str(), "" | "443") => form.set("url", format!("https://{host}/")),
         Some("url") => form.set("url", format!("http://{}/", endpoint(host, &port))),
-        Some("target") => {
-            form.set("target", host);
+        Some(tr("target")) => {
+            form.set(tr("target"), host);
             form.set("port", if kind.check_type.name == "snmp" { String::new() } else { port });
         }
         _ => {}
@@ -126,13 +127,14 @@ pub(super) fn change_type(form: &FormState, before: Option<&Module>) -> FormStat
         .filter(|old| new.as_ref().is_some_and(|new| new.check_type.name == old.name));
     let mut values = form.values().clone();
     values.retain(|name, _| {
-        ["type", "agent", "group", "name", "interval", "interval.unit"].contains(&name.as_str())
+        ["type", tr("agent"), "group", "name", "interval", "interval.unit"].contains(&name.as_str())
             || same_type.is_some_and(|one| one.has_setting(name))
     });
     let mut changed = FormState::new(values);
     if let (None, Some(new)) = (same_type, new) {
         let check = before.and_then(|module| module.check.as_ref());
-        let (host, port) = check.map_or((form.get("target"), 0), |check| (check.target.as_str(), check.port));
+        let (host, port) =
+            check.map_or((form.get(tr("target")), 0), |check| (check.target.as_str(), check.port));
         set_target(&mut changed, &new, host, port);
     }
     changed
@@ -165,15 +167,15 @@ fn input(form: &FormState, kind: &Kind, setting: &Setting<Module>) -> Markup {
     let (default, help) = (kind.default_of(setting), format!("{}.", setting.help));
     // The help of a setting that several types share describes all of them.
     let (label, hint) = match (setting.name, kind.check_type.name) {
-        ("target", "dns") => ("Name server", "Defaults to the node's name servers."),
-        ("target", "http" | "metrics") => ("Connect to", "Defaults to the URL's host."),
-        ("target", _) => ("Host", "A name or an IP address, or auto for the agent's address."),
-        ("port", "tcp" | "udp") | ("url", _) => (setting.label, ""),
-        ("port", _) => (setting.label, "Defaults to the standard port."),
-        ("expect", "tcp" | "udp") => ("Expected response", "A regular expression. Optional."),
-        ("expect", _) => ("Expected text", "The response must contain it, ignoring case. Optional."),
-        ("warning", _) => ("Warning", "A regular expression, or none."),
-        ("critical", _) => ("Critical", "A regular expression, or none."),
+        (tr("target"), "dns") => (tr("Name server"), tr("Defaults to the node's name servers.")),
+        (tr("target"), "http" | "metrics") => (tr("Connect to"), tr("Defaults to the URL's host.")),
+        (tr("target"), _) => (tr("Host"), tr("A name or an IP address, or auto for the agent's address.")),
+        ("port", "tcp" | "udp") | ("url", _) => (setting.label, tr("")),
+        ("port", _) => (setting.label, tr("Defaults to the standard port.")),
+        ("expect", "tcp" | "udp") => (tr("Expected response"), tr("A regular expression. Optional.")),
+        ("expect", _) => (tr("Expected text"), tr("The response must contain it, ignoring case. Optional.")),
+        ("warning", _) => (tr("Warning"), tr("A regular expression, or none.")),
+        ("critical", _) => (tr("Critical"), tr("A regular expression, or none.")),
         _ => (setting.label, help.as_str()),
     };
     let field = form.field(setting.name, label).hint(hint);
@@ -206,7 +208,7 @@ pub(super) fn render(form: &FormState) -> Markup {
             .find(|(keyword, _)| *keyword == variant.keyword)
             .unwrap_or((variant.keyword, variant.description))
     });
-    let types = [(URL, "URL: up, time and certificate")].into_iter().chain(variants);
+    let types = [(URL, tr("URL: up, time and certificate"))].into_iter().chain(variants);
     let is_main = |name: &'static str| {
         kind.leading_settings().contains(&name)
             || main_settings(&kind).contains(&name)
@@ -217,18 +219,18 @@ pub(super) fn render(form: &FormState) -> Markup {
     let (main, more): (Vec<_>, Vec<_>) = others.into_iter().partition(|one| is_main(one.name));
     let inputs = |settings: &[&Setting<Module>]| html! { @if !settings.is_empty() { div.cols.even { @for setting in settings { (input(form, &kind, setting)) } } } };
     html! {
-        div data-reload { (form.field("type", "Type").select(types)) }
+        div data-reload { (form.field("type", tr("Type")).select(types)) }
         input type="hidden" name="was.type" value=(kind.keyword);
         (inputs(&main))
         @if kind.keyword == URL { (time_thresholds(form)) } @else { (inputs(&thresholds)) }
-        (advanced("More settings", &inputs(&more)))
+        (advanced(tr("More settings"), &inputs(&more)))
     }
 }
 
 fn render_text(form: &FormState) -> Markup {
     html! {
-        (form.field("check", "Check").placeholder("tcp mail:25 expect ^220").required()
-            .hint("A URL, or a type and a target. For a stored password or SNMP community, write ${credential:NAME}.").text())
+        (form.field("check", tr("Check")).placeholder(tr("tcp mail:25 expect ^220")).required()
+            .hint(tr("A URL, or a type and a target. For a stored password or SNMP community, write ${credential:NAME}.")).text())
         @if !form.get(TIME_THRESHOLDS[0].0).is_empty() { (time_thresholds(form)) }
         details.advanced open[DOCUMENTS.iter().any(|name| !form.get(name).is_empty())] {
             summary { "Script, body and certificate authorities" }
@@ -236,7 +238,7 @@ fn render_text(form: &FormState) -> Markup {
                 (form.field(setting.name, setting.label).hint(&format!("{}.", setting.help)).multiline())
             }
         }
-        (advanced("Examples", &html! { dl.stack.check-examples {
+        (advanced(tr("Examples"), &html! { dl.stack.check-examples {
             @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono { (text) } dd.muted.small { (description) } } }
         } }))
     }

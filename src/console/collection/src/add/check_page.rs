@@ -18,11 +18,12 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, preview_regi
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::check::definition;
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Module, ModuleId, SettingValues, ValueKind};
 use elpis_store::ScopedStore;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const DEFAULT_INTERVAL_S: u32 = 60;
@@ -49,14 +50,14 @@ pub(super) async fn show_empty(
 ) -> Result<Response, ApiError> {
     let mut form = FormState::default();
     form.set("type", if kind.is_empty() { URL } else { kind });
-    form.set("agent", agent);
+    form.set(tr("agent"), agent);
     if !agent.is_empty()
         && let Some(row) = view.caller.store(app)?.resolve_agent(agent, view.now).await?
     {
         if let Some(kind) = check_fields::kind(&form) {
             check_fields::set_target(&mut form, &kind, &row.agent.address, 0);
         }
-        form.set("agent", row.agent.name);
+        form.set(tr("agent"), row.agent.name);
         form.set("group", row.group);
     }
     show(view, app, form, html! {}).await
@@ -77,16 +78,16 @@ pub(super) async fn show_tested(view: &View, app: &App, line: &str) -> Result<Re
         })
         .collect();
     if let [row] = known[..] {
-        form.set("agent", &row.agent.name);
+        form.set(tr("agent"), &row.agent.name);
         form.set("group", &row.group);
     } else {
-        let usual = if form.get("type") == URL { "Web" } else { "Servers" };
-        form.set("agent", &host);
+        let usual = if form.get("type") == URL { tr("Web") } else { tr("Servers") };
+        form.set(tr("agent"), &host);
         form.set("group", placement::propose(&groups, &agents, &host, usual));
     }
     let request = AddCheckRequest {
         check: line.to_owned(),
-        agent: optional(&form, "agent"),
+        agent: optional(&form, tr("agent")),
         ..AddCheckRequest::default()
     };
     let outcome = Box::pin(test(view, app, &parse_requests(&store, vec![request]).await?)).await?;
@@ -180,7 +181,7 @@ async fn read_checks(
         optional(form, "interval").and_then(|_| form.duration("interval", 1..=definition::MAX_INTERVAL_S));
     let request = request.ok().filter(|_| form.is_valid()).ok_or_else(|| ApiError::bad_request(""))?;
     let request =
-        AddCheckRequest { agent: optional(form, "agent"), interval_s: interval_s.into(), ..request };
+        AddCheckRequest { agent: optional(form, tr("agent")), interval_s: interval_s.into(), ..request };
     // The definition is valid, so only its agent can be wrong.
     let (mut checks, missing) =
         parse_requests(store, vec![request]).await.map_err(|error| match error.status.is_client_error() {
@@ -196,7 +197,8 @@ async fn read_checks(
 async fn add(view: &View, app: &App, form: &FormState, checks: &ParsedChecks) -> Result<Response, ApiError> {
     if checks.1.iter().any(|(name, agent)| agent.may_be_mistyped() && name != form.get(ANNOUNCED_AGENT_FIELD))
     {
-        let why = "agent: no agent has this name; correct it, or select Add check again to create the agent";
+        let why =
+            tr("agent: no agent has this name; correct it, or select Add check again to create the agent");
         return Err(ApiError::new(StatusCode::CONFLICT, why));
     }
     let added = add_parsed(&view.caller, app, checks, form.get("group")).await?;
@@ -258,7 +260,7 @@ async fn consequences(
         }
         Err(_) => Vec::new(),
     };
-    let (key, agents) = (optional(form, "agent"), AgentIndex::new(store.agent_names().await?));
+    let (key, agents) = (optional(form, tr("agent")), AgentIndex::new(store.agent_names().await?));
     let name = match (key.clone(), modules.first()) {
         (key, Some(module)) => agents.resolve_for(key, module),
         (Some(key), None) => agents.resolve(key),
@@ -293,9 +295,9 @@ async fn render(view: &View, app: &App, mut form: FormState, outcome: Markup) ->
     held_secrets::hold(&mut form, &check_fields::secret_fields(), view.caller.name())?;
     let (kind, is_push) = (check_fields::kind(&form), form.get("type") == "push");
     let interval_hint = if is_push {
-        "How often the job runs, unless it has a schedule."
+        tr("How often the job runs, unless it has a schedule.")
     } else {
-        "Leave empty for the agent's interval."
+        tr("Leave empty for the agent's interval.")
     };
     let fields = html! {
         div #check-test role="status" { (outcome) }
@@ -303,10 +305,10 @@ async fn render(view: &View, app: &App, mut form: FormState, outcome: Markup) ->
             div #check-definition .pad { (check_fields::render(&form)) }
             div.pad {
                 div.cols.even {
-                    (form.field("agent", "Agent").hint(if is_push { "The machine that runs the job." } else { "Defaults to the target's name." }).picker(Picker::Agent))
+                    (form.field(tr("agent"), tr("Agent")).hint(if is_push { tr("The machine that runs the job.") } else { tr("Defaults to the target's name.") }).picker(Picker::Agent))
                     (placement::field(&form, &groups))
-                    (form.field("name", "Name of the check").hint("Defaults to its type and target.").text())
-                    (form.field("interval", "Interval").hint(interval_hint).duration())
+                    (form.field("name", tr("Name of the check")).hint(tr("Defaults to its type and target.")).text())
+                    (form.field("interval", tr("Interval")).hint(interval_hint).duration())
                 }
                 (preview_region("notified", &consequences))
                 div.tools {
@@ -325,5 +327,5 @@ async fn render(view: &View, app: &App, mut form: FormState, outcome: Markup) ->
         }
     };
     let content = html! { form method="post" action="/checks/add" data-live-preview { (view.csrf()) (form.with_summary(&fields)) } };
-    Ok(super::render(view, "Add a check", "", &content))
+    Ok(super::render(view, tr("Add a check"), tr(""), &content))
 }

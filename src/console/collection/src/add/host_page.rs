@@ -13,9 +13,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, preview_button, preview_region};
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::reformat_value;
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ fn read_choice<'a>(form: &FormState, host: &'a ProbedHost) -> Choice<'a> {
     let templates =
         host.templates.iter().enumerate().filter(|(number, _)| is_selected(template_field(*number)));
     Choice {
-        agent: form.get("agent").to_owned(),
+        agent: form.get(tr("agent")).to_owned(),
         group: form.get("group").to_owned(),
         templates: templates.map(|(_, template)| template).collect(),
         ports: host
@@ -52,12 +53,12 @@ pub(super) async fn show(view: &View, app: &App, mut host: ProbedHost) -> Result
         (FormState::default(), host::propose(&view.caller, app, &host).await?);
     if !known.is_empty() {
         let names = ellipsize(&known.join(", "), 200);
-        host.warnings.push(format!(
+        host.warnings.push(tr!(
             "This address is already monitored as {names}. With the same name, the checks are added to that agent."
         ));
     }
     let host = Arc::new(host);
-    form.set("agent", agent);
+    form.set(tr("agent"), agent);
     form.set("group", group);
     form.set("host", HOSTS.insert(view.caller.name(), host.clone())?);
     render(view, app, &form, &host).await
@@ -83,7 +84,9 @@ pub(super) async fn submit(
             flash::redirect_with_text(
                 &view,
                 &url,
-                "The host was added. Its checks appear within a minute; traffic and other rates need two runs.",
+                tr(
+                    "The host was added. Its checks appear within a minute; traffic and other rates need two runs.",
+                ),
             )
         }
         Err(error) => {
@@ -103,7 +106,7 @@ fn findings(form: &FormState, host: &ProbedHost) -> Markup {
             }
         } }
         @if !host.device.port_checks.is_empty() { div.pad {
-            @for port in &host.device.port_checks { (form.field(&port_field(*port), &format!("TCP port {port}")).default("yes").checkbox()) }
+            @for port in &host.device.port_checks { (form.field(&port_field(*port), &tr!("TCP port {port}")).default("yes").checkbox()) }
         } }
     } }
 }
@@ -124,7 +127,7 @@ async fn render(view: &View, app: &App, form: &FormState, host: &ProbedHost) -> 
         div.stack {
             (findings(form, host))
             section.panel.pad {
-                div.cols.even { (form.field("agent", "Name").required().text()) (placement::field(form, &groups)) }
+                div.cols.even { (form.field(tr("agent"), tr("Name")).required().text()) (placement::field(form, &groups)) }
                 (preview_region("notified", &html! {
                     p.muted {
                         (count_of(new.len(), "check")) " will be added."
@@ -150,7 +153,7 @@ async fn render(view: &View, app: &App, form: &FormState, host: &ProbedHost) -> 
         host.device.snmp.as_ref().map(|snmp| ellipsize(&snmp.sys_descr, 120)).unwrap_or_default();
     Ok(super::render(
         view,
-        &format!("{} at {}", host.device.device_type.label(), host.address),
+        &tr!("{} at {}", host.device.device_type.label(), host.address),
         &description,
         &content,
     ))

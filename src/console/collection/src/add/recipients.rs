@@ -2,10 +2,11 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::format_duration;
 use elpis_monitor::{Agent, Module};
 use elpis_store::{Group, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ALERTS_PAGE: &str = "/settings/alerts";
@@ -33,7 +34,7 @@ pub(super) async fn render(
         for recipient in recipients {
             let channel = channels.iter().find(|channel| channel.id == recipient.channel);
             if channel.is_none_or(|channel| !channel.disabled) {
-                let name = channel.map_or("a channel of another group", |channel| channel.name.as_str());
+                let name = channel.map_or(tr("a channel of another group"), |channel| channel.name.as_str());
                 conditions.entry((recipient.after_s, name)).or_default().insert(condition.format());
             }
         }

@@ -2,7 +2,8 @@
 
 use elpis_api::checks::CheckTest;
 use elpis_console_core::ui::form::FormState;
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// The start of the checkboxes' names. Their values are rules.
 const CHECKBOX_PREFIX: &str = "metric.";
@@ -17,7 +18,7 @@ pub(super) fn add_to_definition(form: &mut FormState) {
     let mut check = form.get("check").trim().to_owned();
     let ticked = form.values().iter().filter(|(name, _)| name.starts_with(CHECKBOX_PREFIX));
     let arguments: Vec<String> =
-        ticked.map(|(_, rule)| format!(" select '{rule}'")).filter(|one| !check.contains(one)).collect();
+        ticked.map(|(_, rule)| tr!(" select '{rule}'")).filter(|one| !check.contains(one)).collect();
     if arguments.is_empty() {
         return;
     }
@@ -25,7 +26,7 @@ pub(super) fn add_to_definition(form: &mut FormState) {
     let template =
         form.get(if form.values().contains_key(TEMPLATE_FIELD) { TEMPLATE_FIELD } else { "exporter" });
     if !template.is_empty() && !check.to_lowercase().contains(" exporter ") {
-        check = format!("{check} exporter {template}");
+        check = tr!("{check} exporter {template}");
     }
     form.set("check", check + &arguments.concat());
 }

@@ -13,8 +13,8 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_store::agent_review::{Decision, PendingAgentRow, ReviewAgents, ReviewState};
-use maud::html;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -32,24 +32,30 @@ fn wording(decision: &Decision) -> Wording {
     match decision {
         Decision::Approve { .. } => Wording {
             path: "approve",
-            verb: "Approve",
+            verb: tr("Approve"),
             outcome: "approved",
-            effect: "An approved agent is created, and its held reports are processed in order. It is not \
+            effect: tr(
+                "An approved agent is created, and its held reports are processed in order. It is not \
                      authenticated: any sender can report in its name until it is enrolled.",
+            ),
         },
         Decision::Reject => Wording {
             path: "reject",
-            verb: "Reject",
+            verb: tr("Reject"),
             outcome: "rejected",
-            effect: "The held reports will be deleted, and further reports will be refused. You can still approve a \
+            effect: tr(
+                "The held reports will be deleted, and further reports will be refused. You can still approve a \
                      rejected agent later.",
+            ),
         },
         Decision::Forget => Wording {
             path: "forget",
-            verb: "Forget",
+            verb: tr("Forget"),
             outcome: "forgotten",
-            effect: "The held reports and any earlier decision will be deleted. An agent that reports again is \
+            effect: tr(
+                "The held reports and any earlier decision will be deleted. An agent that reports again is \
                      treated as new.",
+            ),
         },
     }
 }
@@ -76,7 +82,7 @@ fn selected(
     mut rows: Vec<PendingAgentRow>,
     pairs: &Pairs,
 ) -> Result<Vec<PendingAgentRow>, ApiError> {
-    if values(pairs, "all").any(|value| value == "yes") {
+    if values(pairs, tr("all")).any(|value| value == "yes") {
         // The query of an export selects all pages.
         let params = [("q", values(pairs, "q").last().unwrap_or_default()), ("format", "csv")];
         let query =
@@ -128,7 +134,7 @@ pub(super) async fn show(
                     dt { "Agents" } dd.mono { (rows.iter().map(|row| row.name.as_str()).collect::<Vec<_>>().join(", ")) }
                     dt { "Held reports" } dd { (rows.iter().map(|row| row.reports).sum::<u64>()) }
                 }
-                @if is_approval { (form.field("group", "Group").select(std::iter::once(("", "As reported")).chain(options))) }
+                @if is_approval { (form.field("group", tr("Group")).select(std::iter::once((tr(""), tr("As reported"))).chain(options))) }
                 div.tools {
                     button.button.main[is_approval].danger[!is_approval] disabled[!view.writable] { (verb) }
                     a.button.quiet href=(PATH) data-close { "Cancel" }

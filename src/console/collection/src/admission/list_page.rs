@@ -7,10 +7,11 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::NewAgentPolicy;
 use elpis_reports::labels::group_label;
 use elpis_store::agent_review::{PendingAgentRow as Row, ReviewState};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Renders the notice that `count` agents wait for approval; empty if none does.
@@ -25,10 +26,10 @@ pub fn pending_notice(count: u64) -> Markup {
 
 fn state_cell(row: &Row) -> Markup {
     let (class, detail) = match row.state {
-        ReviewState::Pending => ("warning", ""),
-        ReviewState::Approved if row.reports > 0 => ("unknown", "processing its reports"),
-        ReviewState::Approved => ("unknown", "waiting for its next report"),
-        ReviewState::Rejected => ("not_init", ""),
+        ReviewState::Pending => ("warning", tr("")),
+        ReviewState::Approved if row.reports > 0 => (tr("unknown"), tr("processing its reports")),
+        ReviewState::Approved => (tr("unknown"), tr("waiting for its next report")),
+        ReviewState::Rejected => ("not_init", tr("")),
     };
     html! { (labelled_badge(class, row.state.name())) @if !detail.is_empty() { span.under-line { (detail) } } }
 }
@@ -46,35 +47,35 @@ fn actions(row: &Row) -> Markup {
         html! { a.button href={(PATH) "/" (action) "?id=" (url_encode(&row.name))} data-dialog { (label) span.vh { " " (row.name) } } }
     };
     html! {
-        @if row.state != ReviewState::Approved { (link("approve", "Approve…")) }
-        @if row.state == ReviewState::Rejected { (link("forget", "Forget…")) } @else { (link("reject", "Reject…")) }
+        @if row.state != ReviewState::Approved { (link("approve", tr("Approve…"))) }
+        @if row.state == ReviewState::Rejected { (link("forget", tr("Forget…"))) } @else { (link("reject", tr("Reject…"))) }
     }
 }
 
 /// Describes the list. The confirmation pages use it to apply the same filters.
 pub(super) fn list(view: &View) -> List<'_, Row> {
     let mut columns = vec![
-        Column::new("state", "Status", |row: &Row| row.state.name().to_owned()).markup(state_cell),
-        Column::new("name", "Agent", |row: &Row| row.name.clone()).primary().class("reason").markup(|row| {
+        Column::new("state", tr("Status"), |row: &Row| row.state.name().to_owned()).markup(state_cell),
+        Column::new("name", tr("Agent"), |row: &Row| row.name.clone()).primary().class("reason").markup(|row| {
             html! { (row.name) @if !row.alias.is_empty() && row.alias != row.name { span.under-line { (ellipsize(&row.alias, 80)) } } }
         }),
-        Column::new("address", "Reported address", |row: &Row| row.address.clone()).class("mono reason"),
-        Column::new("group", "Group", group).class("reason"),
-        Column::new("os", "System", |row: &Row| format!("{} {}", row.os, row.agent_version).trim().to_owned())
+        Column::new("address", tr("Reported address"), |row: &Row| row.address.clone()).class("mono reason"),
+        Column::new("group", tr("Group"), group).class("reason"),
+        Column::new("os", tr("System"), |row: &Row| format!("{} {}", row.os, row.agent_version).trim().to_owned())
             .class("reason")
             .hide_when_narrow(),
-        Column::new("reports", "Held reports", |row: &Row| row.reports.to_string())
+        Column::new("reports", tr("Held reports"), |row: &Row| row.reports.to_string())
             .markup(|row| html! { span.phone-label { "Held reports " } (row.reports) }),
-        Column::new("first", "First contact", |row: &Row| view.export_time(row.first_seen))
+        Column::new("first", tr("First contact"), |row: &Row| view.export_time(row.first_seen))
             .markup(|row| view.timestamp(row.first_seen))
             .hide_when_narrow(),
-        Column::new("last", "Last contact", |row: &Row| view.export_time(row.last_seen))
+        Column::new("last", tr("Last contact"), |row: &Row| view.export_time(row.last_seen))
             .markup(|row| html! { span.phone-label { "Last contact " } span.nowrap { (view.relative_time(row.last_seen)) " ago" } }),
     ];
     if view.caller.may_in_all_groups(&super::APPROVE) {
         columns.push(Column::actions(actions));
     }
-    List::new("agent", columns)
+    List::new(tr("agent"), columns)
 }
 
 pub(super) async fn show(
@@ -85,9 +86,9 @@ pub(super) async fn show(
     let store = view.caller.store(&app)?;
     let (rows, settings) = tokio::try_join!(store.agents_in_review(), store.general_settings())?;
     let bulk_actions = vec![
-        BulkAction::get("Approve…", "/agents/pending/approve"),
-        BulkAction::get("Reject…", "/agents/pending/reject"),
-        BulkAction::get("Forget…", "/agents/pending/forget"),
+        BulkAction::get(tr("Approve…"), "/agents/pending/approve"),
+        BulkAction::get(tr("Reject…"), "/agents/pending/reject"),
+        BulkAction::get(tr("Forget…"), "/agents/pending/forget"),
     ];
     let list = list(&view)
         .bulk_actions(
@@ -104,8 +105,8 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let policy = match settings.monitoring.new_agents {
-        NewAgentPolicy::Accept => "accepted without approval",
-        NewAgentPolicy::Hold => "held for approval",
+        NewAgentPolicy::Accept => tr("accepted without approval"),
+        NewAgentPolicy::Hold => tr("held for approval"),
         NewAgentPolicy::Refuse => "refused",
     };
     let body = html! {
@@ -115,5 +116,5 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Pending agents", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(tr("Pending agents"), &LiveUpdate::Refresh(5), &body))
 }

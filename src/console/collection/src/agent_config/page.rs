@@ -14,9 +14,10 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, count_of, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::AgentRow;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// A line break takes six bytes in a form.
@@ -37,13 +38,13 @@ fn url(row: &AgentRow) -> String {
 fn status_panel(view: &View, url: &str, config: &AgentConfig, may_edit: bool) -> Markup {
     let (class, label) = match config.state.as_str() {
         "running" => ("normal", "running"),
-        "stale" => ("unknown", "stale"),
+        "stale" => (tr("unknown"), "stale"),
         "failed" => ("critical", "failed"),
         "withheld" => ("warning", "withheld"),
-        "pending" => ("unknown", "not confirmed"),
-        "served" => ("unknown", "served"),
-        "none" => ("not_init", "none"),
-        _ => ("not_init", "switched off"),
+        "pending" => (tr("unknown"), tr("not confirmed")),
+        "served" => (tr("unknown"), "served"),
+        "none" => ("not_init", tr("none")),
+        _ => ("not_init", tr("switched off")),
     };
     html! { section.panel.form-panel {
         header { h2 { "Remote configuration" } }
@@ -54,7 +55,7 @@ fn status_panel(view: &View, url: &str, config: &AgentConfig, may_edit: bool) ->
             @if may_edit && (config.version > 0 || !config.enabled) {
                 form.tools method="post" action={(url) (if config.enabled { "/disable" } else { "/enable" })} {
                     (view.csrf())
-                    button.button #config-switch disabled[!view.writable] { (if config.enabled { "Switch off" } else { "Switch on" }) }
+                    button.button #config-switch disabled[!view.writable] { (if config.enabled { tr("Switch off") } else { tr("Switch on") }) }
                 }
             }
         }
@@ -70,7 +71,7 @@ fn upload_panel(view: &View, url: &str, upload: &ConfigUpload) -> Markup {
                 "Anyone who can send reports can upload a file in this agent's name, and the agent runs the commands in it. Check every change."
             }
             @if let Some(diff) = &upload.diff {
-                (diff_block("Changes from the current version", diff))
+                (diff_block(tr("Changes from the current version"), diff))
                 form.tools method="post" action={(url) "/approve"} {
                     (view.csrf()) input type="hidden" name="sha256" value=(upload.sha256);
                     button.button disabled[!view.writable] { "Approve as a new version" }
@@ -88,7 +89,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
     let request = draft.map(|draft| &draft.request);
     let text = request.map(|request| request.text.as_str()).or(config.text.as_deref()).unwrap_or_default();
     let mut form = FormState::default();
-    form.set("comment", request.map_or("", |request| request.comment.as_str()));
+    form.set("comment", request.map_or(tr(""), |request| request.comment.as_str()));
     html! { section.panel.form-panel {
         header { h2 { "Edit" } }
         form.pad method="post" action=(url) {
@@ -100,7 +101,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
                     h3 { "Preview" }
                     p { "The configuration is valid, and not saved yet." }
                     @if !preview.warnings.is_empty() { div.note { (message_list(preview.warnings.iter().map(String::as_str))) } }
-                    (diff_block("Changes from the current version", &preview.diff))
+                    (diff_block(tr("Changes from the current version"), &preview.diff))
                 },
                 None => {},
             }
@@ -115,7 +116,7 @@ fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -
                     @if view.caller.may_in_all_groups(&super::SET) { code { "file_collection NAME" } " adds a " a href="/collections" { "collection" } "." }
                 }
             }
-            (form.field("comment", "Comment").hint("The reason for the change. Viewers can read it.").text())
+            (form.field("comment", tr("Comment")).hint(tr("The reason for the change. Viewers can read it.")).text())
             div.tools {
                 button.button.main disabled[!view.writable] { "Save as a new version" }
                 button.button name="dry_run" value="yes" disabled[!view.writable] { "Check and preview" }
@@ -141,7 +142,7 @@ fn history_panel(
             dd {
                 (view.timestamp(one.saved_at)) " · " (one.author)
                 @if !one.comment.is_empty() { " · " (one.comment) }
-                @if config.running_version == Some(one.version) { " · " strong { (if config.state == "running" { "running" } else { "last confirmed" }) } }
+                @if config.running_version == Some(one.version) { " · " strong { (if config.state == "running" { "running" } else { tr("last confirmed") }) } }
             }
         } }
     } }
@@ -163,17 +164,17 @@ async fn render(
         @if may_edit { (editor(view, &url, &config, draft)) }
         div #config-versions data-live-part { @if !versions.is_empty() { (history_panel(view, &url, &config, &versions, may_edit)) } }
     };
-    Ok(view.render(&format!("Configuration of {}", row.agent.alias), &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(&tr!("Configuration of {}", row.agent.alias), &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 fn redirect_saved(view: &View, row: &AgentRow, saved: &SavedConfig) -> Response {
     let text = match (saved.changed, saved.warnings.len()) {
         (false, _) if saved.offered_again => {
-            format!("Version {} is offered to the agent again.", saved.version)
+            tr!("Version {} is offered to the agent again.", saved.version)
         }
-        (false, _) => "Nothing changed.".to_owned(),
-        (true, 0) => format!("Saved as version {}.", saved.version),
-        (true, count) => format!(
+        (false, _) => tr("Nothing changed.").to_owned(),
+        (true, 0) => tr!("Saved as version {}.", saved.version),
+        (true, count) => tr!(
             "Saved as version {}, with {}. Use Check and preview for details.",
             saved.version,
             count_of(count, "warning")
@@ -198,7 +199,7 @@ pub(super) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let row = service::find_agent(&view.caller, &app, &key).await?;
-    let field = |name: &str| input.get(name).map_or("", String::as_str);
+    let field = |name: &str| input.get(name).map_or(tr(""), String::as_str);
     let request = SetConfigRequest {
         // Browsers submit every line break as CR LF.
         text: field("text").replace("\r\n", "\n"),
@@ -229,12 +230,12 @@ pub(super) async fn show_version(
     let row = service::find_agent(&view.caller, &app, &key).await?;
     view.require_in(&super::RESTORE, row.agent.group)?;
     let shown = service::version(&view.caller, &app, &row.agent, version, None).await?;
-    let title = format!("Version {version}");
+    let title = tr!("Version {version}");
     let body = html! {
         (agent_tabs::header(&view, &row, "/config"))
         @if shown.from > 0 { section.panel.form-panel {
             header { h2 { "Changes from version " (shown.from) } }
-            div.pad { (diff_block("Changes", shown.diff.as_deref().unwrap_or_default())) }
+            div.pad { (diff_block(tr("Changes"), shown.diff.as_deref().unwrap_or_default())) }
         } }
         section.panel.form-panel {
             header { h2 { (title) } }
@@ -248,7 +249,7 @@ pub(super) async fn show_version(
             }
         }
     };
-    Ok(view.render(&format!("{title} of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("{title} of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn restore(
@@ -270,7 +271,7 @@ pub(super) async fn approve(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let row = service::find_agent(&view.caller, &app, &key).await?;
-    let sha256 = input.get("sha256").map_or("", String::as_str);
+    let sha256 = input.get("sha256").map_or(tr(""), String::as_str);
     let saved = service::approve(&view.caller, &app, &row.agent.name, sha256).await?;
     Ok(redirect_saved(&view, &row, &saved))
 }

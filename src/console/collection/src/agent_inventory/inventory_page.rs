@@ -8,7 +8,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, url_encode};
-use maud::html;
+use elpis_i18n::{html, tr};
 use std::sync::Arc;
 
 /// The sort key and the label of each column, because reports do not name them. The last one takes all further values.
@@ -42,12 +42,12 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let row = lookup::find_agent(&store, &key, view.now).await?;
-    let title = format!("Inventory of {}", row.agent.alias);
+    let title = tr!("Inventory of {}", row.agent.alias);
     let sections = store.inventory_sections(row.agent.id).await?;
     let wanted = query.get("section");
     let Some(section) = sections.iter().find(|one| wanted.is_empty() || one.name == wanted) else {
         if !wanted.is_empty() {
-            let text = format!(
+            let text = tr!(
                 "The agent has no inventory section {wanted:?}. Open its Inventory tab to see its sections."
             );
             return Err(ApiError::not_found(text).into());

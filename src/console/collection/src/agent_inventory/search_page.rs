@@ -6,8 +6,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_store::agent_review::{FoundRecord, MAX_FOUND_RECORDS, SEARCHED_LOG_LINES};
-use maud::html;
 use std::sync::Arc;
 
 /// What differs between the two pages.
@@ -30,10 +30,13 @@ pub(super) async fn inventory(
 ) -> Result<Response, ErrorPage> {
     let records = view.caller.store(&app)?.find_inventory(query.search()).await?;
     let texts = Texts {
-        title: "Inventory",
-        subtitle: "find the agents that have a package, version or part",
+        title: tr("Inventory"),
+        subtitle: tr("find the agents that have a package, version or part"),
         noun: "section",
-        columns: ["Section", if query.search().is_empty() { "First item" } else { "First match" }],
+        columns: [
+            tr("Section"),
+            if query.search().is_empty() { tr("First item") } else { tr("First match") },
+        ],
         tab: "inventory?section=",
         element: "inventory",
     };
@@ -46,15 +49,13 @@ pub(super) async fn logs(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let records = view.caller.store(&app)?.find_log_lines(query.search()).await?;
-    let subtitle = format!(
-        "searches the last {}; older ones are on each agent's tab",
-        count_of(SEARCHED_LOG_LINES, "line")
-    );
+    let subtitle =
+        tr!("searches the last {}; older ones are on each agent's tab", count_of(SEARCHED_LOG_LINES, "line"));
     let texts = Texts {
-        title: "Logs",
+        title: tr("Logs"),
         subtitle: &subtitle,
-        noun: "log line",
-        columns: ["Source", "Line"],
+        noun: tr("log line"),
+        columns: [tr("Source"), tr("Line")],
         tab: "logs?source=",
         element: "log_module",
     };
@@ -68,12 +69,12 @@ fn render(
     records: Vec<FoundRecord>,
 ) -> Result<Response, ErrorPage> {
     let columns = vec![
-        Column::new("", "Reported", |row: &FoundRecord| view.export_time(row.timestamp)).markup(|row| view.exact_time(row.timestamp)),
-        Column::new("", "Agent", |row: &FoundRecord| row.alias.clone()).class("name").markup(|row| html! {
+        Column::new(tr(""), tr("Reported"), |row: &FoundRecord| view.export_time(row.timestamp)).markup(|row| view.exact_time(row.timestamp)),
+        Column::new(tr(""), tr("Agent"), |row: &FoundRecord| row.alias.clone()).class("name").markup(|row| html! {
             a href={"/agents/id:" (row.agent) "/" (texts.tab) (url_encode(&row.source)) "&q=" (url_encode(query.search()))} { (row.alias) }
         }),
-        Column::new("", texts.columns[0], |row: &FoundRecord| row.source.clone()),
-        Column::new("", texts.columns[1], |row: &FoundRecord| row.text.clone()).class("text mono").markup(|row| html! { (row.text) }),
+        Column::new(tr(""), texts.columns[0], |row: &FoundRecord| row.source.clone()),
+        Column::new(tr(""), texts.columns[1], |row: &FoundRecord| row.text.clone()).class("text mono").markup(|row| html! { (row.text) }),
     ];
     let list = List::new(texts.noun, columns).empty(html! {
         strong { "Nothing reported" } "This page fills when the reports of agents contain the element " code { (texts.element) } "."

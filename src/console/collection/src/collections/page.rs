@@ -20,13 +20,14 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
 use elpis_store::agent_config::{
     ApproveCollectionFile, DeleteCollectionFile, StoredFile, UploadCollectionFile,
 };
 use elpis_store::approval::ApprovalSubject::Collections;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PAGE: &str = "/collections";
@@ -55,16 +56,16 @@ fn actions(file: &StoredFile) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, StoredFile>> {
     let mut columns = vec![
-        Column::new("state", "Status", |file: &StoredFile| state_name(file).to_owned())
+        Column::new("state", tr("Status"), |file: &StoredFile| state_name(file).to_owned())
             .markup(|file| labelled_badge(if file.is_pending { "warning" } else { "normal" }, state_name(file))),
-        Column::new("name", "File", |file: &StoredFile| format!("{}/{}", file.collection, file.name)).primary().markup(|file| html! {
+        Column::new("name", tr("File"), |file: &StoredFile| format!("{}/{}", file.collection, file.name)).primary().markup(|file| html! {
             (file.collection) "/" (file.name)
             span.under-line { (format_size(f64::from(file.size))) " · used by " (count_of(file.agents, "agent")) }
         }),
-        Column::new("sha256", "SHA-256", |file: &StoredFile| file.sha256.clone()).markup(|file| html! {
+        Column::new("sha256", tr("SHA-256"), |file: &StoredFile| file.sha256.clone()).markup(|file| html! {
             span.mono title=(file.sha256) { (file.sha256.chars().take(SHORT_HASH_CHARS).collect::<String>()) "…" }
         }),
-        Column::new("uploader", "Uploaded by", |file: &StoredFile| file.uploader.clone()).markup(move |file| html! {
+        Column::new("uploader", tr("Uploaded by"), |file: &StoredFile| file.uploader.clone()).markup(move |file| html! {
             span.phone-label { "Uploaded by " } (file.uploader)
             span.under-line { (view.timestamp(file.uploaded_at)) @if !file.approver.is_empty() { " · approved by " (file.approver) } }
         }),
@@ -85,15 +86,15 @@ struct RefusedUpload {
 
 fn upload_panel(view: &View, refused: Option<&RefusedUpload>) -> Markup {
     let mut form = FormState::default();
-    form.set("collection", refused.map_or("", |upload| upload.collection.as_str()));
-    form.set("directory", refused.map_or("", |upload| upload.directory.as_str()));
+    form.set("collection", refused.map_or(tr(""), |upload| upload.collection.as_str()));
+    form.set("directory", refused.map_or(tr(""), |upload| upload.directory.as_str()));
     html! { section.panel.form-panel {
         header { h2 { "Upload a file" } }
         form.pad method="post" action=(PAGE) enctype="multipart/form-data" {
             (view.csrf())
             @if let Some(upload) = refused { p.note.bad role="alert" { strong { "Nothing was uploaded: " } (upload.reason) } }
-            (form.field("collection", "Collection").hint("An existing or a new name: letters, digits, _ and -.").required().text())
-            (form.field("directory", "Directory").hint("A path within the collection, such as lib/Net. Leave empty for its top level.").text())
+            (form.field("collection", tr("Collection")).hint(tr("An existing or a new name: letters, digits, _ and -.")).required().text())
+            (form.field("directory", tr("Directory")).hint(tr("A path within the collection, such as lib/Net. Leave empty for its top level.")).text())
             div.field {
                 label for="config-upload" { "File, up to " (MAX_FILE_BYTES >> 20) " MiB" }
                 input #config-upload type="file" name="file" required;
@@ -133,7 +134,7 @@ async fn render(
         (policy_panel(view, Collections, &policy, may_manage(view).then_some("/collections/approval")))
         section.panel.stacked-list { (list.render(view, query, &page)) }
     };
-    Ok(view.render("Collections", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Collections"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn upload(
@@ -161,10 +162,8 @@ async fn store_upload(
     RefusedUpload { collection, directory, .. }: &mut RefusedUpload,
 ) -> Result<&'static str, ApiError> {
     let invalid = |error: MultipartError| {
-        let text = format!(
-            "cannot read the upload ({error}); choose a file of at most {} MiB",
-            MAX_FILE_BYTES >> 20
-        );
+        let text =
+            tr!("cannot read the upload ({error}); choose a file of at most {} MiB", MAX_FILE_BYTES >> 20);
         ApiError::new(error.status(), text)
     };
     let (mut token, mut name, mut content) = (String::new(), String::new(), Vec::new());
@@ -187,8 +186,8 @@ async fn store_upload(
     let uploader = view.caller.name().to_owned();
     let command = UploadCollectionFile { collection: collection.clone(), name, content, uploader };
     Ok(match view.caller.execute(app, &command).await?.output.is_pending {
-        true => "Uploaded. Another user must approve the file.",
-        false => "Uploaded. Agents that use the collection fetch it within one interval.",
+        true => tr("Uploaded. Another user must approve the file."),
+        false => tr("Uploaded. Agents that use the collection fetch it within one interval."),
     })
 }
 
@@ -212,7 +211,7 @@ pub(super) async fn review(
 ) -> Result<Response, ErrorPage> {
     let review = service::review(&view.caller, &app, &collection, &name).await?;
     let policy = view.caller.store(&app)?.approval_policy(Collections).await?;
-    let (title, url) = (format!("Review {collection}/{name}"), file_url(&collection, &name));
+    let (title, url) = (tr!("Review {collection}/{name}"), file_url(&collection, &name));
     let page = ReviewPage { title: &title, url: &url, download: &format!("{url}?pending=true"), back: PAGE };
     Ok(page.render(&view, &policy, &review))
 }
@@ -228,7 +227,7 @@ pub(super) async fn approve(
     Ok(flash::redirect_with_text(
         &view,
         PAGE,
-        "Approved. Agents that use the collection fetch it within one interval.",
+        tr("Approved. Agents that use the collection fetch it within one interval."),
     ))
 }
 
@@ -238,12 +237,15 @@ pub(super) async fn confirm_deletion(
     Path((collection, name)): Path<(String, String)>,
 ) -> Result<Response, ErrorPage> {
     let usage = service::usage(&view.caller, &app, &collection, &name).await?;
-    let effect =
-        if usage.agents > 0 { " Agents will remove it, and modules that need it will fail." } else { "" };
+    let effect = if usage.agents > 0 {
+        tr(" Agents will remove it, and modules that need it will fail.")
+    } else {
+        tr("")
+    };
     let dialog = DeletionDialog {
-        title: &format!("Delete {collection}/{name}?"),
-        consequence: &format!("This file is used by {}.{effect}", usage.describe()),
-        button: "Delete file",
+        title: &tr!("Delete {collection}/{name}?"),
+        consequence: &tr!("This file is used by {}.{effect}", usage.describe()),
+        button: tr("Delete file"),
         action: &format!("{}/delete", file_url(&collection, &name)),
         back: PAGE,
     };

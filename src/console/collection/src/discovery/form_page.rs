@@ -13,11 +13,12 @@ use elpis_console_core::ui::form::{FormState, advanced, default_input, shown_whe
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_discovery::Targets;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::credentials::{AllowedTargets, SaveCredential, find_credential};
 use elpis_store::discovery::{SaveTask, TASK_SETTINGS, TaskSettings};
 use elpis_store::{SaveMode, StoreError};
-use maud::{Markup, html};
+use maud::Markup;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ fn fields(form: &FormState, settings: &TaskSettings, names: &[&str]) -> Markup {
         @let field = form.field(setting.name, setting.label).hint(&hint).default(&current);
         @match setting.name {
             "network" => (field.placeholder("192.168.1.0/24").required().text()),
-            "name" if current.is_empty() => (field.hint("Optional. By default, the task is named after the network.").text()),
+            "name" if current.is_empty() => (field.hint(tr("Optional. By default, the task is named after the network.")).text()),
             _ => (default_input(setting, field)),
         }
     } }
@@ -67,13 +68,13 @@ fn render(view: &View, stored: Option<&TaskSettings>, form: &FormState) -> Respo
     };
     let inputs = html! {
         (fields(form, &settings, &["network"]))
-        @if view.caller.may_in_all_groups(&credentials::ADD) { (form.field(COMMUNITY, "SNMP community").hint(COMMUNITY_HINT).secret()) }
+        @if view.caller.may_in_all_groups(&credentials::ADD) { (form.field(COMMUNITY, tr("SNMP community")).hint(COMMUNITY_HINT).secret()) }
         (fields(form, &settings, &["name", "group"]))
-        @if stored.is_some() { (more) } @else { (advanced("Ports, exclusions, schedule and automatic acceptance", &more)) }
+        @if stored.is_some() { (more) } @else { (advanced(tr("Ports, exclusions, schedule and automatic acceptance"), &more)) }
     };
     let (title, button, action, back) = match stored.map(|settings| page_url(&settings.name)) {
-        Some(url) => ("Edit discovery task", "Save", format!("{url}/edit"), url),
-        None => ("Scan a network", "Scan", NEW_PAGE.to_owned(), PAGE.to_owned()),
+        Some(url) => (tr("Edit discovery task"), tr("Save"), format!("{url}/edit"), url),
+        None => (tr("Scan a network"), tr("Scan"), NEW_PAGE.to_owned(), PAGE.to_owned()),
     };
     let body = html! {
         (breadcrumbs())
@@ -118,7 +119,7 @@ fn covering_prefixes(mut addresses: &[IpAddr]) -> Vec<String> {
 /// Returns a credential's allowed targets for a task's networks.
 fn allowed_targets(network: &str) -> Result<String, ApiError> {
     let targets =
-        Targets::parse(network, "").map_err(|why| ApiError::bad_request(format!("network: {why}")))?;
+        Targets::parse(network, tr("")).map_err(|why| ApiError::bad_request(format!("network: {why}")))?;
     Ok(match AllowedTargets::parse(network) {
         Ok(_) => network.to_owned(),
         // Allowed targets have no syntax for a range such as 10.0.0.5-20.
@@ -138,12 +139,12 @@ async fn add_community(
     let stored = caller.store(app)?.credentials().await?;
     let mut names = (1..=stored.len() + 1).map(|number| format!("snmp-community-{number}"));
     let name = names.find(|name| find_credential(&stored, name).is_err()).unwrap_or_default();
-    let task = command.values.get("name").map_or("", |name| name.trim());
+    let task = command.values.get("name").map_or(tr(""), |name| name.trim());
     let values = [
         ("secret", secret.to_owned()),
         ("targets", allowed_targets(form.get("network"))?),
         ("group", form.get("group").to_owned()),
-        ("description", format!("SNMP community of the discovery task {task}")),
+        ("description", tr!("SNMP community of the discovery task {task}")),
     ];
     let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     command.credential = Some(SaveCredential::new(&name, values, SaveMode::Add));

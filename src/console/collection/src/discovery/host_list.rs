@@ -11,9 +11,10 @@ use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
 use elpis_discovery::DeviceType;
+use elpis_i18n::{html, tr};
 use elpis_store::ScopedStore;
 use elpis_store::discovery::{Host, HostState, ScanState, Task};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ fn state_cell(host: &Host) -> Markup {
     let class = match host.state {
         HostState::New => "not_init",
         HostState::Accepted | HostState::Monitored => "normal",
-        HostState::Ignored => "unknown",
+        HostState::Ignored => tr("unknown"),
         HostState::Gone => "warning",
     };
     labelled_badge(class, host.state.name())
@@ -85,23 +86,23 @@ fn templates_cell(host: &DiscoveredHost) -> Markup {
 /// Describes the table. Only rendering needs the `details`.
 fn list(details: Option<&Details>) -> List<'_, Row<'_>> {
     let columns = vec![
-        Column::new("name", "Name", |row: &Row<'_>| row.host.summary.name.clone())
+        Column::new("name", tr("Name"), |row: &Row<'_>| row.host.summary.name.clone())
             .primary()
             .class("reason")
             .markup(|row| name_cell(row.host)),
-        Column::new("state", "State", |row: &Row<'_>| row.host.state.name().to_owned())
+        Column::new("state", tr("State"), |row: &Row<'_>| row.host.state.name().to_owned())
             .markup(|row| state_cell(row.host)),
-        Column::new("type", "Type", |row: &Row<'_>| type_label(row.host)),
-        Column::new("address", "Addresses", |row: &Row<'_>| join(&row.host.summary.addresses))
+        Column::new("type", tr("Type"), |row: &Row<'_>| type_label(row.host)),
+        Column::new("address", tr("Addresses"), |row: &Row<'_>| join(&row.host.summary.addresses))
             .rank(|row| row.position),
-        Column::new("ports", "Open ports", |row: &Row<'_>| join(&row.host.summary.ports)).hide_on_phone(),
-        Column::new("templates", "Templates", |row: &Row<'_>| row.host.summary.templates.join(", "))
+        Column::new("ports", tr("Open ports"), |row: &Row<'_>| join(&row.host.summary.ports)).hide_on_phone(),
+        Column::new("templates", tr("Templates"), |row: &Row<'_>| row.host.summary.templates.join(", "))
             .class("reason")
             .markup(move |row| {
                 details.and_then(|details| details.get(&row.host.id)).map(templates_cell).unwrap_or_default()
             }),
-        Column::new("parent", "Parent", |row: &Row<'_>| row.parent.clone()).hide_when_narrow(),
-        Column::new("changes", "Changes", |row: &Row<'_>| service::changes(row.host).join(", "))
+        Column::new("parent", tr("Parent"), |row: &Row<'_>| row.parent.clone()).hide_when_narrow(),
+        Column::new("changes", tr("Changes"), |row: &Row<'_>| service::changes(row.host).join(", "))
             .class("reason"),
     ];
     List::new("host", columns)
@@ -138,11 +139,12 @@ pub(super) async fn render(
     let count = |state: HostState| hosts.iter().filter(|host| host.state == state).count();
     let states = HostState::ALL.map(|state| (state.name(), format!("{} ({})", state.name(), count(state))));
     let mut actions = vec![
-        BulkAction::post("Monitor", "/discovery/accept"),
-        BulkAction::post("Ignore", "/discovery/ignore"),
+        BulkAction::post(tr("Monitor"), "/discovery/accept"),
+        BulkAction::post(tr("Ignore"), "/discovery/ignore"),
     ];
-    actions
-        .extend((count(HostState::Ignored) > 0).then(|| BulkAction::post("Unignore", "/discovery/unignore")));
+    actions.extend(
+        (count(HostState::Ignored) > 0).then(|| BulkAction::post(tr("Unignore"), "/discovery/unignore")),
+    );
     let may_review = view.may_in(&ACCEPT, task.group);
     let selectable_id = move |row: &Row<'_>| match row.host.state {
         HostState::New | HostState::Ignored | HostState::Gone if may_review => row.host.id.to_string(),
@@ -154,7 +156,7 @@ pub(super) async fn render(
         strong { "No results yet" } "They appear when a scan has completed."
     } };
     let list = list(Some(&details))
-        .filters(query.select("state", "State", "Any state", states))
+        .filters(query.select("state", tr("State"), tr("Any state"), states))
         .empty(empty)
         .bulk_actions(selectable_id, actions)
         .bulk_fields(html! { input type="hidden" name="task" value=(task.settings.name); });
@@ -167,11 +169,11 @@ pub(super) async fn review(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<Vec<(String, String)>>,
 ) -> Result<Response, ErrorPage> {
-    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value);
+    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value);
     let store = view.caller.store(&app)?;
     let task = store.discovery_task(value("task")).await?;
     let (name, url) = (&task.settings.name, page_url(&task.settings.name));
-    let ids: Vec<u32> = if value("all") == "yes" {
+    let ids: Vec<u32> = if value(tr("all")) == "yes" {
         // The format of an export selects all pages.
         let filters = [("q", value("q")), ("state", value("state")), ("format", "csv")];
         let query =
@@ -185,15 +187,15 @@ pub(super) async fn review(
     };
     let HostsChanged { changed, skipped } = review::apply(&app, &view.caller, name, &ids).await?;
     let mut text = match () {
-        () if ids.is_empty() => "No hosts were selected.".to_owned(),
+        () if ids.is_empty() => tr("No hosts were selected.").to_owned(),
         () if view.caller.performs(&ACCEPT) => {
-            format!("{} created. Checks start within seconds.", count_of(changed, "agent"))
+            tr!("{} created. Checks start within seconds.", count_of(changed, "agent"))
         }
-        () if view.caller.performs(&IGNORE) => format!("{} ignored.", count_of(changed, "host")),
-        () => format!("{} no longer ignored.", count_of(changed, "host")),
+        () if view.caller.performs(&IGNORE) => tr!("{} ignored.", count_of(changed, "host")),
+        () => tr!("{} no longer ignored.", count_of(changed, "host")),
     };
     if skipped > 0 {
-        text += &format!(" {} skipped because of the state.", count_of(skipped, "host"));
+        text += &tr!(" {} skipped because of the state.", count_of(skipped, "host"));
     }
     Ok(flash::redirect_with_text(&view, &url, &text))
 }

@@ -8,15 +8,16 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 5;
 
 pub(super) fn status_badge(task: &DiscoveryTask) -> Markup {
     match task.status.as_str() {
-        "idle" => labelled_badge("not_init", "not scanned"),
-        "running" => labelled_badge("not_init", &format!("scanning, {} %", task.percent)),
+        "idle" => labelled_badge("not_init", tr("not scanned")),
+        "running" => labelled_badge("not_init", &tr!("scanning, {} %", task.percent)),
         "completed" => labelled_badge("normal", "completed"),
         status @ ("failed" | "stalled") => labelled_badge("critical", status),
         status @ ("cancelled" | "paused") => labelled_badge("warning", status),
@@ -38,21 +39,21 @@ fn count_column<'a>(
 fn list(view: &View) -> List<'_, DiscoveryTask> {
     let last_scan = |row: &DiscoveryTask| row.finished_at.unwrap_or(0);
     let columns = vec![
-        Column::new("id", "ID", |row: &DiscoveryTask| row.id.to_string())
+        Column::new("id", tr("ID"), |row: &DiscoveryTask| row.id.to_string())
             .rank(|row| row.id.into())
             .class("muted")
             .hide_on_phone(),
-        Column::new("name", "Name", |row: &DiscoveryTask| row.name.clone())
+        Column::new("name", tr("Name"), |row: &DiscoveryTask| row.name.clone())
             .primary()
             .class("reason")
             .markup(|row| html! { a href=(page_url(&row.name)) { (row.name) } }),
-        Column::new("status", "Status", |row: &DiscoveryTask| row.status.clone()).markup(status_badge),
-        Column::new("network", "Network", |row: &DiscoveryTask| row.network.clone()).class("reason"),
-        Column::new("group", "Group", |row: &DiscoveryTask| row.group.clone()).hide_when_narrow(),
-        count_column("new", "New", |row| row.new),
-        count_column("monitored", "Monitored", |row| row.accepted + row.monitored),
-        count_column("gone", "Gone", |row| row.gone),
-        Column::new("last", "Last scan", move |row: &DiscoveryTask| view.export_time(last_scan(row)))
+        Column::new("status", tr("Status"), |row: &DiscoveryTask| row.status.clone()).markup(status_badge),
+        Column::new("network", tr("Network"), |row: &DiscoveryTask| row.network.clone()).class("reason"),
+        Column::new("group", tr("Group"), |row: &DiscoveryTask| row.group.clone()).hide_when_narrow(),
+        count_column(tr("new"), tr("New"), |row| row.new),
+        count_column("monitored", tr("Monitored"), |row| row.accepted + row.monitored),
+        count_column("gone", tr("Gone"), |row| row.gone),
+        Column::new("last", tr("Last scan"), move |row: &DiscoveryTask| view.export_time(last_scan(row)))
             .rank(last_scan)
             .markup(|row| html! { @if let Some(at) = row.finished_at { (view.timestamp(at)) } })
             .hide_on_phone(),
@@ -75,5 +76,5 @@ pub(super) async fn show(
         div.head { h1 { "Discovery" } div.tools.end { (scan_button(&view)) } }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Discovery", &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(tr("Discovery"), &LiveUpdate::Refresh(REFRESH_S), &body))
 }

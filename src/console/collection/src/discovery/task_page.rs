@@ -14,8 +14,9 @@ use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of};
+use elpis_i18n::{html, tr};
 use elpis_store::discovery::{CancelScan, ScanState, TASK_SETTINGS, Task};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const ACTIVE_REFRESH_S: u32 = 2;
@@ -27,7 +28,7 @@ pub(super) fn breadcrumbs() -> Markup {
 
 fn actions(view: &View, task: &Task, is_active: bool) -> Markup {
     let url = page_url(&task.settings.name);
-    let (action, label) = if is_active { ("cancel", "Cancel scan") } else { ("run", "Scan now") };
+    let (action, label) = if is_active { ("cancel", tr("Cancel scan")) } else { ("run", tr("Scan now")) };
     html! { @if view.may_in(&RUN, task.group) {
         form.tools.end method="post" action={(url) "/" (action)} {
             (view.csrf())
@@ -58,7 +59,7 @@ fn summary_panel(view: &View, task: &Task, described: &DiscoveryTask) -> Markup 
     html! { @if described.new > 0 && view.may_in(&ACCEPT, task.group) {
         form.panel.pad.scan-summary method="post" action="/discovery/accept" {
             (view.csrf())
-            @for (name, value) in [("task", described.name.as_str()), ("all", "yes"), ("state", "new")] {
+            @for (name, value) in [("task", described.name.as_str()), (tr("all"), "yes"), ("state", tr("new"))] {
                 input type="hidden" name=(name) value=(value);
             }
             p {
@@ -147,9 +148,11 @@ pub(super) async fn confirm_deletion(
     let name = view.caller.store(&app)?.discovery_task(&name).await?.settings.name;
     let url = page_url(&name);
     let dialog = DeletionDialog {
-        title: &format!("Delete the discovery task {name}?"),
-        consequence: "Its results are deleted. The agents, checks and credentials that it created remain.",
-        button: "Delete task",
+        title: &tr!("Delete the discovery task {name}?"),
+        consequence: tr(
+            "Its results are deleted. The agents, checks and credentials that it created remain.",
+        ),
+        button: tr("Delete task"),
         action: &format!("{url}/delete"),
         back: &url,
     };

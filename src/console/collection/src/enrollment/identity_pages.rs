@@ -11,9 +11,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::enrollment::{IdentityFilter, RevokeIdentity};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PATH: &str = "/agents/identities";
@@ -22,8 +23,8 @@ const PATH: &str = "/agents/identities";
 fn status(identity: &AgentIdentity) -> (&'static str, &str) {
     match (identity.state.as_str(), identity.last_report) {
         ("active", Some(_)) if identity.reporting => ("normal", "reporting"),
-        ("active", Some(_)) => ("unknown", "not reporting"),
-        ("active", None) => ("not_init", "no data yet"),
+        ("active", Some(_)) => (tr("unknown"), tr("not reporting")),
+        ("active", None) => ("not_init", tr("no data yet")),
         (state, _) => ("critical", state),
     }
 }
@@ -56,17 +57,17 @@ pub async fn identity_line(view: &View, app: &App, name: &str) -> Result<Markup,
 fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, AgentIdentity>> {
     let time = move |at: i64| view.format_time(at, "%Y-%m-%d %H:%M %Z");
     let mut columns = vec![
-        Column::new("", "Status", |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
+        Column::new(tr(""), tr("Status"), |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
             (state_badge(one))
             @if let Some(at) = one.last_report { span.under-line { "last report " (view.relative_time(at)) " ago" } }
         }),
-        Column::new("", "Agent", |one: &AgentIdentity| one.name.clone()).primary().markup(agent_link),
-        Column::new("", "Group", |one: &AgentIdentity| group_label(&one.group).to_owned()).hide_on_phone(),
-        Column::new("", "Program", |one: &AgentIdentity| format!("{} {}", one.version, one.platform)),
-        Column::new("", "Last check-in", move |one: &AgentIdentity| time(one.last_check_in)).markup(move |one| {
+        Column::new(tr(""), tr("Agent"), |one: &AgentIdentity| one.name.clone()).primary().markup(agent_link),
+        Column::new(tr(""), tr("Group"), |one: &AgentIdentity| group_label(&one.group).to_owned()).hide_on_phone(),
+        Column::new(tr(""), tr("Program"), |one: &AgentIdentity| format!("{} {}", one.version, one.platform)),
+        Column::new(tr(""), tr("Last check-in"), move |one: &AgentIdentity| time(one.last_check_in)).markup(move |one| {
             html! { span.phone-label { "Last check-in " } span.nowrap { (view.relative_time(one.last_check_in)) " ago" } }
         }),
-        Column::new("", "Certificate expires", move |one: &AgentIdentity| time(one.certificate_expires)).hide_when_narrow(),
+        Column::new(tr(""), tr("Certificate expires"), move |one: &AgentIdentity| time(one.certificate_expires)).hide_when_narrow(),
     ];
     if view.may(&super::CREATE_TOKEN) {
         columns.push(Column::actions(move |one: &AgentIdentity| {
@@ -100,7 +101,7 @@ pub(super) async fn list(
     };
     let (rows, total) = service::identities(&view.caller, &app, &filter).await?;
     let enrollable = service::enrollable_groups(&view.caller, &app).await?;
-    let list = List::new("enrolled agent", columns(&view, &enrollable)).filters(query.hidden("token")).empty(html! {
+    let list = List::new(tr("enrolled agent"), columns(&view, &enrollable)).filters(query.hidden("token")).empty(html! {
         strong { "No enrolled agents" }
         "An enrolled agent has its own key and signs its reports, so that nobody else can send data in its name."
     });
@@ -117,7 +118,7 @@ pub(super) async fn list(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Agent identities", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(tr("Agent identities"), &LiveUpdate::Refresh(10), &body))
 }
 
 async fn confirm(
@@ -130,7 +131,7 @@ async fn confirm(
     if view.caller.store(app)?.identity(name).await?.is_none() {
         return Err(ApiError::not_found(format!("No agent named {name:?} is enrolled.")).into());
     }
-    let title = format!("{verb} the identity of {name}?");
+    let title = tr!("{verb} the identity of {name}?");
     let body = html! {
         form.panel.sheet method="post" action={(PATH) "/" (url_encode(name)) "/" (verb.to_lowercase())} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
@@ -152,8 +153,8 @@ pub(super) async fn confirm_revocation(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let consequence = "All reports in this name will be refused until a machine enrolls with it again.";
-    confirm(&view, &app, &name, "Revoke", consequence).await
+    let consequence = tr("All reports in this name will be refused until a machine enrolls with it again.");
+    confirm(&view, &app, &name, tr("Revoke"), consequence).await
 }
 
 pub(super) async fn confirm_deletion(
@@ -161,8 +162,9 @@ pub(super) async fn confirm_deletion(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let consequence = "Its key will stop working, and unsigned reports in this name will be accepted again.";
-    confirm(&view, &app, &name, "Delete", consequence).await
+    let consequence =
+        tr("Its key will stop working, and unsigned reports in this name will be accepted again.");
+    confirm(&view, &app, &name, tr("Delete"), consequence).await
 }
 
 pub(super) async fn revoke(
@@ -172,5 +174,5 @@ pub(super) async fn revoke(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &RevokeIdentity(name)).await?;
-    Ok(flash::redirect_with_text(&view, PATH, "Identity revoked."))
+    Ok(flash::redirect_with_text(&view, PATH, tr("Identity revoked.")))
 }

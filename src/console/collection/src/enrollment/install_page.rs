@@ -12,17 +12,17 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
-use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
 async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
     let groups = super::service::enrollable_groups(&view.caller, app).await?;
     let groups = groups.iter().map(|group| (group.as_str(), group_label(group)));
-    let all = view.caller.may_in_all_groups(&super::CREATE_TOKEN).then_some(("All", "All groups"));
-    let takeover_groups = [("", "Only the group above")].into_iter().chain(all).chain(groups.clone());
+    let all = view.caller.may_in_all_groups(&super::CREATE_TOKEN).then_some((tr("All"), tr("All groups")));
+    let takeover_groups = [(tr(""), tr("Only the group above"))].into_iter().chain(all).chain(groups.clone());
     let (available, missing) = packages::list(app).await;
     let body = html! {
         div.head {
@@ -31,15 +31,15 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         section.panel { form.pad method="post" action="/agents/install" {
             (view.csrf())
             (form.with_summary(&html! {
-                (form.field("group", "Group").hint("New agents are created in this group.").select(groups))
-                (form.field("take_over", "Take over agents in").hint("The command replaces a Pandora FMS agent, which keeps its group and history. A group chosen here includes its subgroups.").select(takeover_groups))
-                (form.field("uses", "Machines").hint("How many agents the command can enroll.").required().number())
-                (form.field("expires", "Valid for").hint("Enrolled agents keep working after the command expires.").duration())
-                (form.field("server", "Cluster address").hint("The host name or IP address at which the machines reach this console, optionally with :PORT.").required().text())
-                (form::advanced("More options", &html! {
-                    (form.field("names", "Agent names").hint("Enroll only names that match this pattern, such as web-*. Leave empty for any name.").text())
-                    (form.field("tags", "Tags").hint("Added to the enrolled agents, such as env:prod, customer-a.").text())
-                    (form.field("description", "Description").hint("Shown in the list of tokens.").text())
+                (form.field("group", tr("Group")).hint(tr("New agents are created in this group.")).select(groups))
+                (form.field("take_over", tr("Take over agents in")).hint(tr("The command replaces a Pandora FMS agent, which keeps its group and history. A group chosen here includes its subgroups.")).select(takeover_groups))
+                (form.field("uses", tr("Machines")).hint(tr("How many agents the command can enroll.")).required().number())
+                (form.field("expires", tr("Valid for")).hint(tr("Enrolled agents keep working after the command expires.")).duration())
+                (form.field("server", tr("Cluster address")).hint(tr("The host name or IP address at which the machines reach this console, optionally with :PORT.")).required().text())
+                (form::advanced(tr("More options"), &html! {
+                    (form.field("names", tr("Agent names")).hint(tr("Enroll only names that match this pattern, such as web-*. Leave empty for any name.")).text())
+                    (form.field("tags", tr("Tags")).hint(tr("Added to the enrolled agents, such as env:prod, customer-a.")).text())
+                    (form.field("description", tr("Description")).hint(tr("Shown in the list of tokens.")).text())
                 }))
             }))
             div.tools {
@@ -49,7 +49,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         } }
         section.panel.follows { header { h2 { "Packages" } } div.pad { (packages::render(&available, &missing)) } }
     };
-    Ok(view.render("Install an agent", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Install an agent"), &LiveUpdate::Refresh(0), &body))
 }
 
 #[derive(Deserialize)]
@@ -64,7 +64,7 @@ pub(super) async fn show(
     Query(preset): Query<Preset>,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::default();
-    form.set("group", "Unknown");
+    form.set("group", tr("Unknown"));
     form.set("take_over", preset.take_over);
     form.set("uses", "1");
     form.set("server", service::default_server(&app));

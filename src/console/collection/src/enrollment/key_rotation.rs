@@ -13,9 +13,10 @@ use elpis_console_core::http::json::{ApiResult, command_changes, json_response, 
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::enrollment::{ActivateAgentKeys, KeyRotation, RotateAgentKeys};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PATH: &str = "/settings/agent-keys";
@@ -76,7 +77,7 @@ fn activation_form(view: &View, status: &AgentKeyStatus) -> Markup {
                 (view.csrf())
                 p { "Activation deletes the current keys, so existing install commands will stop working." }
                 @if is_waiting {
-                    (FormState::default().field("force", "Lock out these agents until they are enrolled again").checkbox())
+                    (FormState::default().field("force", tr("Lock out these agents until they are enrolled again")).checkbox())
                 }
                 div.tools { button.button.danger[is_waiting].main[!is_waiting] disabled[!view.writable] { "Activate next keys" } }
             }
@@ -97,7 +98,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             div.pad { @if status.next_pin.is_some() { (activation_form(&view, &status)) } @else { (start_form(&view)) } }
         }
     };
-    Ok(view.render("Agent keys", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Agent keys"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn rotate_by_form(
@@ -106,7 +107,7 @@ pub(super) async fn rotate_by_form(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &RotateAgentKeys(generate_authority()?)).await?;
-    Ok(flash::redirect_with_text(&view, PATH, "Rotation started."))
+    Ok(flash::redirect_with_text(&view, PATH, tr("Rotation started.")))
 }
 
 pub(super) async fn activate_by_form(
@@ -117,5 +118,5 @@ pub(super) async fn activate_by_form(
     view.caller
         .execute(&app, &ActivateAgentKeys { force: FormState::new(values).is_checked("force") })
         .await?;
-    Ok(flash::redirect_with_text(&view, PATH, "The new keys are active. Create a backup now."))
+    Ok(flash::redirect_with_text(&view, PATH, tr("The new keys are active. Create a backup now.")))
 }

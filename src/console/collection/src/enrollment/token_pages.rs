@@ -12,9 +12,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::enrollment::{IdentityFilter, RevokeToken};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 2;
@@ -29,17 +30,16 @@ fn state_badge(token: &EnrollmentToken) -> Markup {
 }
 
 fn scope(token: &EnrollmentToken) -> String {
-    let names = if token.names.is_empty() { "any name" } else { &token.names };
-    let tags =
-        if token.tags.is_empty() { String::new() } else { format!("; tags {}", token.tags.join(", ")) };
+    let names = if token.names.is_empty() { tr("any name") } else { &token.names };
+    let tags = if token.tags.is_empty() { String::new() } else { tr!("; tags {}", token.tags.join(", ")) };
     let take_over = match token.take_over.as_str() {
         "" => String::new(),
-        "All" => "; takes over agents in all groups".to_owned(),
-        group => format!("; takes over agents in {}", group_label(group)),
+        "All" => tr("; takes over agents in all groups").to_owned(),
+        group => tr!("; takes over agents in {}", group_label(group)),
     };
     format!(
         "{}, {names}{tags}{take_over}",
-        if token.group.is_empty() { "deleted group" } else { group_label(&token.group) }
+        if token.group.is_empty() { tr("deleted group") } else { group_label(&token.group) }
     )
 }
 
@@ -53,16 +53,16 @@ fn revoke_button(view: &View, enrollable: &[String], token: &EnrollmentToken) ->
 
 fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, EnrollmentToken>> {
     let mut columns = vec![
-        Column::new("state", "Status", |token: &EnrollmentToken| token.state.clone()).markup(state_badge),
-        Column::new("id", "Token", |token: &EnrollmentToken| format!("{} {}", token.id, token.description)).primary().markup(|token| {
+        Column::new("state", tr("Status"), |token: &EnrollmentToken| token.state.clone()).markup(state_badge),
+        Column::new("id", tr("Token"), |token: &EnrollmentToken| format!("{} {}", token.id, token.description)).primary().markup(|token| {
             html! { a href={"/agents/tokens/" (token.id)} { "Token " (token.id) } span.under-line { (token.description) } }
         }),
-        Column::new("scope", "Group and names", scope),
-        Column::new("used", "Enrolled", |token: &EnrollmentToken| format!("{} of {}", token.used, token.uses)),
-        Column::new("expires", "Expires", move |token: &EnrollmentToken| view.format_time(token.expires_at, TIME_FORMAT))
+        Column::new("scope", tr("Group and names"), scope),
+        Column::new("used", tr("Enrolled"), |token: &EnrollmentToken| tr!("{} of {}", token.used, token.uses)),
+        Column::new("expires", tr("Expires"), move |token: &EnrollmentToken| view.format_time(token.expires_at, TIME_FORMAT))
             .rank(|token| token.expires_at)
             .hide_on_phone(),
-        Column::new("created_by", "Created by", |token: &EnrollmentToken| token.created_by.clone()).hide_when_narrow(),
+        Column::new("created_by", tr("Created by"), |token: &EnrollmentToken| token.created_by.clone()).hide_when_narrow(),
     ];
     if view.may(&super::CREATE_TOKEN) {
         columns.push(Column::actions(move |token: &EnrollmentToken| revoke_button(view, enrollable, token)));
@@ -94,7 +94,7 @@ pub(super) async fn list(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Enrollment tokens", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(tr("Enrollment tokens"), &LiveUpdate::Refresh(10), &body))
 }
 
 fn commands(created: &CreatedEnrollmentToken) -> Markup {
@@ -174,7 +174,7 @@ pub(super) async fn show(
         }
         None => html! { p { "This token cannot enroll any more agents." } },
     };
-    let title = "Install an agent";
+    let title = tr("Install an agent");
     let body = html! {
         div.head {
             h1 { (title) } span.sub { "with token " (id) @if !token.description.is_empty() { ": " (token.description) } }
@@ -206,5 +206,5 @@ pub(super) async fn revoke(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &RevokeToken(id)).await?;
-    Ok(flash::redirect_with_text(&view, "/agents/tokens", &format!("Token {id} revoked.")))
+    Ok(flash::redirect_with_text(&view, "/agents/tokens", &tr!("Token {id} revoked.")))
 }

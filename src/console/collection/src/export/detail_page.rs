@@ -13,10 +13,11 @@ use elpis_console_core::resource::find;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_size;
 use elpis_monitor::time::format_duration;
 use elpis_store::export::ExportTarget as Settings;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn breadcrumbs() -> Markup {
@@ -25,7 +26,7 @@ fn breadcrumbs() -> Markup {
 
 fn actions(view: &View, settings: &Settings) -> Markup {
     let path = target_path(&settings.name);
-    let (action, label) = if settings.paused { ("resume", "Resume") } else { ("pause", "Pause") };
+    let (action, label) = if settings.paused { ("resume", tr("Resume")) } else { ("pause", tr("Pause")) };
     html! { div.tools.end {
         form method="post" action={(path) "/test"} { (view.csrf()) button.button { "Test" } }
         form method="post" action={(path) "/" (action)} { (view.csrf()) button.button disabled[!view.writable] { (label) } }
@@ -44,9 +45,9 @@ fn status(view: &View, target: &ExportTarget) -> Markup {
         dt { "Lag" } dd { (format_lag(target)) }
         dt { "Queue" } dd { (count_of(target.queued, "sample")) ", " (format_size(target.queued_bytes as f64)) }
         dt { "Sent" } dd { (target.sent) @if target.last_sent > 0 { ", most recently " (ago(target.last_sent)) } }
-        dt { "Refused" } dd { (lost(target.refused, "The target will never accept them.")) }
-        dt { "Dropped" } dd { (lost(target.dropped, "The queue was too large or too old.")) }
-        dt { "Skipped" } dd { (lost(target.skipped, "The protocol cannot carry them, or their module was deleted.")) }
+        dt { "Refused" } dd { (lost(target.refused, tr("The target will never accept them."))) }
+        dt { "Dropped" } dd { (lost(target.dropped, tr("The queue was too large or too old."))) }
+        dt { "Skipped" } dd { (lost(target.skipped, tr("The protocol cannot carry them, or their module was deleted."))) }
         dt { "Last error" } dd { (message(&target.last_error, target.last_error_at)) }
         dt { "Last refusal" } dd { (message(&target.last_refusal, target.last_refusal_at)) }
         @if !target.node.is_empty() { dt { "Sent by node" } dd { (target.node) } }
@@ -55,7 +56,7 @@ fn status(view: &View, target: &ExportTarget) -> Markup {
 
 fn selection(settings: &Settings) -> Markup {
     html! { dl.facts.pad {
-        @for (label, list) in [("Groups", &settings.groups), ("Agents", &settings.agents), ("Modules", &settings.modules)] {
+        @for (label, list) in [(tr("Groups"), &settings.groups), (tr("Agents"), &settings.agents), (tr("Modules"), &settings.modules)] {
             dt { (label) } dd { @if list.is_empty() { "all" } @else { (list) } }
         }
         dt { "Queue limits" } dd { (settings.max_size_mib) " MiB, " (format_duration(settings.max_age_s)) }
@@ -78,7 +79,7 @@ pub(super) async fn show(
         section.panel { header { h2 { "Delivery" } } (status(&view, &target)) }
         section.panel { header { h2 { "Exported modules" } } (selection(&row.target)) }
     };
-    Ok(view.render(&format!("Export target {}", target.name), &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(&tr!("Export target {}", target.name), &LiveUpdate::Refresh(REFRESH_S), &body))
 }
 
 pub(super) async fn test(
@@ -89,7 +90,7 @@ pub(super) async fn test(
 ) -> Result<Response, ErrorPage> {
     let test = service::test(&view.caller, &app, &name).await?;
     let (title, class) =
-        if test.reachable { ("The target works", "normal") } else { ("The test failed", "critical") };
+        if test.reachable { (tr("The target works"), "normal") } else { (tr("The test failed"), "critical") };
     let body = html! {
         section.panel.sheet {
             header { h1 { (title) } }

@@ -3,10 +3,11 @@
 use elpis_console_core::resource::FormContent;
 use elpis_console_core::ui::form::selector_count;
 use elpis_console_core::ui::form::{self, FormState, Picker};
+use elpis_i18n::{html, tr};
 use elpis_monitor::export::Protocol;
 use elpis_store::EXPORT_SETTINGS;
 use elpis_store::export::ExportTarget;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Each protocol with its label, an example address, and what the target needs.
 const PROTOCOLS: [(Protocol, &str, &str, &str); 4] = [
@@ -33,14 +34,14 @@ const PROTOCOLS: [(Protocol, &str, &str, &str); 4] = [
 
 /// Returns the hints for the address, the secret and the prefix, whose meaning depends on the protocol.
 fn hints(protocol: Protocol) -> [&'static str; 3] {
-    let (url, secret) = ("The target's URL.", "The user's password, or a token if there is no user.");
+    let (url, secret) = (tr("The target's URL."), tr("The user's password, or a token if there is no user."));
     match protocol {
-        Protocol::Prometheus => [url, secret, "Replaces elpis in the metric name elpis_module_value."],
-        Protocol::Influx1 | Protocol::Influx2 => [url, secret, "The measurement's name; empty = elpis."],
+        Protocol::Prometheus => [url, secret, tr("Replaces elpis in the metric name elpis_module_value.")],
+        Protocol::Influx1 | Protocol::Influx2 => [url, secret, tr("The measurement's name; empty = elpis.")],
         Protocol::Tentacle => [
-            "HOST or HOST:PORT of one or more nodes, separated by commas.",
-            "The target's Tentacle password, if it has one.",
-            "With the prefix madrid, the agent web-1 is madrid-web-1 at the target.",
+            tr("HOST or HOST:PORT of one or more nodes, separated by commas."),
+            tr("The target's Tentacle password, if it has one."),
+            tr("With the prefix madrid, the agent web-1 is madrid-web-1 at the target."),
         ],
     }
 }
@@ -56,10 +57,10 @@ fn fields(form: &FormState, target: &ExportTarget, example: &'static str, names:
             "prefix" => (form.setting_with(setting, &current, |field| field.hint(prefix_hint).text())),
             "database" | "organization" => (form.setting_with(setting, &current, |field| field.required().text())),
             "groups" => (form.setting_with(setting, &current, |field| field.list_picker(Picker::Group))),
-            "agents" => (form.setting_with(setting, &current, |field| field.placeholder("All agents").selector(Picker::Agent))),
+            "agents" => (form.setting_with(setting, &current, |field| field.placeholder(tr("All agents")).selector(Picker::Agent))),
             "modules" => {
-                (form.setting_with(setting, &current, |field| field.placeholder("All modules").selector(Picker::ModuleName)))
-                (selector_count("agents", "modules", "groups"))
+                (form.setting_with(setting, &current, |field| field.placeholder(tr("All modules")).selector(Picker::ModuleName)))
+                (selector_count(tr("agents"), "modules", "groups"))
             },
             _ => (form.setting(setting, target)),
         }
@@ -80,9 +81,9 @@ pub(super) fn content(form: &FormState, target: &ExportTarget) -> FormContent {
             @else { p { "Protocol: " (label) } }
         },
         fields: html! {
-            (fields(&["address", "database", "organization", "user", "secret", "prefix", "time_zone", "groups", "agents", "modules"]))
-            (form::advanced("Connection", &fields(&["header", "tls", "ca", "timeout"])))
-            (form::advanced("Queue", &fields(&["max_size", "max_age"])))
+            (fields(&["address", "database", "organization", "user", "secret", "prefix", "time_zone", "groups", tr("agents"), "modules"]))
+            (form::advanced(tr("Connection"), &fields(&["header", "tls", "ca", "timeout"])))
+            (form::advanced(tr("Queue"), &fields(&["max_size", "max_age"])))
         },
     }
 }

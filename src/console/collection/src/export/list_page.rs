@@ -4,8 +4,9 @@ use elpis_api::export::ExportTarget;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::format_duration;
-use maud::{Markup, html};
+use maud::Markup;
 
 pub(super) const REFRESH_S: u32 = 3;
 
@@ -19,14 +20,14 @@ pub(super) fn state_badge(target: &ExportTarget) -> Markup {
         "behind" => "warning",
         "failing" => "critical",
         "paused" | "waiting" => "not_init",
-        _ => "unknown",
+        _ => tr("unknown"),
     };
     labelled_badge(class, &target.state)
 }
 
 pub(super) fn format_lag(target: &ExportTarget) -> String {
     match target.lag_s {
-        0 => "none".to_owned(),
+        0 => tr("none").to_owned(),
         seconds => format_duration(u32::try_from(seconds).unwrap_or(u32::MAX)),
     }
 }
@@ -43,18 +44,18 @@ fn count_column<'a>(
 
 pub(super) fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
     vec![
-        Column::new("state", "Status", |target: &ExportTarget| target.state.clone()).markup(state_badge),
-        Column::new("name", "Target", |target: &ExportTarget| target.name.clone()).primary().markup(|target| {
+        Column::new("state", tr("Status"), |target: &ExportTarget| target.state.clone()).markup(state_badge),
+        Column::new("name", tr("Target"), |target: &ExportTarget| target.name.clone()).primary().markup(|target| {
             html! { a href=(target_path(&target.name)) { (target.name) } span.under-line { (target.protocol) " · " (target.address) } }
         }),
-        Column::new("lag_s", "Lag", |target: &ExportTarget| target.lag_s.to_string())
+        Column::new("lag_s", tr("Lag"), |target: &ExportTarget| target.lag_s.to_string())
             .rank(|target| target.lag_s.cast_signed())
             .markup(|target| html! { span.phone-label { "Lag " } span.nowrap { (format_lag(target)) } }),
-        count_column("queued", "Queued", |target| target.queued),
-        count_column("sent", "Sent", |target| target.sent).hide_when_narrow(),
-        count_column("refused", "Refused", |target| target.refused).hide_when_narrow(),
-        count_column("dropped", "Dropped", |target| target.dropped).hide_when_narrow(),
-        Column::new("problem", "Problem", |target: &ExportTarget| target.problem.clone())
+        count_column("queued", tr("Queued"), |target| target.queued),
+        count_column("sent", tr("Sent"), |target| target.sent).hide_when_narrow(),
+        count_column("refused", tr("Refused"), |target| target.refused).hide_when_narrow(),
+        count_column("dropped", tr("Dropped"), |target| target.dropped).hide_when_narrow(),
+        Column::new("problem", tr("Problem"), |target: &ExportTarget| target.problem.clone())
             .class("reason")
             .markup(|target| with_code(&target.problem)),
     ]

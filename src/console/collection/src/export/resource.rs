@@ -10,13 +10,14 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, count_of};
 use elpis_export::Sender;
+use elpis_i18n::html;
 use elpis_monitor::SettingValues;
 use elpis_monitor::export::Protocol;
 use elpis_monitor::setting::{Invalid, Setting};
 use elpis_store::export::{ExportTarget, ExportTargetRow};
 use elpis_store::{AnyCommand, DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget, SaveMode, ScopedStore};
 use elpis_tls::outbound::OutboundSettings;
-use maud::{Markup, html};
+use maud::Markup;
 
 pub(super) struct Targets;
 

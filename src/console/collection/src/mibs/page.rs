@@ -16,10 +16,11 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_mib::MAX_FILE_BYTES;
 use elpis_monitor::format::format_size;
 use elpis_store::mibs::SaveMibFiles;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PAGE: &str = "/mibs";
@@ -39,19 +40,19 @@ fn status_name(file: &MibFile) -> &'static str {
 
 fn columns(view: &View) -> Vec<Column<'_, MibFile>> {
     vec![
-        Column::new("state", "Status", |file: &MibFile| status_name(file).to_owned())
+        Column::new("state", tr("Status"), |file: &MibFile| status_name(file).to_owned())
             .markup(|file| labelled_badge(if is_complete(file) { "normal" } else { "warning" }, status_name(file))),
-        Column::new("name", "File", |file: &MibFile| file.name.clone()).primary().markup(move |file| html! {
+        Column::new("name", tr("File"), |file: &MibFile| file.name.clone()).primary().markup(move |file| html! {
             (file.name)
             span.under-line { (format_size(f64::from(file.size))) " · " (view.timestamp(file.uploaded_at)) }
         }),
-        Column::new("modules", "Modules", |file: &MibFile| file.modules.join(", ")).markup(|file| html! {
+        Column::new("modules", tr("Modules"), |file: &MibFile| file.modules.join(", ")).markup(|file| html! {
             (file.modules.join(", "))
             span.under-line {
                 (count_of(file.objects, "object")) " · " (count_of(file.notifications, "notification"))
             }
         }),
-        Column::new("missing", "Missing imports and problems", |file: &MibFile| file.missing_imports.join(", ")).markup(|file| html! {
+        Column::new("missing", tr("Missing imports and problems"), |file: &MibFile| file.missing_imports.join(", ")).markup(|file| html! {
             @if !file.missing_imports.is_empty() { "Missing: " (file.missing_imports.join(", ")) }
             @for problem in &file.problems { span.under-line { (problem) } }
         }),
@@ -90,7 +91,7 @@ async fn lookup_panel(view: &View, app: &App, text: &str) -> Result<Markup, ApiE
     Ok(html! { section.panel.form-panel {
         header { h2 { "Look up an OID" } }
         form.pad method="get" action=(PAGE) {
-            (form.field("oid", "Name or OID").placeholder("IF-MIB::ifOperStatus.1").required().text())
+            (form.field("oid", tr("Name or OID")).placeholder("IF-MIB::ifOperStatus.1").required().text())
             div.tools { button.button { "Look up" } }
             @if let Some(found) = &found { dl.facts {
                 dt { "OID" } dd.mono { (found.oid) }
@@ -127,14 +128,12 @@ async fn render(view: &View, app: &App, query: &ListQuery, errors: &[String]) ->
         (lookup)
         section.panel.stacked-list { (list.render(view, query, &page)) }
     };
-    Ok(view.render("MIB files", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("MIB files"), &LiveUpdate::Refresh(0), &body))
 }
 
 async fn read_uploads(view: &View, mut form: Multipart) -> Result<Vec<Upload>, ApiError> {
-    let advice = format!(
-        "choose 1 to {MAX_FILES_PER_UPLOAD} files with at most {} MiB together",
-        MAX_FORM_BYTES >> 20
-    );
+    let advice =
+        tr!("choose 1 to {MAX_FILES_PER_UPLOAD} files with at most {} MiB together", MAX_FORM_BYTES >> 20);
     let invalid = |error: MultipartError| {
         ApiError::new(error.status(), format!("cannot read the upload ({error}); {advice}"))
     };
@@ -174,7 +173,7 @@ pub(super) async fn upload(
 ) -> Result<Response, ErrorPage> {
     let (status, errors) = match store_uploads(&view, &app, form).await {
         Ok((count, mut errors)) => {
-            let confirmation = format!("Uploaded {}.", count_of(count, "file"));
+            let confirmation = tr!("Uploaded {}.", count_of(count, "file"));
             if errors.is_empty() {
                 return Ok(flash::redirect_with_text(&view, PAGE, &confirmation));
             }
@@ -209,10 +208,12 @@ pub(super) async fn confirm_deletion(
         return Err(ApiError::not_found(format!("MIB file {name} does not exist")).into());
     }
     let dialog = DeletionDialog {
-        title: &format!("Delete {name}?"),
-        consequence: "Its names, and those of the files that import it, can no longer be entered or shown. Existing \
+        title: &tr!("Delete {name}?"),
+        consequence: tr(
+            "Its names, and those of the files that import it, can no longer be entered or shown. Existing \
                       checks keep working.",
-        button: "Delete file",
+        ),
+        button: tr("Delete file"),
         action: &format!("{}/delete", file_url(&name)),
         back: PAGE,
     };

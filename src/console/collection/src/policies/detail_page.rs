@@ -12,10 +12,11 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, count_of, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_store::policies::{DeletePolicy, RefreshPolicy, RestorePolicyItems};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -162,7 +163,7 @@ pub(super) async fn refresh(
 ) -> Result<Response, ErrorPage> {
     let url = page_url(&name);
     view.caller.execute(&app, &RefreshPolicy(name)).await?;
-    Ok(flash::redirect_with_text(&view, &url, "The policy will be refreshed in a few seconds."))
+    Ok(flash::redirect_with_text(&view, &url, tr("The policy will be refreshed in a few seconds.")))
 }
 
 pub(super) async fn restore(
@@ -172,13 +173,10 @@ pub(super) async fn restore(
     CsrfForm(mut input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let url = page_url(&policy);
-    let command = RestorePolicyItems { policy, agent: input.remove("agent"), item: input.remove("check") };
+    let command =
+        RestorePolicyItems { policy, agent: input.remove(tr("agent")), item: input.remove("check") };
     let count = view.caller.execute(&app, &command).await?.output;
-    Ok(flash::redirect_with_text(
-        &view,
-        &url,
-        &format!("{} will be created again.", count_of(count, "check")),
-    ))
+    Ok(flash::redirect_with_text(&view, &url, &tr!("{} will be created again.", count_of(count, "check"))))
 }
 
 pub(super) async fn confirm_deletion(
@@ -189,7 +187,7 @@ pub(super) async fn confirm_deletion(
     let store = view.caller.store(&app)?;
     let row = store.policy(&name).await?;
     owner::require(&view, &store, &DELETE, &row.spec.group).await?;
-    let (title, url) = (format!("Delete the policy {}?", row.spec.name), page_url(&row.spec.name));
+    let (title, url) = (tr!("Delete the policy {}?", row.spec.name), page_url(&row.spec.name));
     let modules = (row.counts.active + row.counts.retired) as usize;
     let body = html! {
         form.panel.sheet method="post" action={(url) "/delete"} aria-labelledby="sheet-title" {
@@ -197,7 +195,7 @@ pub(super) async fn confirm_deletion(
             div.pad {
                 (view.csrf())
                 p { "It manages " (count_of(modules, "module")) " on " (count_of(row.agents as usize, "agent")) "." }
-                (FormState::default().field("modules", "Modules").default("keep").radios(REMOVAL_OPTIONS))
+                (FormState::default().field("modules", tr("Modules")).default("keep").radios(REMOVAL_OPTIONS))
                 div.tools {
                     button.button.danger disabled[!view.writable] { "Delete policy" }
                     a.button.quiet href=(url) data-close { "Cancel" }

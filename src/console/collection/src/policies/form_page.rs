@@ -14,11 +14,12 @@ use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::policies::PolicySpec;
 use elpis_store::templates::TemplateRow;
 use elpis_templates::{Template, Variable, VariableKind};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of individually selected agents that the form lets the user edit.
@@ -89,10 +90,10 @@ fn to_request(
         templates: Some(templates),
         agent_groups: changed_list(form, "agent_groups", &old.groups),
         agent_patterns: Some(form.get("agent_patterns").to_owned()),
-        agents: changed_list(form, "agents", &member_names(&old))
+        agents: changed_list(form, tr("agents"), &member_names(&old))
             .map(|names| names.into_iter().map(member).collect()),
         adopt: Some(form.is_checked("adopt")),
-        enabled: Some(form.is_checked("enabled")),
+        enabled: Some(form.is_checked(tr("enabled"))),
         removed_modules: Some(form.get("removed_modules").to_owned()).filter(|choice| !choice.is_empty()),
         version: form.version(),
         ..SavePolicyRequest::default()
@@ -105,9 +106,9 @@ fn to_form(spec: &PolicySpec) -> FormState {
     form.set("group", &spec.group);
     form.set("agent_groups", spec.groups.join(", "));
     form.set("agent_patterns", &spec.agent_patterns);
-    form.set("agents", member_names(spec).join(", "));
+    form.set(tr("agents"), member_names(spec).join(", "));
     form.set("priority", spec.priority.to_string());
-    for (field, is_checked) in [("adopt", spec.adopt), ("enabled", !spec.disabled)] {
+    for (field, is_checked) in [("adopt", spec.adopt), (tr("enabled"), !spec.disabled)] {
         form.set(field, if is_checked { "yes" } else { "no" });
     }
     for assignment in &spec.templates {
@@ -127,7 +128,8 @@ pub(crate) fn variable_input(
     credentials: &[String],
 ) -> Markup {
     let name = variable_field(template, &variable.name);
-    let label = format!("{}{}", variable.name, if variable.default.is_none() { " (required)" } else { "" });
+    let label =
+        format!("{}{}", variable.name, if variable.default.is_none() { " (required)" } else { tr("") });
     let default = variable.default.as_deref().unwrap_or_default();
     let field = form.field(&name, &label).hint(&variable.description);
     if variable.kind != VariableKind::Credential {
@@ -136,7 +138,9 @@ pub(crate) fn variable_input(
     let hidden =
         Some(form.get(&name)).filter(|value| !value.is_empty() && credentials.iter().all(|one| one != value));
     let names = credentials.iter().map(String::as_str).chain(hidden).map(|name| (name, name));
-    field.select([("", if default.is_empty() { "No credential" } else { default })].into_iter().chain(names))
+    field.select(
+        [(tr(""), if default.is_empty() { tr("No credential") } else { default })].into_iter().chain(names),
+    )
 }
 
 fn template_inputs(form: &FormState, row: &TemplateRow, credentials: &[String]) -> Markup {
@@ -153,24 +157,23 @@ fn template_inputs(form: &FormState, row: &TemplateRow, credentials: &[String]) 
         (form.field(&field, &row.name).hint(description).checkbox())
         (shown_when(&field, &["yes"], &html! {
             (inputs(&required))
-            @if !optional.is_empty() { (advanced(&format!("Variables of {}", row.name), &inputs(&optional))) }
+            @if !optional.is_empty() { (advanced(&tr!("Variables of {}", row.name), &inputs(&optional))) }
         }))
     } }
 }
 
 fn agent_inputs(form: &FormState, stored: Option<&PolicySpec>) -> Markup {
-    let patterns_hint = format!(
-        "{SELECTOR_HINT} Enter * for all agents. If you also enter groups, an agent must match both."
-    );
+    let patterns_hint =
+        tr!("{SELECTOR_HINT} Enter * for all agents. If you also enter groups, an agent must match both.");
     html! {
-        (form.field("agent_groups", "Agent groups").hint("Includes subgroups, and agents that are added later.").list_picker(Picker::Group))
-        (form.field("agent_patterns", "Agent names or tags").hint(&patterns_hint).pattern_picker(Picker::Agent))
-        (selector_count("agent_patterns", "", "agent_groups"))
+        (form.field("agent_groups", tr("Agent groups")).hint(tr("Includes subgroups, and agents that are added later.")).list_picker(Picker::Group))
+        (form.field("agent_patterns", tr("Agent names or tags")).hint(&patterns_hint).pattern_picker(Picker::Agent))
+        (selector_count("agent_patterns", tr(""), "agent_groups"))
         @match stored.map(|spec| spec.members.len()).filter(|count| *count > MAX_LISTED_AGENTS) {
             Some(count) => p.muted {
                 "The policy also has " (count) " individual agents. Change them with " code { "elpis policy set --add-agent" } " and " code { "--remove-agent" } "."
             },
-            None => (form.field("agents", "Individual agents").hint("Selected in addition to the above.").list_picker(Picker::Agent)),
+            None => (form.field(tr("agents"), tr("Individual agents")).hint(tr("Selected in addition to the above.")).list_picker(Picker::Agent)),
         }
     }
 }
@@ -190,22 +193,22 @@ async fn render(
         store.credentials().await?.into_iter().map(|row| row.credential.name).collect();
     let (title, action, back) = match stored {
         Some(spec) => {
-            (format!("Edit {}", spec.name), format!("{}/edit", page_url(&spec.name)), page_url(&spec.name))
+            (tr!("Edit {}", spec.name), format!("{}/edit", page_url(&spec.name)), page_url(&spec.name))
         }
-        None => ("Add a policy".to_owned(), ADD_PAGE.to_owned(), PAGE.to_owned()),
+        None => (tr("Add a policy").to_owned(), ADD_PAGE.to_owned(), PAGE.to_owned()),
     };
     let inputs = html! {
-        @if stored.is_none() { (form.field("name", "Name").required().text()) }
-        (form.field("description", "Description").text())
+        @if stored.is_none() { (form.field("name", tr("Name")).required().text()) }
+        (form.field("description", tr("Description")).text())
         (agent_inputs(form, stored))
         h2 { "Templates" }
         @for row in &templates { (template_inputs(form, row, &credentials)) }
-        @if stored.is_some() { (advanced("If you remove a template", &form.field("removed_modules", "Its modules").radios(REMOVAL_OPTIONS))) }
-        (advanced("Advanced", &html! {
-            (form.field("group", "Owner group").hint("Its users can change the policy, which reaches only agents in this group and its subgroups.").select(groups))
-            (form.field("priority", "Priority").default("0").hint("If two policies define a module of the same name, the higher priority wins.").number())
-            (form.field("adopt", "Take over manual checks of the same name").hint("Otherwise they stay unchanged and are listed as conflicts.").checkbox())
-            (form.field("enabled", "Enabled").default("yes").hint("The modules of a disabled policy stay as they are.").checkbox())
+        @if stored.is_some() { (advanced(tr("If you remove a template"), &form.field("removed_modules", tr("Its modules")).radios(REMOVAL_OPTIONS))) }
+        (advanced(tr("Advanced"), &html! {
+            (form.field("group", tr("Owner group")).hint(tr("Its users can change the policy, which reaches only agents in this group and its subgroups.")).select(groups))
+            (form.field("priority", tr("Priority")).default("0").hint(tr("If two policies define a module of the same name, the higher priority wins.")).number())
+            (form.field("adopt", tr("Take over manual checks of the same name")).hint(tr("Otherwise they stay unchanged and are listed as conflicts.")).checkbox())
+            (form.field(tr("enabled"), tr("Enabled")).default("yes").hint(tr("The modules of a disabled policy stay as they are.")).checkbox())
         }))
     };
     let (effect, fingerprint) = effect.unzip();

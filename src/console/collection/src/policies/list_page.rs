@@ -8,7 +8,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 15;
@@ -27,16 +28,16 @@ pub(super) fn item_badge(state: &str) -> Markup {
 
 /// Renders the worst status of a policy's agents.
 pub(super) fn status_badge(policy: &PolicySummary) -> Markup {
-    if policy.agent_count == 0 { labelled_badge("not_init", "no agents") } else { badge(&policy.status) }
+    if policy.agent_count == 0 { labelled_badge("not_init", tr("no agents")) } else { badge(&policy.status) }
 }
 
 /// Formats the counts of the items that differ from their templates, such as `2 failed, 1 overridden`.
 pub(super) fn format_exceptions(items: &PolicyItemCounts) -> String {
     let counts = [
         (items.failed, "failed"),
-        (items.conflicts, "in conflict"),
+        (items.conflicts, tr("in conflict")),
         (items.overridden, "overridden"),
-        (items.retired, "retired"),
+        (items.retired, tr("retired")),
         (items.deleted, "deleted"),
     ];
     let parts =
@@ -46,16 +47,16 @@ pub(super) fn format_exceptions(items: &PolicyItemCounts) -> String {
 
 fn list() -> List<'static, PolicySummary> {
     let columns = vec![
-        Column::new("name", "Name", |row: &PolicySummary| row.name.clone()).primary().class("reason").markup(|row| link(&row.name)),
-        Column::new("status", "Worst status", |row: &PolicySummary| row.status.clone()).markup(status_badge),
-        Column::new("agents", "Agents", |row: &PolicySummary| row.agent_count.to_string())
+        Column::new("name", tr("Name"), |row: &PolicySummary| row.name.clone()).primary().class("reason").markup(|row| link(&row.name)),
+        Column::new("status", tr("Worst status"), |row: &PolicySummary| row.status.clone()).markup(status_badge),
+        Column::new(tr("agents"), tr("Agents"), |row: &PolicySummary| row.agent_count.to_string())
             .rank(|row| row.agent_count.into())
             .numeric()
             .markup(|row| html! { span.phone-label { "Agents" } (row.agent_count) }),
-        Column::new("templates", "Templates", |row: &PolicySummary| row.template_names.join(", "))
+        Column::new("templates", tr("Templates"), |row: &PolicySummary| row.template_names.join(", "))
             .class("reason")
             .markup(|row| link_list(&row.template_names, super::template_links::link)),
-        Column::new("state", "State", |row: &PolicySummary| row.state.clone()).class("reason").markup(|row| html! {
+        Column::new("state", tr("State"), |row: &PolicySummary| row.state.clone()).class("reason").markup(|row| html! {
             (item_badge(&row.state))
             small { @if row.error.is_empty() { (format_exceptions(&row.items)) } @else { (ellipsize(&row.error, 200)) } }
         }),
@@ -87,5 +88,5 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Policies", &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(tr("Policies"), &LiveUpdate::Refresh(REFRESH_S), &body))
 }

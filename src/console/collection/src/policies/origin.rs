@@ -11,11 +11,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::lookup::parse_module_id;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_i18n::html;
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_store::policies::{self, ResetOverrides};
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Returns the policy that manages a module, if any.

@@ -3,6 +3,7 @@
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::operation::Operation;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::tr;
 use elpis_reports::labels::group_label;
 use elpis_store::ScopedStore;
 
@@ -37,9 +38,9 @@ pub(crate) async fn require(
     if may_change(view, store, operation, group).await? {
         return Ok(());
     }
-    let owner = if group.is_empty() { "all groups" } else { group_label(group) };
+    let owner = if group.is_empty() { tr("all groups") } else { group_label(group) };
     let text =
-        format!("Permission denied: this requires the permission {} in {owner}", operation.permission.name());
+        tr!("Permission denied: this requires the permission {} in {owner}", operation.permission.name());
     Err(ApiError::new(axum::http::StatusCode::FORBIDDEN, text))
 }
 
@@ -50,7 +51,7 @@ pub(crate) async fn options(
     operation: &Operation,
 ) -> Result<Vec<(String, String)>, ApiError> {
     let option = |name: String| {
-        let label = if name.is_empty() { "All groups" } else { group_label(&name) }.to_owned();
+        let label = if name.is_empty() { tr("All groups") } else { group_label(&name) }.to_owned();
         (name, label)
     };
     Ok(permitted_groups(view, store, operation).await?.into_iter().map(option).collect())

@@ -4,8 +4,9 @@ use elpis_api::policies::{PolicyPreview, PreviewAction, PreviewModule};
 use elpis_console_core::ui::count_of;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_store::policies::{Preview, PreviewGroup, PreviewItem};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The hidden field with the fingerprint of the values that were previewed.
 const PREVIEWED_FIELD: &str = "previewed";
@@ -20,7 +21,7 @@ pub(crate) fn describe(preview: Preview) -> PolicyPreview {
     };
     let groups = [
         ("deleted", deleted),
-        ("retired", retired),
+        (tr("retired"), retired),
         ("skipped", skipped),
         ("changed", changed),
         ("added", added),

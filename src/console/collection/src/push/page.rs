@@ -10,11 +10,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::lookup::{find_module, parse_module_path};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::check::push::Expectation;
 use elpis_monitor::time::format_duration;
 use elpis_monitor::{Agent, ModuleId};
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const CURL: &str = "curl -fsS --max-time 45 --retry 5";
@@ -107,5 +108,5 @@ pub(crate) async fn url_page(view: &View, app: &App, id: ModuleId, url: &str) ->
             } }
         }
     };
-    Ok(view.render("Push URL", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Push URL"), &LiveUpdate::Refresh(0), &body))
 }

@@ -3,8 +3,9 @@
 use super::offers::{Category, Offer};
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::labelled_badge;
+use elpis_i18n::{html, tr};
 use elpis_monitor::Threshold;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// What can be monitored on the selected interfaces: the first word of a check's subject, and its label.
 const MEASURES: [(&str, &str); 3] = [("status", "Status"), ("traffic", "Traffic"), ("errors", "Errors")];
@@ -24,7 +25,7 @@ pub(super) fn preselect(form: &mut FormState, offers: &[Offer], limit: usize) ->
     let recommended: Vec<_> =
         offers.iter().enumerate().filter(|(_, offer)| offer.is_recommended && !offer.is_monitored).collect();
     for (count, (number, offer)) in recommended.iter().enumerate() {
-        form.set(&checkbox_name(*number, offer), if count < limit { "on" } else { "" });
+        form.set(&checkbox_name(*number, offer), if count < limit { tr("on") } else { tr("") });
     }
     recommended.len() <= limit
 }
@@ -57,7 +58,7 @@ fn row(form: &FormState, number: usize, offer: &Offer) -> Markup {
         td.mark { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (label)}; }
         td.name { (label) @if offer.is_monitored { " " span.muted.small { "· Monitored" } } small.phone-only { (offer.description) } }
         @if offer.interface.is_some() {
-            td { (labelled_badge(if offer.value == "up" { "normal" } else { "unknown" }, &offer.value)) }
+            td { (labelled_badge(if offer.value == "up" { "normal" } else { tr("unknown") }, &offer.value)) }
         } @else {
             td { (offer.format_value()) }
             td.text.muted.less { (thresholds(offer)) }

@@ -8,6 +8,7 @@ mod table;
 mod tests;
 
 use elpis_api::snmp::OfferedCheck;
+use elpis_i18n::tr;
 use elpis_monitor::format::{ellipsize, format_quantity, plain_number};
 use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Module, ModuleType, SettingValues, normalize_name};
@@ -40,7 +41,7 @@ impl Category {
     }
 
     pub(super) fn heading(self) -> &'static str {
-        ["System", "Storage", "Sensors", "Interfaces"][self as usize]
+        [tr("System"), tr("Storage"), tr("Sensors"), tr("Interfaces")][self as usize]
     }
 }
 

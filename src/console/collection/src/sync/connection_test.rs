@@ -12,12 +12,12 @@ use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::resource::find;
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::{ErrorPage, View, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::count_of;
 use elpis_store::SyncRemote;
 use elpis_tentacle::client::{ClientConfig, describe_error};
 use elpis_tentacle::sync::inspect;
 use elpis_tentacle::tls::ClientTls;
-use maud::html;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,17 +46,13 @@ async fn run(caller: &Caller, app: &App, name: &str) -> Result<SyncTest, ApiErro
             let reports =
                 found.names.iter().filter(|name| elpis_monitor::data_file_prefix(name).is_some()).count();
             let security = match (remote.uses_tls(), remote.ca.is_empty()) {
-                (false, _) => "without encryption",
-                (true, true) => "with TLS, without verifying its certificate",
-                (true, false) => "with TLS and a verified certificate",
+                (false, _) => tr("without encryption"),
+                (true, true) => tr("with TLS, without verifying its certificate"),
+                (true, false) => tr("with TLS and a verified certificate"),
             };
             (
                 Some(reports as u64),
-                format!(
-                    "connected to {} {security}; {} waiting",
-                    config.address,
-                    count_of(reports, "report")
-                ),
+                tr!("connected to {} {security}; {} waiting", config.address, count_of(reports, "report")),
             )
         }
         Ok(Err(error)) => (None, describe_error(&error)),
@@ -64,7 +60,7 @@ async fn run(caller: &Caller, app: &App, name: &str) -> Result<SyncTest, ApiErro
             let seconds = TEST_TIMEOUT.as_secs();
             (
                 None,
-                format!(
+                tr!(
                     "{} did not respond within {seconds} s; check the address and the firewall",
                     config.address
                 ),
@@ -90,7 +86,7 @@ pub(super) async fn by_form(
 ) -> Result<Response, ErrorPage> {
     let test = run(&view.caller, &app, &name).await?;
     let (title, class) =
-        if test.reachable { ("The remote works", "normal") } else { ("The test failed", "critical") };
+        if test.reachable { (tr("The remote works"), "normal") } else { (tr("The test failed"), "critical") };
     let body = html! {
         section.panel.sheet {
             header { h1 { (title) } }

@@ -10,12 +10,13 @@ use elpis_console_core::resource::{Description, FormContent, Operations, Resourc
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, count_of, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::{
     AnyCommand, DeleteSyncRemote, SYNC_SETTINGS, SaveMode, SaveSyncRemote, ScopedStore, SyncHealth,
     SyncRemote, SyncRemoteRow,
 };
-use maud::{Markup, html};
+use maud::Markup;
 
 pub(super) struct Remotes;
 
@@ -48,14 +49,16 @@ impl Resource for Remotes {
     fn describe(row: &SyncRemoteRow, app: &App) -> api::SyncRemote {
         let SyncRemoteRow { remote, status, .. } = row;
         let (state, reachable, problem) = match row.health(app.now()) {
-            SyncHealth::Disabled => ("disabled", None, ""),
+            SyncHealth::Disabled => (tr("disabled"), None, tr("")),
             SyncHealth::Unknown if status.last_contact + status.last_error_at == 0 => {
-                ("unknown", None, "it has not been polled yet")
+                (tr("unknown"), None, tr("it has not been polled yet"))
             }
-            SyncHealth::Unknown => {
-                ("unknown", None, "it has not been polled recently; check the sync job on the Cluster page")
-            }
-            SyncHealth::Reachable => ("reachable", Some(true), ""),
+            SyncHealth::Unknown => (
+                tr("unknown"),
+                None,
+                tr("it has not been polled recently; check the sync job on the Cluster page"),
+            ),
+            SyncHealth::Reachable => ("reachable", Some(true), tr("")),
             SyncHealth::Degraded => ("degraded", Some(true), status.stuck_files.as_str()),
             SyncHealth::Retrying => ("retrying", Some(false), status.last_error.as_str()),
             SyncHealth::Failed => ("failed", Some(false), status.last_error.as_str()),
@@ -84,24 +87,24 @@ impl Resource for Remotes {
         let time =
             move |at: i64| if at == 0 { String::new() } else { view.format_time(at, "%Y-%m-%d %H:%M:%S %Z") };
         let waiting = |remote: &api::SyncRemote| {
-            remote.waiting.map_or_else(|| "unknown".to_owned(), |count| count.to_string())
+            remote.waiting.map_or_else(|| tr("unknown").to_owned(), |count| count.to_string())
         };
         vec![
-            Column::new("state", "Status", |remote: &api::SyncRemote| remote.state.clone()).markup(state_badge),
-            Column::new("name", "Remote", |remote: &api::SyncRemote| remote.name.clone()).primary().markup(|remote| {
+            Column::new("state", tr("Status"), |remote: &api::SyncRemote| remote.state.clone()).markup(state_badge),
+            Column::new("name", tr("Remote"), |remote: &api::SyncRemote| remote.name.clone()).primary().markup(|remote| {
                 html! { (remote.name) span.under-line { (remote.address) @if remote.encrypted { " · TLS" } } @if !remote.version.is_empty() { span.under-line { (remote.version) } } }
             }),
-            Column::new("waiting", "Files waiting", waiting).rank(|remote| remote.waiting.map_or(-1, u64::cast_signed)).markup(move |remote| {
+            Column::new("waiting", tr("Files waiting"), waiting).rank(|remote| remote.waiting.map_or(-1, u64::cast_signed)).markup(move |remote| {
                 html! {
                     span.phone-label { "Files waiting " } (waiting(remote))
                     @if remote.reachable != Some(true) && remote.waiting.is_some() { span.under-line { "as of " (ago(remote.last_contact)) } }
                 }
             }),
-            Column::new("last_fetch", "Last fetch", move |remote: &api::SyncRemote| time(remote.last_fetch))
+            Column::new("last_fetch", tr("Last fetch"), move |remote: &api::SyncRemote| time(remote.last_fetch))
                 .rank(|remote| remote.last_fetch)
                 .markup(move |remote| html! { span.phone-label { "Last fetch " } span.nowrap { (ago(remote.last_fetch)) } }),
-            Column::new("node", "Polled by", |remote: &api::SyncRemote| remote.node.clone()).hide_when_narrow(),
-            Column::new("problem", "Last error", |remote: &api::SyncRemote| remote.problem.clone()).class("reason").markup(move |remote| {
+            Column::new("node", tr("Polled by"), |remote: &api::SyncRemote| remote.node.clone()).hide_when_narrow(),
+            Column::new("problem", tr("Last error"), |remote: &api::SyncRemote| remote.problem.clone()).class("reason").markup(move |remote| {
                 html! {
                     (elpis_console_core::ui::format::with_code(&remote.problem))
                     @if remote.problem.is_empty() && !remote.last_error.is_empty() {
@@ -154,8 +157,8 @@ impl Resource for Remotes {
         } };
         let fields = html! {
             (fields(&["address", "port", "password", "tls"]))
-            (form::advanced("Certificates", &fields(&["ca", "cert", "key", "server_name"])))
-            (form::advanced("Polling", &fields(&["interval", "retries", "timeout", "disabled"])))
+            (form::advanced(tr("Certificates"), &fields(&["ca", "cert", "key", "server_name"])))
+            (form::advanced(tr("Polling"), &fields(&["interval", "retries", "timeout", tr("disabled")])))
         };
         FormContent { intro, ..fields.into() }
     }
@@ -178,7 +181,7 @@ fn state_badge(remote: &api::SyncRemote) -> Markup {
         "degraded" | "retrying" => "warning",
         "failed" => "critical",
         "disabled" => "not_init",
-        _ => "unknown",
+        _ => tr("unknown"),
     };
     labelled_badge(class, &remote.state)
 }

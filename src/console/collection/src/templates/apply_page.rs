@@ -13,13 +13,14 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, advanced};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Agent, SettingValues};
 use elpis_store::ScopedStore;
 use elpis_store::policies::{PolicySpec, SavePolicies};
 use elpis_store::templates::TemplateRow;
 use elpis_templates::{Template, Variable};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -79,12 +80,12 @@ async fn save(view: &View, app: &App, form: &FormState) -> Result<Response, ApiE
         _ => template_links::page_url(&row.name),
     };
     let policy = match names[..] {
-        [name] => format!("the policy {name}"),
-        _ => format!("{} policies", names.len()),
+        [name] => tr!("the policy {name}"),
+        _ => tr!("{} policies", names.len()),
     };
     let text = match result.affected.is_empty() {
-        true => format!("Nothing changed: the template already applies through {policy}."),
-        false => format!(
+        true => tr!("Nothing changed: the template already applies through {policy}."),
+        false => tr!(
             "Added {} to {policy}. The template takes effect within a minute.",
             count_of(agents.len(), "agent")
         ),
@@ -104,7 +105,7 @@ async fn read_command<'a>(
     form: &FormState,
 ) -> Result<(Vec<Agent>, SavePolicies<'a>), ApiError> {
     let agents = match form.get("ids") {
-        "" => apply::find_agents(store, form.get("agents"), "").await?,
+        "" => apply::find_agents(store, form.get(tr("agents")), tr("")).await?,
         ids => apply::find_agents(store, ids, "id:").await?,
     };
     let entered = |variable: Variable| {
@@ -161,7 +162,7 @@ async fn details(
     let policies = Policies::load(&view.caller, store).await?;
     let credentials: Vec<String> =
         store.credentials().await?.into_iter().map(|row| row.credential.name).collect();
-    let has_agents = !(form.get("ids").is_empty() && form.get("agents").is_empty());
+    let has_agents = !(form.get("ids").is_empty() && form.get(tr("agents")).is_empty());
     let effect = match has_agents && form.is_valid() {
         true => effect(store, &policies, row, form)
             .await
@@ -175,11 +176,11 @@ async fn details(
         .partition(|one| one.default.is_none() || one.name == "snmp_community");
     let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, &row.name, variable, &credentials)) } };
     let others: Vec<&str> = policies.using(&row.name).into_iter().map(|spec| spec.name.as_str()).collect();
-    let choices = [("", "Automatic")].into_iter().chain(others.iter().map(|name| (*name, *name)));
+    let choices = [(tr(""), tr("Automatic"))].into_iter().chain(others.iter().map(|name| (*name, *name)));
     Ok(html! {
-        @if policies.using(&row.name).iter().any(|spec| spec.name != row.name || spec.templates.len() > 1) { div data-reload { (form.field(&policy_field(row), "Policy").select(choices)) } }
+        @if policies.using(&row.name).iter().any(|spec| spec.name != row.name || spec.templates.len() > 1) { div data-reload { (form.field(&policy_field(row), tr("Policy")).select(choices)) } }
         (inputs(&main))
-        @if !optional.is_empty() { (advanced("Variables", &inputs(&optional))) }
+        @if !optional.is_empty() { (advanced(tr("Variables"), &inputs(&optional))) }
         (effect)
     })
 }
@@ -195,16 +196,16 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Ap
     };
     let description = selected
         .and_then(|row| row.template.as_ref().ok())
-        .map_or("", |template| template.description.as_str());
+        .map_or(tr(""), |template| template.description.as_str());
     let names =
         templates.iter().filter(|row| row.template.is_ok()).map(|row| (row.name.as_str(), row.name.as_str()));
     let aliases: Vec<&str> = given.iter().map(|agent| agent.alias.as_str()).collect();
     let fields = html! {
-        @if given.is_empty() { (form.field("agents", "Agents").required().hint("Separate names with commas.").list_picker(Picker::Agent)) } @else {
+        @if given.is_empty() { (form.field(tr("agents"), tr("Agents")).required().hint(tr("Separate names with commas.")).list_picker(Picker::Agent)) } @else {
             p { "To " (count_of(given.len(), "agent")) ": " strong { (ellipsize(&aliases.join(", "), 300)) } }
             input type="hidden" name="ids" value=(form.get("ids"));
         }
-        div data-reload { (form.field("template", "Template").required().hint(description).select([("", "Choose…")].into_iter().chain(names))) }
+        div data-reload { (form.field("template", tr("Template")).required().hint(description).select([(tr(""), tr("Choose…"))].into_iter().chain(names))) }
         (details)
     };
     let back = match &given[..] {

@@ -11,9 +11,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::compat::current_name;
 use elpis_templates::{CheckItem, Table, Template, Values};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const THRESHOLDS: [(&str, &str); 2] = [("warning", "Warning"), ("critical", "Critical")];
@@ -57,13 +58,18 @@ fn panel(title: &str, note: &str, headings: &[&str], rows: &[Markup]) -> Markup 
 }
 
 fn item_panel(title: &str, note: &str, rows: impl Iterator<Item = Markup>) -> Markup {
-    panel(title, note, &["Module", "Warning", "Critical", "Reason"], &rows.collect::<Vec<_>>())
+    panel(
+        title,
+        note,
+        &[tr("Module"), tr("Warning"), tr("Critical"), tr("Reason")],
+        &rows.collect::<Vec<_>>(),
+    )
 }
 
 fn table_panel(table: &Table) -> Markup {
-    let mut note = vec!["These checks repeat for each row of an SNMP table.".to_owned()];
+    let mut note = vec![tr("These checks repeat for each row of an SNMP table.").to_owned()];
     for (label, conditions) in
-        [("Rows must match", &table.filter), ("New rows must also match", &table.add_when)]
+        [(tr("Rows must match"), &table.filter), (tr("New rows must also match"), &table.add_when)]
     {
         note.extend((!conditions.is_empty()).then(|| format!("{label} {}.", format_pairs(conditions))));
     }
@@ -86,18 +92,18 @@ fn contents(template: &Template) -> Markup {
             td { (variable.kind.name()) }
             td { span.phone-label { "Default" } @match variable.default.as_deref() {
                 None => strong { "required" },
-                Some("") => span.muted { "empty" },
+                Some(tr("")) => span.muted { "empty" },
                 Some(value) => span.mono { (value) },
             } }
             td { (variable.description) }
         } }
     });
     html! {
-        (item_panel("Checks", "", template.checks.iter().map(check_row)))
+        (item_panel(tr("Checks"), tr(""), template.checks.iter().map(check_row)))
         @for table in &template.tables { (table_panel(table)) }
-        (item_panel("Agent modules", "These settings apply to modules that the software agent reports.", modules))
-        (panel("Alert rules", "", &["Rule", "Applies to", "Settings"], &rules.collect::<Vec<_>>()))
-        (panel("Variables", "", &["Variable", "Type", "Default", "Description"], &variables.collect::<Vec<_>>()))
+        (item_panel(tr("Agent modules"), tr("These settings apply to modules that the software agent reports."), modules))
+        (panel(tr("Alert rules"), tr(""), &[tr("Rule"), tr("Applies to"), tr("Settings")], &rules.collect::<Vec<_>>()))
+        (panel(tr("Variables"), tr(""), &[tr("Variable"), tr("Type"), tr("Default"), tr("Description")], &variables.collect::<Vec<_>>()))
     }
 }
 
@@ -149,14 +155,14 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let row = service::find_custom(&app, &view.caller, &name).await?;
     if !row.policies.is_empty() {
-        let text = format!("The template is in use. First remove it from: {}.", row.policies.join(", "));
+        let text = tr!("The template is in use. First remove it from: {}.", row.policies.join(", "));
         return Err(ApiError::bad_request(text).into());
     }
     let url = page_url(&row.name);
     let dialog = DeletionDialog {
-        title: &format!("Delete the template {}?", row.name),
-        consequence: "No policy uses it, so no modules are affected.",
-        button: "Delete template",
+        title: &tr!("Delete the template {}?", row.name),
+        consequence: tr("No policy uses it, so no modules are affected."),
+        button: tr("Delete template"),
         action: &format!("{url}/delete"),
         back: &url,
     };

@@ -13,9 +13,9 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::templates::TemplateRow;
-use maud::html;
 use std::sync::Arc;
 
 /// The initial text of a new template.
@@ -58,10 +58,8 @@ async fn render(
 ) -> Result<Response, ErrorPage> {
     let groups = owner::options(view, &view.caller.store(app)?, &ADD).await?;
     let (title, action, back) = match stored {
-        Some(row) => {
-            (format!("Edit {}", row.name), format!("{}/edit", page_url(&row.name)), page_url(&row.name))
-        }
-        None => ("Add a template".to_owned(), ADD_PAGE.to_owned(), PAGE.to_owned()),
+        Some(row) => (tr!("Edit {}", row.name), format!("{}/edit", page_url(&row.name)), page_url(&row.name)),
+        None => (tr("Add a template").to_owned(), ADD_PAGE.to_owned(), PAGE.to_owned()),
     };
     let inputs = html! {
         div.field {
@@ -71,7 +69,7 @@ async fn render(
                 aria-describedby="config-hint" data-line-numbers { "\n" (source(form)) }
             small #config-hint { "YAML in the " a href="/manual/reference/templates#template-format" { "template format" } "." }
         }
-        (form.field("group", "Group").hint("Policies of this group and its subgroups can use the template.").select(groups))
+        (form.field("group", tr("Group")).hint(tr("Policies of this group and its subgroups can use the template.")).select(groups))
     };
     let body = html! {
         (breadcrumbs())
@@ -128,7 +126,7 @@ pub(super) async fn new(
         let original = view.caller.store(&app)?.template(query.get("copy")).await?;
         form.set(
             "source",
-            service::copy_source(&original, &format!("Copy of {}", ellipsize(&original.name, 90)))?,
+            service::copy_source(&original, &tr!("Copy of {}", ellipsize(&original.name, 90)))?,
         );
         form.set("group", original.group);
     }

@@ -14,8 +14,9 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const TITLE: &str = "Add a template";
@@ -30,18 +31,18 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let (store, mut form) = (view.caller.store(&app)?, FormState::default());
-    form.set("agent", query.get("agent"));
-    if !form.get("agent").is_empty() {
-        if let Some(row) = store.resolve_agent(form.get("agent"), view.now).await? {
+    form.set(tr("agent"), query.get(tr("agent")));
+    if !form.get(tr("agent")).is_empty() {
+        if let Some(row) = store.resolve_agent(form.get(tr("agent")), view.now).await? {
             let candidates = from_agent::candidates(&store, &row.agent).await?;
-            candidates.iter().for_each(|one| form.set(&checkbox_name(one), "on"));
-            form.set("agent", row.agent.name);
+            candidates.iter().for_each(|one| form.set(&checkbox_name(one), tr("on")));
+            form.set(tr("agent"), row.agent.name);
             return Ok(render_selection(&view, &app, &form, &candidates).await?);
         }
         form.add_error("agent", "no agent has this name; choose one of the suggestions");
     }
     let content = html! { form.panel.pad method="get" action=(FROM_AGENT_PAGE) data-submit-on-pick {
-        (form.field("agent", "Agent").required().hint("Set up one agent as you want it. Its checks and thresholds become the template.").picker(Picker::Agent))
+        (form.field(tr("agent"), tr("Agent")).required().hint(tr("Set up one agent as you want it. Its checks and thresholds become the template.")).picker(Picker::Agent))
         div.tools { button.button.main { "Continue" } a.button.quiet href=(ADD_PAGE) { "Write YAML instead" } }
     } };
     Ok(render(&view, &content))
@@ -53,7 +54,7 @@ pub(super) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let (store, form) = (view.caller.store(&app)?, FormState::new(input));
-    let agent = find_agent(&store, form.get("agent"), view.now).await?.agent;
+    let agent = find_agent(&store, form.get(tr("agent")), view.now).await?.agent;
     let candidates = from_agent::candidates(&store, &agent).await?;
     let selected: Vec<_> = candidates.iter().filter(|one| form.is_checked(&checkbox_name(one))).collect();
     Ok(match Box::pin(service::save_from_agent(&app, &view.caller, &form, &selected)).await {
@@ -75,7 +76,7 @@ fn row(form: &FormState, candidate: &Candidate) -> Markup {
             .map(|(key, value)| format!("{key}: {value}"))
             .collect::<Vec<_>>()
             .join("; "),
-        Err(why) => format!("Cannot be included: {why}."),
+        Err(why) => tr!("Cannot be included: {why}."),
     };
     html! { tr {
         td.mark { @if candidate.item.is_ok() { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (candidate.name)}; } }
@@ -97,17 +98,17 @@ async fn render_selection(
     let groups = owner::options(view, &view.caller.store(app)?, &ADD).await?;
     let fields = html! {
         div.cols.even {
-            (form.field("name", "Name").required().text())
-            (form.field("group", "Group").hint("Policies of this group and its subgroups can use the template.").select(groups))
+            (form.field("name", tr("Name")).required().text())
+            (form.field("group", tr("Group")).hint(tr("Policies of this group and its subgroups can use the template.")).select(groups))
         }
-        (form.field("description", "Description").text())
+        (form.field("description", tr("Description")).text())
     };
     let content = html! { form.panel method="post" action=(FROM_AGENT_PAGE) {
-        div.pad { (form.with_summary(&fields)) (view.csrf()) input type="hidden" name="agent" value=(form.get("agent")); }
-        @if candidates.is_empty() { p.pad.muted { (form.get("agent")) " has no checks, and no modules with thresholds." } } @else { table {
+        div.pad { (form.with_summary(&fields)) (view.csrf()) input type="hidden" name="agent" value=(form.get(tr("agent"))); }
+        @if candidates.is_empty() { p.pad.muted { (form.get(tr("agent"))) " has no checks, and no modules with thresholds." } } @else { table {
             thead { tr {
                 th.mark { input.needs-script type="checkbox" data-select-page checked aria-label="Select all"; span.vh { "Select" } }
-                th { "Checks and thresholds of " (form.get("agent")) }
+                th { "Checks and thresholds of " (form.get(tr("agent"))) }
             } }
             tbody { @for candidate in candidates { (row(form, candidate)) } }
         } }

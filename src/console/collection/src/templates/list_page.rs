@@ -10,34 +10,36 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use maud::html;
+use elpis_i18n::{html, tr};
 use std::sync::Arc;
 
 /// Describes who provides a template.
 pub(super) fn origin_label(row: &TemplateSummary) -> String {
     match (row.shipped, row.group.as_str()) {
-        (true, _) => "Shipped".to_owned(),
-        (false, "") => "Custom".to_owned(),
-        (false, group) => format!("Custom, for {group}"),
+        (true, _) => tr("Shipped").to_owned(),
+        (false, tr("")) => tr("Custom").to_owned(),
+        (false, group) => tr!("Custom, for {group}"),
     }
 }
 
 fn list() -> List<'static, TemplateSummary> {
     let columns = vec![
-        Column::new("name", "Name", |row: &TemplateSummary| row.name.clone())
+        Column::new("name", tr("Name"), |row: &TemplateSummary| row.name.clone())
             .primary()
             .class("reason")
             .markup(|row| link(&row.name)),
-        Column::new("", "Description", |row: &TemplateSummary| format!("{}{}", row.description, row.error))
-            .class("reason")
-            .markup(|row| {
-                html! {
-                    (row.description)
-                    @if !row.error.is_empty() { (labelled_badge("critical", "unreadable")) " " (row.error) }
-                }
-            }),
-        Column::new("origin", "Origin", origin_label),
-        Column::new("policies", "Used by", |row: &TemplateSummary| row.policies.join(", "))
+        Column::new(tr(""), tr("Description"), |row: &TemplateSummary| {
+            format!("{}{}", row.description, row.error)
+        })
+        .class("reason")
+        .markup(|row| {
+            html! {
+                (row.description)
+                @if !row.error.is_empty() { (labelled_badge("critical", "unreadable")) " " (row.error) }
+            }
+        }),
+        Column::new("origin", tr("Origin"), origin_label),
+        Column::new("policies", tr("Used by"), |row: &TemplateSummary| row.policies.join(", "))
             .class("reason")
             .markup(|row| {
                 html! { @if !row.policies.is_empty() {
@@ -69,5 +71,5 @@ pub(super) async fn show(
         p.lead { "A template is a set of checks, thresholds and alert rules. A policy applies it to agents." }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Templates", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Templates"), &LiveUpdate::Refresh(0), &body))
 }

@@ -11,6 +11,7 @@ use crate::ui::{ErrorPage, View, flash};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::common::Deleted;
+use elpis_i18n::tr;
 use elpis_store::AnyCommand;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
@@ -26,10 +27,8 @@ pub(super) async fn confirm<R: Resource>(
     R::authorize(&view, R::OPERATIONS.delete, Some(&row))?;
     let (Description { noun, short_noun, .. }, (name, _)) = (R::DESCRIPTION, R::parts(&row));
     let (title, consequence, button) = match R::deletion(&row, &app) {
-        Ok(consequence) => {
-            (format!("Delete the {noun} {name}?"), consequence, format!("Delete {short_noun}"))
-        }
-        Err(reason) => (format!("The {noun} {name} is in use"), reason, String::new()),
+        Ok(consequence) => (tr!("Delete the {noun} {name}?"), consequence, tr!("Delete {short_noun}")),
+        Err(reason) => (tr!("The {noun} {name} is in use"), reason, String::new()),
     };
     let key = R::key(&row);
     let (action, back) = (&url(R::ROUTES.delete, &key), &R::ROUTES.back(&key));

@@ -13,12 +13,13 @@ use crate::ui::{ErrorPage, View, flash};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Invalid, Setting};
 use elpis_monitor::time::{parse_optional_instant, zone_name};
 use elpis_reports::labels::format_in_zone;
 use elpis_store::SaveMode;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 type PageResult = Result<Response, ErrorPage>;
@@ -60,7 +61,7 @@ pub(super) fn setting_fields<T: Clone>(
         @if setting.field_type == FieldType::Time {
             @let hint = format!("{} ({}).", setting.help, zone_name(&view.zone));
             (form.setting_with(setting, &(setting.get)(object), |field| field.hint(&hint).date_time()))
-        } @else if (setting.set)(&mut object.clone(), "").is_err() {
+        } @else if (setting.set)(&mut object.clone(), tr("")).is_err() {
             (form.setting_with(setting, &(setting.get)(object), |field| default_input(setting, field.required())))
         } @else { (form.setting(setting, object)) }
     } }
@@ -84,15 +85,15 @@ pub(super) fn render<R: Resource>(
         form.set_default(setting.name, local_time(view, &(setting.get)(object)));
     }
     let (verb, action, back) = match row.map(R::key) {
-        Some(key) => ("Save", url(routes.edit, &key), routes.back(&key)),
-        None => ("Add", routes.add.to_owned(), routes.list.to_owned()),
+        Some(key) => (tr("Save"), url(routes.edit, &key), routes.back(&key)),
+        None => (tr("Add"), routes.add.to_owned(), routes.list.to_owned()),
     };
     let needs_name = row.is_none() && R::SETTINGS.iter().all(|setting| setting.name != name_key);
     let FormContent { above, intro, fields } = R::form(view, &form, object, row);
     let markup = html! { form.pad method="post" action=(action) {
         (view.csrf())
         (intro)
-        (form.with_summary(&html! { @if needs_name { (form.field(name_key, "Name").hint(name_hint).required().text()) } (fields) }))
+        (form.with_summary(&html! { @if needs_name { (form.field(name_key, tr("Name")).hint(name_hint).required().text()) } (fields) }))
         div.tools {
             button.button.main disabled[!view.writable] { (verb) " " (short_noun) }
             @if action != back { a.button.quiet href=(back) { "Cancel" } }
@@ -109,8 +110,8 @@ fn render_page<R: Resource>(
 ) -> Response {
     let Description { noun, title: list_title, .. } = R::DESCRIPTION;
     let (title, object) = match row.map(R::parts) {
-        Some((name, object)) => (format!("Edit {noun} {name}"), object),
-        None => (format!("Add {noun}"), &draft.object),
+        Some((name, object)) => (tr!("Edit {noun} {name}"), object),
+        None => (tr!("Add {noun}"), &draft.object),
     };
     let (above, form) = render::<R>(view, form, object, row);
     let body = html! {
@@ -164,7 +165,7 @@ async fn save<R: Resource>(
         Err(error) => Err(error),
     };
     match (result, R::DESCRIPTION.saved) {
-        (Ok(result), "") => Ok(flash::redirect_after_save(&R::ROUTES.back(key), &result)),
+        (Ok(result), tr("")) => Ok(flash::redirect_after_save(&R::ROUTES.back(key), &result)),
         (Ok(_), text) => Ok(flash::redirect_with_text(view, &R::ROUTES.back(key), text)),
         (Err(error), _) => {
             let mut form = FormState::new(entered).with_errors(&error);

@@ -10,7 +10,8 @@ use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, View};
 use axum::extract::State;
 use axum::response::Response;
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 use std::sync::Arc;
 
 fn actions<R: Resource>(view: &View, row: &R::Row) -> Markup {

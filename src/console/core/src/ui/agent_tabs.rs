@@ -2,9 +2,10 @@
 
 use crate::ui::format::{badge, emphasized_badge, state_label};
 use crate::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::AgentRow;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// A tab of an agent's page.
 pub struct AgentTab {
@@ -40,9 +41,9 @@ pub fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
     let applies = |tab: &str| tab != CONNECT && !(row.is_agentless() && SOFTWARE_TABS.contains(&tab));
     tabs.retain(|tab| may_open(tab.path) && (suffix(tab.path) == active_tab || applies(suffix(tab.path))));
     let actions = [
-        ("Downtime", "/downtimes/new", "?agents="),
-        ("Apply template", "/templates/apply", "?agents="),
-        ("Add a check", "/checks/add", "?agent=id:"),
+        (tr("Downtime"), "/downtimes/new", "?agents="),
+        (tr("Apply template"), "/templates/apply", "?agents="),
+        (tr("Add a check"), "/checks/add", "?agent=id:"),
     ];
     html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } @if !row.group.is_empty() { " / " a href={"/agents?group=" (row.agent.group)} { (group_label(&row.group)) } } }

@@ -4,9 +4,10 @@ use super::diff::diff_block;
 use super::layout::{LiveUpdate, View};
 use axum::response::Response;
 use elpis_api::approval::ChangeReview;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::approval::{Approval, ApprovalPolicy, ApprovalSubject, SetApproval};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Renders a policy, and the form that changes it if the user has an `action` to submit it to.
 pub fn policy_panel(
@@ -17,8 +18,8 @@ pub fn policy_panel(
 ) -> Markup {
     let requester = &policy.disable_requested_by;
     let effect = match subject {
-        ApprovalSubject::Collections => "Agents receive an uploaded file",
-        ApprovalSubject::Programs => "The nodes run a new or changed plugin or alert command",
+        ApprovalSubject::Collections => tr("Agents receive an uploaded file"),
+        ApprovalSubject::Programs => tr("The nodes run a new or changed plugin or alert command"),
     };
     let button = |required: &str, label: &str| {
         html! { button.button name="required" value=(required) disabled[!view.writable] { (label) } }
@@ -34,11 +35,11 @@ pub fn policy_panel(
             @if !requester.is_empty() { p.note { (requester) " has asked to switch approval off. Another user must confirm." } }
             @if let Some(action) = action { form.tools method="post" action=(action) {
                 (view.csrf())
-                @if !policy.is_required { (button("yes", "Require approval")) }
-                @else if requester.is_empty() { (button("no", "Ask to switch approval off")) }
+                @if !policy.is_required { (button("yes", tr("Require approval"))) }
+                @else if requester.is_empty() { (button("no", tr("Ask to switch approval off"))) }
                 @else {
-                    @if policy.allows_approval(requester, view.caller.name()) { (button("no", "Switch approval off")) }
-                    (button("yes", "Keep approval"))
+                    @if policy.allows_approval(requester, view.caller.name()) { (button("no", tr("Switch approval off"))) }
+                    (button("yes", tr("Keep approval")))
                 }
             } }
         }
@@ -47,7 +48,7 @@ pub fn policy_panel(
 
 /// Reads the form of [`policy_panel`].
 pub fn submitted_policy(view: &View, subject: ApprovalSubject, input: &SettingValues) -> SetApproval {
-    let is_required = input.get("required").is_none_or(|value| value != "no");
+    let is_required = input.get(tr("required")).is_none_or(|value| value != "no");
     SetApproval { subject, is_required, user: view.caller.name().to_owned() }
 }
 
@@ -68,9 +69,9 @@ impl ReviewPage<'_> {
         let body = html! {
             div.head { h1 { (self.title) } span.sub { "changed by " (review.requested_by) } }
             div.stack {
-                section.panel { header { h2 { "Properties" } } div.pad { (diff_block("Changes to the properties", &review.settings_diff)) } }
+                section.panel { header { h2 { "Properties" } } div.pad { (diff_block(tr("Changes to the properties"), &review.settings_diff)) } }
                 section.panel { header { h2 { "File" } } div.pad {
-                    @if let Some(diff) = &review.file_diff { (diff_block("Changes to the file", diff)) }
+                    @if let Some(diff) = &review.file_diff { (diff_block(tr("Changes to the file"), diff)) }
                     @else { p { "The file is binary or too large to compare here. Download it to review it." } }
                 } }
                 @if !may_approve { p.note { "You made this change, so another user must approve it." } }

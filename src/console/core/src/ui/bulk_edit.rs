@@ -9,10 +9,11 @@ use super::{count_of, ellipsize, flash};
 use crate::app::App;
 use crate::http::error::ApiError;
 use axum::response::{IntoResponse, Response};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::{AuditChange, Command};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Maximum number of objects in one bulk edit.
 pub const MAX_SELECTED: u32 = 10_000;
@@ -36,7 +37,7 @@ pub enum Selector {
 
 impl Selector {
     pub fn parse(pairs: &FormPairs, list_url: &str) -> Result<Selector, ApiError> {
-        if value(pairs, "all") == "yes" {
+        if value(pairs, tr("all")) == "yes" {
             let mut filters: SettingValues = pairs.iter().filter(|(name, _)| name != "id").cloned().collect();
             // An export includes every page.
             filters.insert("format".to_owned(), "csv".to_owned());
@@ -53,7 +54,7 @@ impl Selector {
 }
 
 pub fn value<'a>(pairs: &'a FormPairs, name: &str) -> &'a str {
-    pairs.iter().find(|(of, _)| of == name).map_or("", |(_, value)| value.trim())
+    pairs.iter().find(|(of, _)| of == name).map_or(tr(""), |(_, value)| value.trim())
 }
 
 /// The description of the bulk edit of one type of object.
@@ -145,7 +146,7 @@ impl<T> BulkEdit<T> {
         let (shown, folded): (Vec<_>, Vec<_>) = self.shared_settings().partition(is_shown);
         let fields = html! {
             @for setting in shown { (setting_fields(form, setting)) }
-            (form::advanced("More settings", &html! { @for setting in folded { (setting_fields(form, setting)) } }))
+            (form::advanced(tr("More settings"), &html! { @for setting in folded { (setting_fields(form, setting)) } }))
         };
         let (count, list_url) = (count_of(ids.len(), self.noun), self.list);
         // The IDs are submitted instead of the filter, so that the change applies to the objects that were counted.
@@ -167,12 +168,12 @@ impl<T> BulkEdit<T> {
                 }
             }
         };
-        view.render("Bulk edit", &LiveUpdate::Refresh(0), &body)
+        view.render(tr("Bulk edit"), &LiveUpdate::Refresh(0), &body)
     }
 
     fn preview(&self, affected: &[AuditChange], selected: usize) -> Markup {
         let label =
-            |name: &str| self.settings.iter().find(|one| one.name == name).map_or("", |one| one.label);
+            |name: &str| self.settings.iter().find(|one| one.name == name).map_or(tr(""), |one| one.label);
         let shown = |value: &str| if value.is_empty() { "(empty)".to_owned() } else { ellipsize(value, 60) };
         html! {
             div.note.info {
@@ -207,11 +208,11 @@ fn selected_values(form: &FormState) -> SettingValues {
 /// Renders the checkbox that selects a setting, and the input for its new value.
 fn setting_fields<T>(form: &FormState, setting: &Setting<T>) -> Markup {
     let (checkbox, hint) = (format!("{CHANGE_PREFIX}{}", setting.name), format!("{}.", setting.help));
-    let label = format!("{}: new value", setting.label);
+    let label = tr!("{}: new value", setting.label);
     let field = form.field(setting.name, &label).hint(&hint).inline();
     let input = match setting.field_type {
         // A second checkbox would be ambiguous.
-        FieldType::Boolean => field.select([("yes", "Yes"), ("no", "No")]),
+        FieldType::Boolean => field.select([("yes", tr("Yes")), ("no", tr("No"))]),
         _ => setting_input(setting, field),
     };
     html! { div { (form.field(&checkbox, setting.label).checkbox()) (form::shown_when(&checkbox, &["yes"], &input)) } }

@@ -3,11 +3,12 @@
 use super::format::{badge, state_label};
 use super::layout::View;
 use crate::node_status::{Node, Status};
+use elpis_i18n::html;
 use elpis_monitor::AgentId;
 use elpis_monitor::delay::{self, Backlogs};
 use elpis_node_api::Role;
 use elpis_store::{ModuleRow, ScopedStore, StoreError};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashSet;
 
 pub const MANUAL_URL: &str = "/manual/how-to/overload";

@@ -2,7 +2,8 @@
 
 use super::layout::{LiveUpdate, View};
 use axum::response::Response;
-use maud::{Render, html};
+use elpis_i18n::html;
+use maud::Render;
 
 /// The texts and addresses of the dialog.
 pub struct DeletionDialog<'a, C> {

@@ -1,6 +1,7 @@
 //! Compares two versions of a text or a file, and renders the differences.
 
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 use similar::TextDiff;
 use std::time::Duration;
 

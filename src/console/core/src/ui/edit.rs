@@ -3,10 +3,11 @@
 use super::form::{self, Field, FormState, Picker};
 use super::layout::View;
 use crate::http::error::ApiError;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
 use elpis_store::credentials::is_only_references;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Maximum size of an agent or module settings form, in bytes. Each text may be long and is sent with its
 /// previous value.
@@ -52,7 +53,7 @@ pub fn settings_form<T>(
             section.panel {
                 header { h2 { "Settings" } }
                 form.pad method="post" {
-                    (form.with_summary(&html! { (fields(true)) (form::advanced("Advanced settings", &fields(false))) }))
+                    (form.with_summary(&html! { (fields(true)) (form::advanced(tr("Advanced settings"), &fields(false))) }))
                     (view.csrf())
                     div.tools { button.button.main disabled[!view.writable] { "Save settings" } }
                 }
@@ -80,7 +81,7 @@ pub fn delete_form(view: &View, action: &str, object_name: &str, consequences: &
 }
 
 pub fn check_confirmation(input: &SettingValues, name: &str) -> Result<(), ApiError> {
-    let confirmation = input.get("sure").map_or("", |confirmation| confirmation.trim());
+    let confirmation = input.get("sure").map_or(tr(""), |confirmation| confirmation.trim());
     match confirmation == name.trim() {
         true => Ok(()),
         false => Err(ApiError::bad_request(format!(

@@ -14,7 +14,8 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Interval at which a page that is temporarily unavailable is requested again, in seconds.
@@ -31,8 +32,8 @@ pub fn without_driver_text(message: &str) -> String {
     if !DRIVER_PREFIXES.iter().any(|prefix| message.contains(prefix)) {
         return message.to_owned();
     }
-    "The database request failed. If you made a change, check whether it was saved. If the error persists, see \
-     the Cluster page and this node's log."
+    tr("The database request failed. If you made a change, check whether it was saved. If the error persists, see \
+     the Cluster page and this node's log.")
         .to_owned()
 }
 
@@ -40,7 +41,7 @@ pub fn without_driver_text(message: &str) -> String {
 fn without_command_hint(message: &str) -> String {
     let hint_at = message.find("`elpis ").and_then(|at| message[..at].rfind([';', ':']));
     match hint_at {
-        Some(at) => format!("{}. It may have been renamed or deleted; try the search.", &message[..at]),
+        Some(at) => tr!("{}. It may have been renamed or deleted; try the search.", &message[..at]),
         None => message.to_owned(),
     }
 }
@@ -65,8 +66,8 @@ pub(crate) async fn render_errors(State(app): State<Arc<App>>, request: Request,
         // The outage has outlasted a failover, so retrying would only delay the page. The banner gives the cause.
         response.extensions_mut().remove::<TransientFailure>();
         message = match is_read {
-            true => "This page needs the database. It will appear automatically once this node has recovered.",
-            false => "Your change could not be completed. Go back and submit it again once this node has recovered.",
+            true => tr("This page needs the database. It will appear automatically once this node has recovered."),
+            false => tr("Your change could not be completed. Go back and submit it again once this node has recovered."),
         }
         .to_owned();
     }
@@ -78,10 +79,10 @@ pub(crate) async fn render_errors(State(app): State<Arc<App>>, request: Request,
 
 async fn render(app: &Arc<App>, mut request: Parts, status: StatusCode, message: &str) -> Response {
     let title = match status {
-        StatusCode::NOT_FOUND => "Not found",
-        StatusCode::SERVICE_UNAVAILABLE => "Temporarily unavailable",
-        StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Access denied",
-        _ => "Request failed",
+        StatusCode::NOT_FOUND => tr("Not found"),
+        StatusCode::SERVICE_UNAVAILABLE => tr("Temporarily unavailable"),
+        StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => tr("Access denied"),
+        _ => tr("Request failed"),
     };
     let retries = status == StatusCode::SERVICE_UNAVAILABLE && request.method == Method::GET;
     if let Some(user) = optional_user(app, &request.headers).await {

@@ -6,8 +6,9 @@ use super::layout::View;
 use crate::auth::sign_in::redirect;
 use axum::response::Response;
 use elpis_access::Permission;
+use elpis_i18n::{html, tr};
 use elpis_store::CommandResult;
-use maud::{Markup, html};
+use maud::Markup;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Maximum length of a confirmation that is passed in a URL, in characters.
@@ -77,7 +78,7 @@ impl Flash {
                 @if signature == sign_text(view, text) { p.note.info[!text.starts_with("Warning:")] role="status" { (text) } }
             },
             Flash::Predefined(at) => {
-                html! { p.note.info role="status" { (MESSAGES.get(at).map_or("", |(_, text)| text)) } }
+                html! { p.note.info role="status" { (MESSAGES.get(at).map_or(tr(""), |(_, text)| text)) } }
             }
             Flash::Changed { id, objects, signature, ref remark } => html! {
                 form.note.info.tools method="post" action="/undo" role="status" {
@@ -103,7 +104,7 @@ pub fn redirect_with_undo<T>(view: &View, page: &str, result: &CommandResult<T>)
     };
     let value = match result.undo_id() {
         Some(id) => format!("{id}.{}.{}{remark}", result.affected.len(), view.person.token.sign(id)),
-        _ if !remark.is_empty() => encode_text(view, &format!("Saved. {}", result.summary())),
+        _ if !remark.is_empty() => encode_text(view, &tr!("Saved. {}", result.summary())),
         _ if !result.affected.is_empty() => "saved".to_owned(),
         _ => "same".to_owned(),
     };
@@ -131,7 +132,7 @@ pub fn redirect_saved(view: &View, page: &str, summary: &str) -> Response {
     if summary.is_empty() {
         redirect_with(page, "saved")
     } else {
-        redirect_with_text(view, page, &format!("Saved: {summary}."))
+        redirect_with_text(view, page, &tr!("Saved: {summary}."))
     }
 }
 

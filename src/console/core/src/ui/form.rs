@@ -26,9 +26,10 @@ pub use selector::{SELECTOR_HINT, selector_count};
 pub(crate) use settings::ORIGINAL_PREFIX;
 pub use settings::{SECRET_DISCARDED, changed_values, default_input};
 
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldError, Invalid};
-use maud::{Markup, html};
+use maud::Markup;
 use parking_lot::Mutex;
 
 /// The name of a form's buttons, whose value selects the action.
@@ -65,7 +66,7 @@ impl FormState {
 
     /// Returns a field's value without surrounding whitespace; empty if it was not submitted.
     pub fn get(&self, name: &str) -> &str {
-        self.values.get(name).map_or("", |value| value.trim())
+        self.values.get(name).map_or(tr(""), |value| value.trim())
     }
 
     pub fn is_checked(&self, name: &str) -> bool {
@@ -130,7 +131,7 @@ impl FormState {
 
     /// Renders the error summary, followed by `fields`.
     pub fn with_summary(&self, fields: &Markup) -> Markup {
-        let heading = if self.get(ACTION_FIELD) == "test" { "Not tested." } else { "Not saved." };
+        let heading = if self.get(ACTION_FIELD) == "test" { tr("Not tested.") } else { tr("Not saved.") };
         self.with_summary_heading(heading, fields)
     }
 

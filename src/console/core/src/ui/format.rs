@@ -1,10 +1,12 @@
 //! Formatting helpers shared by all pages: status badges, times and values.
 
+pub use elpis_i18n::count_of;
+use elpis_i18n::{html, tr};
+pub use elpis_monitor::format::ellipsize;
 use elpis_monitor::format::format_span;
-pub use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::{Module, ModuleState, Status};
 use elpis_reports::value::first_counter_sample;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Renders a status badge, which shows a state as shape, label and colour.
 pub fn badge(state: &str) -> Markup {
@@ -14,8 +16,8 @@ pub fn badge(state: &str) -> Markup {
 /// Returns the label that users see for a state.
 pub fn state_label(state: &str) -> &str {
     match state {
-        "not_init" => "no data yet",
-        "alert_fired" => "alert fired",
+        "not_init" => tr("no data yet"),
+        "alert_fired" => tr("alert fired"),
         other => other,
     }
 }
@@ -60,7 +62,7 @@ fn render_badge(class: &str, state: &str, label: &str) -> Markup {
 /// Formats the time elapsed since `at`, in one or two units.
 pub fn format_elapsed(now: i64, at: i64) -> String {
     if at <= 0 {
-        return "never".to_owned();
+        return tr("never").to_owned();
     }
     format_span(now - at)
 }
@@ -75,13 +77,13 @@ pub fn describe_value(module: &Module, state: &ModuleState) -> String {
     let (value, threshold) = (module.display_value(&state.data), module.describe_threshold(state.status));
     match state.status {
         Status::NotInit if first_counter_sample(module, state).is_some() => {
-            "The first sample of this counter has arrived. Its value needs a second sample.".to_owned()
+            tr("The first sample of this counter has arrived. Its value needs a second sample.").to_owned()
         }
-        Status::NotInit => "No data has been received yet.".to_owned(),
-        _ if state.data.is_empty() => "The module has no value.".to_owned(),
-        Status::Unknown => format!("The last value was {value}."),
-        _ if threshold.is_empty() => format!("The current value is {value}."),
-        _ => format!("The current value is {value} (threshold: {threshold})."),
+        Status::NotInit => tr("No data has been received yet.").to_owned(),
+        _ if state.data.is_empty() => tr("The module has no value.").to_owned(),
+        Status::Unknown => tr!("The last value was {value}."),
+        _ if threshold.is_empty() => tr!("The current value is {value}."),
+        _ => tr!("The current value is {value} (threshold: {threshold})."),
     }
 }
 

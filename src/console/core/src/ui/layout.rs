@@ -17,12 +17,13 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use elpis_access::Permission;
+use elpis_i18n::{html, tr};
 use elpis_monitor::GroupId;
 use elpis_monitor::time::zone_name;
 use elpis_store::StoreError;
 use elpis_store::menu_links::MenuLink;
 use jiff::tz::TimeZone;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Markup};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -110,7 +111,7 @@ fn route_and_manual(features: &[&Feature], route: Option<&MatchedPath>) -> (&'st
         let page = feature.all_pages().chain(feature.all_forms()).find(is_current)?;
         Some((page.path, format!("/manual/{}", page.manual.unwrap_or(feature.manual))))
     });
-    found.unwrap_or_else(|| ("", "/manual".to_owned()))
+    found.unwrap_or_else(|| (tr(""), "/manual".to_owned()))
 }
 
 pub fn theme(headers: &HeaderMap) -> Option<&'static str> {
@@ -221,7 +222,7 @@ impl View {
 
     /// Returns this page's URL without the flash message parameter.
     pub fn return_url(&self) -> String {
-        let (path, query) = self.url.split_once('?').unwrap_or((&self.url, ""));
+        let (path, query) = self.url.split_once('?').unwrap_or((&self.url, tr("")));
         let rest: Vec<&str> =
             query.split('&').filter(|part| !part.is_empty() && !part.starts_with("done=")).collect();
         if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
@@ -257,7 +258,7 @@ impl View {
         if self.may_in(operation, group) {
             return Ok(());
         }
-        let text = format!(
+        let text = tr!(
             "Permission denied for {}: you do not have the permission {} in this group. Ask an administrator to grant it.",
             operation.name,
             operation.permission.name()
@@ -275,15 +276,15 @@ impl View {
 /// screen readers.
 pub(super) fn cluster_badge(cluster: Option<&Status>, has_fault: bool) -> Markup {
     let (state, description) = match cluster {
-        None => ("unknown", "node daemon not responding".to_owned()),
-        Some(status) if status.master.is_none() => ("critical", "no master".to_owned()),
-        Some(_) if has_fault => ("critical", "monitoring is not confirmed".to_owned()),
+        None => (tr("unknown"), tr("node daemon not responding").to_owned()),
+        Some(status) if status.master.is_none() => ("critical", tr("no master").to_owned()),
+        Some(_) if has_fault => ("critical", tr("monitoring is not confirmed").to_owned()),
         Some(status) if status.shards.owned < status.shards.total => {
-            ("critical", "unassigned shards".to_owned())
+            ("critical", tr("unassigned shards").to_owned())
         }
         Some(status) => (status.tolerance_state(), format_fault_tolerance(status.can_lose)),
     };
-    html! { (labelled_badge(state, "Cluster")) span.vh { ": " (description) } }
+    html! { (labelled_badge(state, tr("Cluster"))) span.vh { ": " (description) } }
 }
 
 /// Renders the cluster badge as a template within the live content. The script copies it into the navigation
@@ -294,7 +295,7 @@ pub fn cluster_badge_template(cluster: Option<&Status>, has_fault: bool) -> Mark
 
 /// Formats the fault tolerance, such as `tolerates 1 node failure`.
 pub fn format_fault_tolerance(n: u64) -> String {
-    format!("tolerates {n} node failure{}", if n == 1 { "" } else { "s" })
+    tr!("tolerates {n} node failure{}", if n == 1 { tr("") } else { "s" })
 }
 
 #[derive(Deserialize)]
@@ -309,7 +310,7 @@ pub(crate) async fn set_theme(Form(form): Form<ThemeForm>) -> Response {
         "light" => ("light", 31_536_000),
         "dark" => ("dark", 31_536_000),
         // Follow the system theme: delete the cookie.
-        _ => ("", 0),
+        _ => (tr(""), 0),
     };
     let mut response = redirect(safe_redirect_path(form.back.as_deref()));
     if let Ok(value) =

@@ -23,8 +23,9 @@ use crate::http::csv;
 use crate::http::error::ApiError;
 use axum::response::Response;
 use column::RowFn;
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::natural_cmp;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The rows to show, and the number of rows that match the filters. It is exact, except above [`List::counted_up_to`].
 pub struct ListPage<T> {
@@ -117,7 +118,7 @@ impl<'a, T> List<'a, T> {
 
     fn format_total(&self, total: u64) -> String {
         let count = format_count(total.min(self.counted_up_to), self.noun);
-        if total > self.counted_up_to { format!("more than {count}") } else { count }
+        if total > self.counted_up_to { tr!("more than {count}") } else { count }
     }
 
     /// Returns the requested page of the rows that contain every word of the search text. Without a sort column, the

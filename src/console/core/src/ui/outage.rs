@@ -11,8 +11,9 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use elpis_access::Permission;
+use elpis_i18n::{html, tr};
 use elpis_node_api::{ClusterMap, NodeId, Role, VIP_JOB_PREFIX};
-use maud::{Markup, html};
+use maud::Markup;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -43,41 +44,41 @@ impl Explanation {
         let (headline, advice, manual) = match fault {
             Fault::NoQuorum => return Explanation::for_quorum_loss(status, names_nodes),
             Fault::DaemonDown => {
-                (STOPPED_HERE, "its node daemon is not responding: restart the node", TROUBLESHOOTING)
+                (STOPPED_HERE, tr("its node daemon is not responding: restart the node"), TROUBLESHOOTING)
             }
             Fault::NotMember => {
-                (STOPPED_HERE, "it is not part of a cluster: reset it and add it to one", RECOVER_QUORUM)
+                (STOPPED_HERE, tr("it is not part of a cluster: reset it and add it to one"), RECOVER_QUORUM)
             }
             Fault::NoLease => (
                 STOPPED_HERE,
-                "the master has not granted it a lease: check its load and network connection",
+                tr("the master has not granted it a lease: check its load and network connection"),
                 TROUBLESHOOTING,
             ),
             Fault::NoDatabase if database.is_some_and(|database| database.waits.is_some()) => {
-                (STOPPED, "the database has no primary: start the nodes that are down", RECOVER_PRIMARY)
+                (STOPPED, tr("the database has no primary: start the nodes that are down"), RECOVER_PRIMARY)
             }
             Fault::NoDatabase if is_managed => (
                 STOPPED_HERE,
-                "the database is unavailable: check the primary database's node",
+                tr("the database is unavailable: check the primary database's node"),
                 RECOVER_PRIMARY,
             ),
             Fault::NoDatabase => (
                 STOPPED_HERE,
-                "the database is unavailable: check the database server and the network",
+                tr("the database is unavailable: check the database server and the network"),
                 TROUBLESHOOTING,
             ),
             Fault::NotStoring(node) => {
-                let node = if names_nodes { node.as_str() } else { "a node" };
-                let advice = format!("{node} is not storing their results: check it on the Cluster page");
+                let node = if names_nodes { node.as_str() } else { tr("a node") };
+                let advice = tr!("{node} is not storing their results: check it on the Cluster page");
                 return Explanation {
-                    headline: "Some agents are not monitored",
+                    headline: tr("Some agents are not monitored"),
                     advice,
                     manual: TROUBLESHOOTING,
                 };
             }
             Fault::NoReport => (
-                "Monitoring may have stopped",
-                "no recent results were stored: check the disks and jobs on the Cluster page",
+                tr("Monitoring may have stopped"),
+                tr("no recent results were stored: check the disks and jobs on the Cluster page"),
                 TROUBLESHOOTING,
             ),
         };
@@ -91,19 +92,19 @@ impl Explanation {
         let nodes = if names_nodes && !missing.is_empty() {
             join_names(missing)
         } else {
-            "the missing nodes".to_owned()
+            tr("the missing nodes").to_owned()
         };
         // If the missing nodes are a majority, they may have a quorum of their own behind a network fault.
         let others_may_monitor = missing.is_empty() || missing.len() * 2 > voters;
-        let remedy = format!("start {nodes}, or restore the network connection");
+        let remedy = tr!("start {nodes}, or restore the network connection");
         let (headline, advice) = match others_may_monitor {
             true => (
                 STOPPED_HERE,
-                format!(
+                tr!(
                     "it has no quorum: {remedy}. If the other nodes are only cut off, they may still be monitoring"
                 ),
             ),
-            false => (STOPPED, format!("the cluster has no quorum: {remedy}")),
+            false => (STOPPED, tr!("the cluster has no quorum: {remedy}")),
         };
         Explanation { headline, advice, manual: RECOVER_QUORUM }
     }
@@ -113,7 +114,7 @@ impl Explanation {
 pub fn join_names(names: &[impl AsRef<str>]) -> String {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     match names.split_last() {
-        Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
+        Some((last, rest)) if !rest.is_empty() => tr!("{} and {last}", rest.join(", ")),
         _ => names.concat(),
     }
 }
@@ -142,7 +143,7 @@ fn disconnected_notice(zone: Option<&str>, consoles: &[(String, String)]) -> Mar
             @if !consoles.is_empty() {
                 div.tools { "Other consoles:" @for (name, url) in consoles { a.button href=(url) { (name) } } }
             }
-            template { (labelled_badge("unknown", "Cluster")) span.vh { ": unknown" } }
+            template { (labelled_badge(tr("unknown"), tr("Cluster"))) span.vh { ": unknown" } }
         }
     }
 }

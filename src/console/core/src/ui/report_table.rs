@@ -2,6 +2,7 @@
 
 use elpis_api::availability::format_seconds;
 use elpis_api::reports::{ReportColumn, ReportMetric, ReportTable, ReportValue};
+use elpis_i18n::tr;
 use elpis_reports::labels::format_in_zone;
 use jiff::tz::TimeZone;
 
@@ -60,7 +61,7 @@ pub fn table(
 ) -> ReportTable {
     let truncated = total > rows.len() as u64;
     let note = match rows.len() {
-        shown if truncated => format!("Showing {shown} of {total}: the {selection}."),
+        shown if truncated => tr!("Showing {shown} of {total}: the {selection}."),
         0 => if_empty.to_owned(),
         _ => String::new(),
     };

@@ -5,8 +5,9 @@ use super::{assets, labelled_badge, url_encode};
 use crate::auth::sessions::{RequiredStep, SessionUser};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use elpis_i18n::{html, tr};
 use elpis_store::sign_in::{FactorType, UserFactors};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::BTreeSet;
 
 /// The sign-in page.
@@ -42,7 +43,7 @@ impl SignInPage<'_> {
             }
             p.muted.fine-print { "Sign-ins and actions are recorded." }
         };
-        card(headers, "Sign in", "Sign in to this cluster", &content)
+        card(headers, tr("Sign in"), tr("Sign in to this cluster"), &content)
     }
 }
 
@@ -94,7 +95,7 @@ impl SecondFactorPage<'_> {
             }
             form.fine-print method="post" action="/sign-out" { button.button.quiet { "Cancel" } (hidden) }
         };
-        card(headers, "Second factor", &format!("Second factor for {}", self.user.name), &content)
+        card(headers, tr("Second factor"), &tr!("Second factor for {}", self.user.name), &content)
     }
 }
 
@@ -105,7 +106,7 @@ pub fn passkey_fields() -> Markup {
 
 /// Renders an error message, or nothing if it is empty.
 pub fn error_line(error: &str) -> Markup {
-    html! { @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (error) } } }
+    html! { @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", tr(""))) " " (error) } } }
 }
 
 fn card(headers: &HeaderMap, title: &str, subtitle: &str, content: &Markup) -> Response {
@@ -122,16 +123,17 @@ fn card(headers: &HeaderMap, title: &str, subtitle: &str, content: &Markup) -> R
 pub(super) fn required_step_banner(step: RequiredStep) -> Markup {
     let (heading, text) = match step {
         RequiredStep::ChangeGeneratedPassword => (
-            "Change your password. ",
-            "Your current password was generated automatically and is only temporary. The other pages \
-             become available once you change it.",
+            tr("Change your password. "),
+            tr("Your current password was generated automatically and is only temporary. The other pages \
+             become available once you change it."),
         ),
-        RequiredStep::ChangeExpiredPassword => {
-            ("Change your password. ", "It has expired. The other pages become available once you change it.")
-        }
+        RequiredStep::ChangeExpiredPassword => (
+            tr("Change your password. "),
+            tr("It has expired. The other pages become available once you change it."),
+        ),
         RequiredStep::AddSecondFactor => (
-            "Add a second factor. ",
-            "Your role requires one. The other pages become available once you add it.",
+            tr("Add a second factor. "),
+            tr("Your role requires one. The other pages become available once you add it."),
         ),
         RequiredStep::EnterSecondFactor => return html! {},
     };

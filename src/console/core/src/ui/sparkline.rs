@@ -1,10 +1,11 @@
 //! Sparklines: the recent values of modules as small lines without axes.
 
 use crate::http::error::ApiError;
+use elpis_i18n::{html, tr};
 use elpis_monitor::graph::{Graph, Point, Window};
 use elpis_monitor::{ModuleId, Status};
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 
 const POINTS: u32 = 60;
@@ -24,9 +25,9 @@ impl Span {
     /// Returns the span for modules that report at most this often, which bounds the number of samples to read.
     pub fn for_interval(interval_s: u32) -> Span {
         match interval_s {
-            0..20 => Span { seconds: 600, label: "Last 10 min" },
-            20..120 => Span { seconds: 3600, label: "Last hour" },
-            _ => Span { seconds: 6 * 3600, label: "Last 6 h" },
+            0..20 => Span { seconds: 600, label: tr("Last 10 min") },
+            20..120 => Span { seconds: 3600, label: tr("Last hour") },
+            _ => Span { seconds: 6 * 3600, label: tr("Last 6 h") },
         }
     }
 }
@@ -65,7 +66,7 @@ impl Sparklines {
         }
         let (low, high) = extremes(&buckets);
         let [low, high] = [low, high].map(|value| row.module.display_value(&value.to_string()));
-        let label = format!("min {low}, max {high}");
+        let label = tr!("min {low}, max {high}");
         html! {
             svg class={"spark " (row.state.status.as_str())} viewBox={"0 0 " (WIDTH) " " (HEIGHT)} role="img" aria-label=(label) {
                 title { (label) }

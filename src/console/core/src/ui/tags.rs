@@ -3,8 +3,9 @@
 use super::list::ListQuery;
 use super::url_encode;
 use crate::http::error::ApiError;
+use elpis_i18n::html;
 use elpis_monitor::tags::{TagCondition, Tags};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Parses the parameter `tag` of a list.
 pub fn parse_filter(input: &str) -> Result<TagCondition, ApiError> {

@@ -1,6 +1,7 @@
 //! Components of the pages that stay open on wall screens.
 
-use maud::{Markup, PreEscaped, html};
+use elpis_i18n::{html, tr};
+use maud::{Markup, PreEscaped};
 
 /// A page is marked as stale after this many refresh intervals without an update.
 const STALE_INTERVALS: u32 = 3;
@@ -28,7 +29,7 @@ pub fn without_links(markup: &Markup) -> Markup {
         let is_link = part.rsplit_once('<').is_some_and(|(_, tag)| tag.starts_with("a "));
         match part.split_once(" href=\"").filter(|_| is_link) {
             Some((before, rest)) => {
-                result.extend([before, rest.split_once('"').map_or("", |(_, after)| after)]);
+                result.extend([before, rest.split_once('"').map_or(tr(""), |(_, after)| after)]);
             }
             None => result.push_str(part),
         }

@@ -8,10 +8,11 @@ use elpis_console_core::app::App;
 use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use elpis_i18n::{html, tr};
 use elpis_monitor::Agent;
 use elpis_monitor::time::{format_duration, format_time, format_time_range};
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The width of an hour and the height of the graph, in SVG units.
@@ -59,7 +60,7 @@ pub(super) async fn show(
             } }
         }
     };
-    Ok(view.render(&format!("Contacts of {}", row.agent.alias), &LiveUpdate::Refresh(60), &body))
+    Ok(view.render(&tr!("Contacts of {}", row.agent.alias), &LiveUpdate::Refresh(60), &body))
 }
 
 fn format_hours(view: &View, start: i64, count: usize) -> String {
@@ -72,28 +73,29 @@ fn format_count(count: f64) -> String {
 
 fn summary(contacts: &AgentContacts) -> String {
     if !contacts.enabled {
-        return "Contacts are not being recorded. To record them, turn on Record agent contacts in the general settings."
+        return tr("Contacts are not being recorded. To record them, turn on Record agent contacts in the general settings.")
             .to_owned();
     }
     let Some(interval_s) = contacts.interval_s else {
-        return "No contact is expected, because the agent has no module with a regular interval.".to_owned();
+        return tr("No contact is expected, because the agent has no module with a regular interval.")
+            .to_owned();
     };
     let monitored = contacts.hours.iter().filter(|hour| hour.expected.is_some()).count();
     let result = match (monitored, contacts.hours.iter().filter(|hour| hour.dip).count()) {
-        (0, _) => "Nothing has been recorded yet".to_owned(),
-        (1, 0) => "No dip in the only hour monitored so far".to_owned(),
-        (1, _) => "A dip in the only hour monitored so far".to_owned(),
-        (_, 0) => format!("No dips in {monitored} monitored hours"),
-        (_, dips) => format!("Dips in {dips} of {monitored} monitored hours"),
+        (0, _) => tr("Nothing has been recorded yet").to_owned(),
+        (1, 0) => tr("No dip in the only hour monitored so far").to_owned(),
+        (1, _) => tr("A dip in the only hour monitored so far").to_owned(),
+        (_, 0) => tr!("No dips in {monitored} monitored hours"),
+        (_, dips) => tr!("Dips in {dips} of {monitored} monitored hours"),
     };
-    let contact = if contacts.source == "checks" { "response to a check" } else { "report" };
+    let contact = if contacts.source == "checks" { tr("response to a check") } else { "report" };
     // Shorter intervals are raised to one minute.
     if interval_s <= 60 {
-        return format!(
+        return tr!(
             "{result}. At least one {contact} per minute is expected, and at most one contact per minute is counted."
         );
     }
-    format!("{result}. A {contact} is expected every {}.", format_duration(interval_s))
+    tr!("{result}. A {contact} is expected every {}.", format_duration(interval_s))
 }
 
 /// Draws a bar for each hour and a line at its expected height. In a dip, the space between them is shaded.
@@ -130,7 +132,7 @@ fn graph(view: &View, contacts: &AgentContacts) -> Markup {
                 div.ends { span { (format_time(hours[0].timestamp, view.now, &view.zone)) } span { "now" } }
             }
             figcaption {
-                @for (class, label) in [("contacts", "Contacts"), ("missing", "Dip"), ("unmonitored", "Not monitored")] {
+                @for (class, label) in [("contacts", tr("Contacts")), ("missing", tr("Dip")), ("unmonitored", tr("Not monitored"))] {
                     span { svg viewBox="0 0 10 10" aria-hidden="true" { rect class=(class) width="10" height="10" {} } (label) }
                 }
                 span { svg viewBox="0 0 10 10" aria-hidden="true" { path.expected d="M0 5h10" {} } "Expected" }

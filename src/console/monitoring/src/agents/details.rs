@@ -6,13 +6,14 @@ use elpis_console_admin::pinning;
 use elpis_console_collection::enrollment;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::{ErrorPage, View, ellipsize, format, tags};
+use elpis_i18n::html;
 use elpis_monitor::custom_field::{DisplayedField, display_all};
 use elpis_monitor::time::format_duration;
 use elpis_monitor::{AgentInfo, AgentOverrides, CLOCK_SKEW_WARNING_S, Remark, safe_mode};
 use elpis_reports::labels::group_label;
 use elpis_store::agent_review::AddressChangeRow;
 use elpis_store::{AgentRow, ModuleRow};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Maximum number of address changes to list.
 const MAX_ADDRESS_CHANGES: usize = 5;

@@ -14,10 +14,10 @@ use elpis_console_core::ui::edit::{check_confirmation, delete_form, settings_for
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, count_of, flash, form};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_monitor::{AgentId, AgentSettings, SettingValues};
 use elpis_store::{DeleteAgent, ScopedStore, SetAgents, SettingsUpdate};
-use maud::html;
 use std::sync::Arc;
 
 /// The settings that are not folded away.
@@ -37,7 +37,7 @@ async fn render_page(view: &View, app: &App, key: &str, form: FormState) -> Resu
     view.require_in(&SET, row.agent.group)?;
     let settings = service::load_settings(&store, &row, view.now).await?;
     let modules = count_of(row.counts.total(), "module");
-    let consequences = format!(
+    let consequences = tr!(
         "This deletes {} and its {modules}. If the agent is still reporting, its next report \
          will create it again.",
         row.agent.alias
@@ -46,7 +46,7 @@ async fn render_page(view: &View, app: &App, key: &str, form: FormState) -> Resu
         delete_form(view, &format!("/agents/id:{}/delete", row.agent.id), &row.agent.name, &consequences);
     let body = html! { (agent_tabs::header(view, &row, "/settings")) (settings_form(view, (AGENT_SETTINGS, BASIC_SETTINGS), &settings, &form, &delete)) };
     // No auto-refresh: it would discard form input.
-    Ok(view.render(&format!("{} settings", row.agent.alias), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("{} settings", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(
@@ -104,7 +104,7 @@ pub(super) async fn selected_ids(
             let all = AgentList::load(store, &query, now).await?;
             all.sorted(all.matching()?, usize::MAX).iter().map(|row| row.agent.id.0).collect()
         }
-        (Selector::Patterns, "") => {
+        (Selector::Patterns, tr("")) => {
             return Err(ApiError::bad_request("Select some agents first, or specify a name."));
         }
         (Selector::Patterns, name) => store.find_agents(name).await?.iter().map(|(id, _)| id.0).collect(),

@@ -2,10 +2,11 @@
 
 use super::state::AgentState;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::html;
 use elpis_monitor::AgentId;
 use elpis_monitor::format::natural_cmp;
 use elpis_store::{AgentSummary, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::{BTreeMap, HashMap};
 
 const MAX_ANCESTORS: usize = 10;

@@ -14,10 +14,11 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, search_words};
 use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{GroupId, RollupStatus};
 use elpis_store::{AgentSummary, ScopedStore, WordMatches};
-use maud::{Markup, html};
+use maud::Markup;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -144,7 +145,7 @@ impl<'a> AgentList<'a> {
         }
         html! {
             nav.side-nav.wide aria-label="Groups" {
-                a href=(query.url_with("group", "")) aria-current=[selected.is_none().then_some("true")] { "All groups" span.end { (self.agents.len()) } }
+                a href=(query.url_with("group", tr(""))) aria-current=[selected.is_none().then_some("true")] { "All groups" span.end { (self.agents.len()) } }
                 @for (group, depth) in self.groups.rows() { @if let Some((state, count)) = totals.get(&group.id) {
                     a href=(query.url_with("group", &group.id.to_string())) aria-current=[(selected == Some(group.id)).then_some("true")] {
                         span class={"depth-" ((*depth).min(4))} { (state.icon()) (self.groups.label(group.id)) } span.end { (count) }
@@ -157,8 +158,11 @@ impl<'a> AgentList<'a> {
 }
 
 fn describe_problems(row: &AgentSummary) -> String {
-    let counts =
-        [(row.counts.critical, "critical"), (row.counts.warning, "warning"), (row.counts.unknown, "unknown")];
+    let counts = [
+        (row.counts.critical, "critical"),
+        (row.counts.warning, "warning"),
+        (row.counts.unknown, tr("unknown")),
+    ];
     let parts: Vec<String> =
         counts.iter().filter(|(n, _)| *n > 0).map(|(n, status)| format!("{n} {status}")).collect();
     // Unless its modules explain the status, an agent is unknown because it has stopped reporting.
@@ -166,7 +170,7 @@ fn describe_problems(row: &AgentSummary) -> String {
         && (row.counts.unknown == 0
             || row.counts.critical + row.counts.warning > 0
             || row.counts.normal == 0);
-    if has_no_data { "no data".to_owned() } else { parts.join(", ") }
+    if has_no_data { tr("no data").to_owned() } else { parts.join(", ") }
 }
 
 fn columns<'a>(
@@ -177,24 +181,24 @@ fn columns<'a>(
     type Row = AgentSummary;
     let groups = &all.groups;
     let mut columns = vec![
-        Column::new("worst", "State", |row: &Row| AgentState::of(row).label().to_owned()).markup(|row| state::cell(view, row)),
-        Column::new("name", "Agent", |row: &Row| row.agent.alias.clone())
+        Column::new("worst", tr("State"), |row: &Row| AgentState::of(row).label().to_owned()).markup(|row| state::cell(view, row)),
+        Column::new("name", tr("Agent"), |row: &Row| row.agent.alias.clone())
             .primary()
             .markup(|row| html! {
                 a href={"/agents/id:" (row.agent.id)} title=(row.agent.name) { (row.agent.alias) }
                 @if configured.contains(&row.agent.id.0) { " " span.remote-config.muted title="Has a remote configuration" { "remote config" } }
             }),
-        Column::new("problems", "Problems", describe_problems).markup(|row| html! { span.over { (describe_problems(row)) } }),
-        Column::new("group", "Group", |row: &Row| groups.label(row.agent.group).to_owned()).hide_on_phone(),
-        Column::new("modules", "Modules", |row: &Row| row.counts.total().to_string()).hide_on_phone().numeric(),
-        Column::new("address", "Address", |row: &Row| row.agent.address.clone()).hide_when_narrow().class("mono"),
-        Column::new("heard", "Last contact", |row: &Row| view.export_time(row.agent.last_contact))
+        Column::new("problems", tr("Problems"), describe_problems).markup(|row| html! { span.over { (describe_problems(row)) } }),
+        Column::new("group", tr("Group"), |row: &Row| groups.label(row.agent.group).to_owned()).hide_on_phone(),
+        Column::new("modules", tr("Modules"), |row: &Row| row.counts.total().to_string()).hide_on_phone().numeric(),
+        Column::new("address", tr("Address"), |row: &Row| row.agent.address.clone()).hide_when_narrow().class("mono"),
+        Column::new("heard", tr("Last contact"), |row: &Row| view.export_time(row.agent.last_contact))
             .markup(|row| view.relative_time(row.agent.last_contact))
             .hide_on_phone()
             .numeric(),
     ];
     if all.agents.iter().any(|row| !row.agent.tags.is_empty()) {
-        let column = Column::new("", "Tags", |row: &Row| row.agent.tags.as_str().to_owned());
+        let column = Column::new(tr(""), tr("Tags"), |row: &Row| row.agent.tags.as_str().to_owned());
         columns.push(column.markup(|row| tags::links(&row.agent.tags, "/agents")).hide_when_narrow());
     }
     columns
@@ -219,7 +223,7 @@ pub(crate) async fn list(
     let parent =
         id_filter(&query, "parent")?.and_then(|id| all.agents.iter().find(|row| row.agent.id.0 == id));
     let states =
-        STATES.map(|state| (state, if state == "downtime" { "in downtime" } else { state_label(state) }));
+        STATES.map(|state| (state, if state == "downtime" { tr("in downtime") } else { state_label(state) }));
     let groups =
         all.groups.rows().iter().map(|(group, _)| (group.id.to_string(), all.groups.label(group.id)));
     let (may_install, may_add) = (view.may(&enrollment::CREATE_TOKEN), view.may_open("/add"));
@@ -232,10 +236,10 @@ pub(crate) async fn list(
     };
     let actions =
         BULK_ACTIONS.into_iter().filter(|(_, route, form)| view.may_open(route) && view.may_open(form));
-    let list = List::new("agent", columns(&view, &all, &configured))
+    let list = List::new(tr("agent"), columns(&view, &all, &configured))
         .filters(html! {
             (tags::filter_input(&query))
-            (query.select("state", "State", "Any state", states)) (query.select("group", "Group", "All groups", groups)) (query.hidden("parent"))
+            (query.select("state", tr("State"), tr("Any state"), states)) (query.select("group", tr("Group"), tr("All groups"), groups)) (query.hidden("parent"))
         })
         .empty(html! {
             strong { "No agents yet" } "An agent appears when it sends its first report or gets its first check"
@@ -266,7 +270,7 @@ pub(crate) async fn list(
         }
         div.cols.left { (all.group_nav(&view, &query, group)) section.panel { (list.render(&view, &query, &page)) } }
     };
-    Ok(view.render("Agents", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(tr("Agents"), &LiveUpdate::Refresh(5), &body))
 }
 
 /// Returns the agents whose connections were rejected in the last 24 hours, one per address: the agent name

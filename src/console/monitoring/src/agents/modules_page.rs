@@ -10,8 +10,9 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::sparkline::Sparklines;
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use elpis_i18n::{html, tr};
 use elpis_store::{AgentRow, ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const MAX_PREVIEW_ROWS: usize = 20;
@@ -45,7 +46,7 @@ pub(super) async fn show(
         (agent_tabs::header(&view, &row, "/modules"))
         section.panel.module-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render(&format!("Modules of {}", row.agent.alias), &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(&tr!("Modules of {}", row.agent.alias), &LiveUpdate::Refresh(5), &body))
 }
 
 /// Renders the first of `rows`, which are some or all of the agent's `total` modules.
@@ -59,7 +60,7 @@ pub(super) async fn preview(
     if rows.is_empty() && total > 0 {
         return Ok(html! {});
     }
-    let title = if rows.len() < total { "Other modules" } else { "Modules" };
+    let title = if rows.len() < total { tr("Other modules") } else { tr("Modules") };
     rows.truncate(MAX_PREVIEW_ROWS);
     let (id, span) = (agent.agent.id, agent_list::span(&agent.agent, &rows));
     let sparklines = Sparklines::load(store, &rows, span, view.now).await?;

@@ -20,9 +20,10 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_store::{AgentRow, EventFilter, ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -113,7 +114,9 @@ async fn overview(
     };
     let resolved = match (kind, parts.sites.len()) {
         (Kind::Web, 1) => html! {},
-        _ => Box::pin(problems::panels::resolved(view, store, agent.id, None, "Resolved problems")).await?,
+        _ => {
+            Box::pin(problems::panels::resolved(view, store, agent.id, None, tr("Resolved problems"))).await?
+        }
     };
     let ports = Box::pin(ports::preview(view, store, agent.id, parts.ports)).await?;
     let others = Box::pin(modules_page::preview(view, store, row, parts.others, modules.len())).await?;
@@ -125,7 +128,7 @@ async fn overview(
         _ => Box::pin(agent_contacts::page::panel(view, store, agent, modules)).await,
     };
     Ok(html! {
-        (agent_tabs::header(view, row, ""))
+        (agent_tabs::header(view, row, tr("")))
         (downtime)
         (details.notices)
         div.cols.agent-overview {

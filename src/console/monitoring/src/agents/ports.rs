@@ -11,10 +11,11 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::sparkline::{Span, Sparklines};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::{format_number, natural_cmp, trim_stored_number};
 use elpis_monitor::{AgentId, Check, Status};
 use elpis_store::{ModuleRow, ScopedStore, severity_rank};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -65,7 +66,7 @@ pub(super) fn find_all(modules: &[ModuleRow]) -> Vec<Port<'_>> {
         port.metrics.entry(metric).or_insert(row);
         match row.module.name.strip_suffix(ending) {
             Some(name) => name.clone_into(&mut port.name),
-            None if port.name.is_empty() => port.name = format!("Interface {interface}"),
+            None if port.name.is_empty() => port.name = tr!("Interface {interface}"),
             None => {}
         }
     }
@@ -122,7 +123,7 @@ impl<'a> Port<'a> {
 
 fn traffic<'a>(key: &'static str, label: &'static str, metric: Metric) -> Column<'a, Port<'a>> {
     let exact = move |port: &Port<'a>| {
-        port.current(metric).map_or("", |row| trim_stored_number(&row.state.data)).to_owned()
+        port.current(metric).map_or(tr(""), |row| trim_stored_number(&row.state.data)).to_owned()
     };
     Column::new(key, label, exact).rank(move |port| -(port.value(metric).unwrap_or(-1.0) as i64)).numeric().markup(move |port| {
         html! { @if let Some(row) = port.metrics.get(&metric) {
@@ -136,14 +137,14 @@ fn list<'a>(sparklines: Option<&'a Sparklines>) -> List<'a, Port<'a>> {
         html! { @if let Some((lines, row)) = sparklines.zip(port.metrics.get(&Metric::In)) { (lines.render(row)) } }
     };
     let columns = vec![
-        Column::new("state", "State", |port: &Port<'a>| port.state().to_owned())
+        Column::new("state", tr("State"), |port: &Port<'a>| port.state().to_owned())
             .rank(|port| severity_rank(port.status()).into())
             .markup(|port| labelled_badge(port.status().as_str(), port.state())),
-        Column::new("name", "Port", |port: &Port<'a>| port.name.clone()).primary().markup(Port::link),
-        Column::new("description", "Description", Port::description).class("muted").hide_on_phone(),
-        Column::display_only("Trend in", trend).class("trend").hide_on_phone(),
-        traffic("in", "In", Metric::In),
-        traffic("out", "Out", Metric::Out),
+        Column::new("name", tr("Port"), |port: &Port<'a>| port.name.clone()).primary().markup(Port::link),
+        Column::new("description", tr("Description"), Port::description).class("muted").hide_on_phone(),
+        Column::display_only(tr("Trend in"), trend).class("trend").hide_on_phone(),
+        traffic(tr("in"), tr("In"), Metric::In),
+        traffic("out", tr("Out"), Metric::Out),
         Column::new("errors", "Errors/s", |port: &Port<'a>| {
             port.errors().map(|rate| rate.to_string()).unwrap_or_default()
         })
@@ -218,6 +219,6 @@ pub(super) async fn show(
         return Ok(list.csv(&list.paginate(&query, find_all(&modules)))?);
     }
     let panel = panel(&view, &store, row.agent.id, &query, find_all(&modules)).await?;
-    let body = html! { (agent_tabs::header(&view, &row, "")) (panel) };
-    Ok(view.render(&format!("Ports of {}", row.agent.alias), &LiveUpdate::Refresh(10), &body))
+    let body = html! { (agent_tabs::header(&view, &row, tr(""))) (panel) };
+    Ok(view.render(&tr!("Ports of {}", row.agent.alias), &LiveUpdate::Refresh(10), &body))
 }

@@ -3,9 +3,10 @@
 use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{badge, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::RollupStatus;
 use elpis_store::AgentSummary;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// How urgently an agent needs attention, from most to least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,22 +41,22 @@ impl AgentState {
         match self {
             AgentState::Critical => "critical",
             AgentState::Warning => "warning",
-            AgentState::Unknown => "unknown",
+            AgentState::Unknown => tr("unknown"),
             AgentState::AlertOnly => "alert_fired",
             AgentState::InDowntime => "held",
             AgentState::Normal => "normal",
             AgentState::NotInit => "not_init",
-            AgentState::Disabled => "disabled",
+            AgentState::Disabled => tr("disabled"),
         }
     }
 
     pub(crate) fn label(self) -> &'static str {
-        if self == AgentState::InDowntime { "in downtime" } else { state_label(self.class()) }
+        if self == AgentState::InDowntime { tr("in downtime") } else { state_label(self.class()) }
     }
 
     /// Renders the shape, with the label only for screen readers and as a tooltip.
     pub(crate) fn icon(self) -> Markup {
-        html! { span.icon title=(self.label()) { (labelled_badge(self.class(), "")) span.vh { (self.label()) ": " } } }
+        html! { span.icon title=(self.label()) { (labelled_badge(self.class(), tr(""))) span.vh { (self.label()) ": " } } }
     }
 }
 

@@ -2,9 +2,10 @@
 
 use crate::graphs::range::TimeRange;
 use elpis_console_core::ui::{View, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::Status;
 use elpis_store::ModuleRow;
-use maud::{Markup, html};
+use maud::Markup;
 
 const LISTS: [(&str, &str); 2] = [("Top processes by CPU", "CPU"), ("Top processes by memory", "Memory")];
 const MAX_ENTRIES: usize = 10;
@@ -40,5 +41,5 @@ pub(super) fn panel(view: &View, modules: &[ModuleRow], range: &TimeRange) -> Ma
 /// Splits before the last word that starts with a digit.
 fn split_amount(entry: &str) -> (&str, &str) {
     let mut parts = entry.rmatch_indices(' ').map(|(at, _)| (&entry[..at], &entry[at + 1..]));
-    parts.find(|(_, amount)| amount.starts_with(|c: char| c.is_ascii_digit())).unwrap_or((entry, ""))
+    parts.find(|(_, amount)| amount.starts_with(|c: char| c.is_ascii_digit())).unwrap_or((entry, tr("")))
 }

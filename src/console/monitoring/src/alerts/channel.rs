@@ -16,6 +16,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, advanced};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::Window;
 use elpis_monitor::setting::{apply_changes, format_bool};
@@ -24,7 +25,7 @@ use elpis_store::{
     CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, NotificationChannel, PutChannel, TestChannels,
 };
 use kind::{KINDS, Kind, ROTATION};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -62,7 +63,7 @@ fn initial_form(
     form.set("expect", &channel.expect);
     form.set("per_minute", channel.per_minute.to_string());
     form.set_duration("min_interval", channel.min_interval_s);
-    form.set("enabled", format_bool(!channel.disabled));
+    form.set(tr("enabled"), format_bool(!channel.disabled));
     let mut window = Window::default();
     if window.set_hours(&channel.hours).is_ok() {
         editor::set_hours(&mut form, &window);
@@ -80,11 +81,11 @@ fn read_options(form: &mut FormState, kind: &Kind) -> SettingValues {
     let uses_http = kind.http.is_some() || (kind.id == "sms" && form.get("gateway") != "command");
     let options = [
         ("hours", editor::read_hours(form)),
-        ("expect", if uses_http { form.get("expect") } else { "" }.to_owned()),
+        ("expect", if uses_http { form.get("expect") } else { tr("") }.to_owned()),
         ("otherwise", form.get("otherwise").to_owned()),
         ("per_minute", form.get("per_minute").to_owned()),
         ("min_interval", form.duration_text("min_interval")),
-        ("disabled", format_bool(!form.is_checked("enabled"))),
+        (tr("disabled"), format_bool(!form.is_checked(tr("enabled")))),
     ];
     let group = form.values().contains_key("group").then(|| ("group", form.get("group").to_owned()));
     options.into_iter().chain(group).map(|(name, value)| (name.to_owned(), value)).collect()
@@ -112,7 +113,7 @@ pub(super) async fn show(
 }
 
 fn choose_type(view: &View, stored: Option<&NotificationChannel>) -> Response {
-    let title = stored.map_or("New channel", |channel| &channel.name);
+    let title = stored.map_or(tr("New channel"), |channel| &channel.name);
     let link = |kind: &Kind| match stored {
         None if kind.id == ROTATION => ROTATION_PATH.to_owned(),
         None => format!("{PATH}?type={}", kind.id),
@@ -226,7 +227,7 @@ async fn render(
         has_smtp_server,
         may_set_delivery: view.may(&SET_DELIVERY),
     };
-    let title = stored.map_or("New channel", |channel| &channel.name);
+    let title = stored.map_or(tr("New channel"), |channel| &channel.name);
     let change_type = stored.map_or_else(
         || PATH.to_owned(),
         |channel| format!("{}&type=choose", editor::url(PATH, &channel.name)),
@@ -235,11 +236,11 @@ async fn render(
         (editor::hidden_fields(view, form))
         input type="hidden" name="type" value=(kind.id);
         div.pad {
-            @if stored.is_none() { (form.field("name", "Channel name").hint("Rules refer to the channel by this name.").required().text()) }
+            @if stored.is_none() { (form.field("name", tr("Channel name")).hint(tr("Rules refer to the channel by this name.")).required().text()) }
             (target.render(kind))
-            (form.field("enabled", "Channel is enabled").checkbox())
+            (form.field(tr("enabled"), tr("Channel is enabled")).checkbox())
         }
-        div.pad { (advanced("Advanced settings", &option_fields(form, kind, channels, zone_name(&zone)))) }
+        div.pad { (advanced(tr("Advanced settings"), &option_fields(form, kind, channels, zone_name(&zone)))) }
         div.pad.tools {
             button.button.main name=(ACTION_FIELD) value="save" disabled[!view.writable] { "Save channel" }
             button.button name=(ACTION_FIELD) value=(SAVE_AND_TEST) disabled[!view.writable] { "Save and send test" }
@@ -259,17 +260,17 @@ fn option_fields(form: &FormState, kind: &Kind, channels: &[NotificationChannel]
         .map(|channel| channel.name.as_str())
         .filter(|name| !is_same_name(name, form.get("name")));
     html! {
-        (form.field("group", "Owner group").hint("The group whose users may see, use and change the channel. Without one, every group may use it.").picker(Picker::Group))
-        (form.field("otherwise", "Fallback channel").hint("Receives the notifications that this channel could not deliver within five minutes.")
-            .select(std::iter::once(("", "None")).chain(others.map(|name| (name, name)))))
+        (form.field("group", tr("Owner group")).hint(tr("The group whose users may see, use and change the channel. Without one, every group may use it.")).picker(Picker::Group))
+        (form.field("otherwise", tr("Fallback channel")).hint(tr("Receives the notifications that this channel could not deliver within five minutes."))
+            .select(std::iter::once((tr(""), tr("None"))).chain(others.map(|name| (name, name)))))
         fieldset.field {
             legend { "Active hours" }
             (editor::hours_fields(form, zone))
             small { "Notifications outside these hours are delayed and sent as one. Leave the times empty to send at any time." }
         }
-        (form.field("per_minute", "Notifications per minute")
-            .hint("Notifications above this limit are grouped into one. 0 = no limit. Does not apply to commands, PagerDuty, Jira and Opsgenie.").number())
-        (form.field("min_interval", "Minimum interval").hint("The shortest time between two triggers of the same rule and module. 0 = none.").duration())
+        (form.field("per_minute", tr("Notifications per minute"))
+            .hint(tr("Notifications above this limit are grouped into one. 0 = no limit. Does not apply to commands, PagerDuty, Jira and Opsgenie.")).number())
+        (form.field("min_interval", tr("Minimum interval")).hint(tr("The shortest time between two triggers of the same rule and module. 0 = none.")).duration())
         @if kind.http.is_some() || kind.id == "sms" { (editor::text_fields(form, CHANNEL_SETTINGS, &["expect"])) }
     }
 }

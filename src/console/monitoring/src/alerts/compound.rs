@@ -11,10 +11,11 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::{CompoundOperator, NamedModule, format_elements, parse_elements};
 use elpis_store::{COMPOUND_SETTINGS, CompoundAlert, DeleteCompound, PutCompound};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PATH: &str = "/settings/compound";
@@ -50,7 +51,7 @@ fn initial_form(stored: Option<&CompoundAlert>) -> FormState {
             form.set(&input(row, "state"), if operator == *negated { "healthy" } else { "failing" });
         }
         form.set(&input(row, "module"), module);
-        form.set(&input(row, "agent"), agent);
+        form.set(&input(row, tr("agent")), agent);
     }
     let initial = [("when".to_owned(), read_condition(&form))].into();
     editor::set_initial(&mut form, initial);
@@ -61,7 +62,7 @@ fn initial_form(stored: Option<&CompoundAlert>) -> FormState {
 fn read_condition(form: &FormState) -> String {
     let element = |row| {
         let [module, agent, operator, state] =
-            ["module", "agent", "operator", "state"].map(|name| form.get(&input(row, name)).to_owned());
+            ["module", tr("agent"), "operator", "state"].map(|name| form.get(&input(row, name)).to_owned());
         let (_, _, plain, negated) =
             OPERATORS.into_iter().find(|(value, ..)| *value == operator).unwrap_or(OPERATORS[0]);
         (!module.is_empty())
@@ -109,7 +110,7 @@ pub(super) async fn submit(
     }
     let values = editor::settings_to_save(&form, settings);
     for (setting, field, error) in
-        [("agent", "agent", "choose an agent"), ("when", "row.0.module", "choose a module")]
+        [(tr("agent"), tr("agent"), tr("choose an agent")), ("when", "row.0.module", tr("choose a module"))]
     {
         if values.get(setting).is_some_and(|value| value.trim().is_empty()) {
             form.add_error(field, error);
@@ -128,13 +129,13 @@ pub(super) async fn submit(
 }
 
 fn render(view: &View, form: &FormState, stored: Option<&CompoundAlert>) -> Response {
-    let title = stored.map_or("New compound alert", |compound| &compound.name);
+    let title = stored.map_or(tr("New compound alert"), |compound| &compound.name);
     let fields = html! { form.panel method="post" action=(PATH) {
         (editor::hidden_fields(view, form))
         input type="hidden" name="rows" value=(row_count(form));
         @if editor::is_new(form) { div.pad {
-            (form.field("name", "Name").hint("The alert appears as a module with this name, to which rules apply as to any other.").required().text())
-            (form.field("agent", "Agent").hint("The agent that gets this module. It cannot be changed later.").required().picker(Picker::Agent))
+            (form.field("name", tr("Name")).hint(tr("The alert appears as a module with this name, to which rules apply as to any other.")).required().text())
+            (form.field(tr("agent"), tr("Agent")).hint(tr("The agent that gets this module. It cannot be changed later.")).required().picker(Picker::Agent))
         } }
         section.pad {
             h2 { "Critical while" }
@@ -156,12 +157,12 @@ fn render(view: &View, form: &FormState, stored: Option<&CompoundAlert>) -> Resp
 }
 
 fn row_fields(form: &FormState, row: usize) -> Markup {
-    let label = |name: &str| format!("Row {}: {name}", row + 1);
+    let label = |name: &str| tr!("Row {}: {name}", row + 1);
     html! { div.sentence {
         @if row > 0 { (form.field(&input(row, "operator"), &label("operator")).inline().select(OPERATORS.map(|(value, label, ..)| (value, label)))) }
         (form.field(&input(row, "module"), &label("module")).placeholder("module").inline().picker(Picker::ModuleName))
-        span.phrase { "on" (form.field(&input(row, "agent"), &label("agent")).placeholder("the alert's agent").inline().picker(Picker::Agent)) }
-        (form.field(&input(row, "state"), &label("state")).inline().select([("failing", "is failing"), ("healthy", "is not failing")]))
+        span.phrase { "on" (form.field(&input(row, tr("agent")), &label(tr("agent"))).placeholder(tr("the alert's agent")).inline().picker(Picker::Agent)) }
+        (form.field(&input(row, "state"), &label("state")).inline().select([("failing", tr("is failing")), ("healthy", tr("is not failing"))]))
     } }
 }
 

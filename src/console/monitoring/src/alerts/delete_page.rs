@@ -9,15 +9,16 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::channel::Target;
 use elpis_store::NotificationChannel;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Renders the dialog for the object that is edited at `path`. `effects` is an error if it cannot be deleted.
 fn render(view: &View, (noun, path): (&str, &str), name: &str, effects: &Result<Markup, Markup>) -> Response {
-    let title = format!("Delete {noun} “{name}”?");
+    let title = tr!("Delete {noun} “{name}”?");
     let body = html! { form.panel.sheet.alert-head method="post" action=(path) aria-labelledby="delete-title" {
         header { h1 #delete-title { (title) } }
         div.pad {
@@ -64,14 +65,14 @@ pub(super) async fn channel(
     let rules = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
     let mut users: Vec<_> = rules
         .map(|one| &one.rule.template.name)
-        .map(|name| ("Rule", name, url("/settings/rule", name)))
+        .map(|name| (tr("Rule"), name, url("/settings/rule", name)))
         .collect();
     let role = |other: &NotificationChannel| match Target::parse(&other.target, &other.service) {
-        _ if other.fallback == channel.id => Some("Fallback of"),
+        _ if other.fallback == channel.id => Some(tr("Fallback of")),
         Ok(Target::Rotation(rotation))
             if rotation.members.iter().any(|member| is_same_name(member, &channel.name)) =>
         {
-            Some("On-call rotation")
+            Some(tr("On-call rotation"))
         }
         _ => None,
     };
@@ -109,5 +110,5 @@ pub(super) async fn compound(
         p { "Its module on " strong { (compound.agent) } " will be deleted with its history. The modules in its condition will remain." }
         @if !users.is_empty() { p.note { "Other compound alerts depend on it and will stop working: " (users.join(", ")) "." } }
     };
-    Ok(render(&view, ("compound alert", "/settings/compound"), &compound.name, &Ok(effects)))
+    Ok(render(&view, (tr("compound alert"), "/settings/compound"), &compound.name, &Ok(effects)))
 }

@@ -12,10 +12,11 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{FormState, advanced};
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting, apply_changes};
 use elpis_store::{DELIVERY_SETTINGS, DeliverySettings, SetDelivery};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn is_secret(setting: &Setting<DeliverySettings>) -> bool {
@@ -123,12 +124,12 @@ fn render(view: &View, form: &FormState, delivery: &DeliverySettings) -> Respons
     let fields = |wanted| html! { @for setting in settings(wanted) { (field(form, setting, delivery)) } };
     let folded = |title: &str, wanted| {
         let is_set = settings(wanted).any(|setting| !(setting.get)(delivery).is_empty());
-        advanced(&format!("{title}{}", if is_set { " (in use)" } else { "" }), &fields(wanted))
+        advanced(&format!("{title}{}", if is_set { tr(" (in use)") } else { tr("") }), &fields(wanted))
     };
     let inputs = html! { form.panel method="post" action=(list_pages::DELIVERY.0) {
         (editor::hidden_fields(view, form))
-        section.pad { h2 { "Email" } (smtp::fields(form)) (fields(Section::Email)) (folded("OAuth 2.0 for SMTP", Section::OAuth)) }
-        section.pad { h2 { "All channels" } (fields(Section::General)) (folded("Private certificate authority and HTTP proxy", Section::Outbound)) }
+        section.pad { h2 { "Email" } (smtp::fields(form)) (fields(Section::Email)) (folded(tr("OAuth 2.0 for SMTP"), Section::OAuth)) }
+        section.pad { h2 { "All channels" } (fields(Section::General)) (folded(tr("Private certificate authority and HTTP proxy"), Section::Outbound)) }
         div.pad.tools { button.button.main disabled[!view.writable] { "Save settings" } }
     } };
     list_pages::render(view, list_pages::DELIVERY, &html! { div.alert-form { (form.with_summary(&inputs)) } })

@@ -11,12 +11,13 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, changed_values};
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::url_encode;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::Window;
 use elpis_monitor::setting::Setting;
 use elpis_monitor::time::format_time_of_day;
 use elpis_store::{CommandResult, CreateOnly, Upsert};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 
 /// Name prefix of the hidden fields that [`changed_values`] compares with.
@@ -141,9 +142,9 @@ pub(super) fn secret_field(
 ) -> Markup {
     let field = form.field(name, label).hint(hint);
     html! {
-        (if is_stored { field.placeholder("Stored; leave empty to keep it").secret() } else { field.secret() })
+        (if is_stored { field.placeholder(tr("Stored; leave empty to keep it")).secret() } else { field.secret() })
         @if is_stored && is_optional {
-            (form.field(&format!("{name}.remove"), &format!("Remove the stored value of “{label}”")).checkbox())
+            (form.field(&format!("{name}.remove"), &tr!("Remove the stored value of “{label}”")).checkbox())
         }
     }
 }
@@ -180,8 +181,8 @@ pub(super) fn read_hours(form: &mut FormState) -> String {
 /// Renders the start and the end of active hours. `zone` is the name of the cluster's time zone.
 pub(super) fn hours_fields(form: &FormState, zone: &str) -> Markup {
     html! { div.sentence {
-        "from" (form.field("hours.from", "Active from").inline().typed("time"))
-        "to" (form.field("hours.to", "Active until").inline().typed("time"))
+        "from" (form.field("hours.from", tr("Active from")).inline().typed("time"))
+        "to" (form.field("hours.to", tr("Active until")).inline().typed("time"))
         span.muted { (zone) }
     } }
 }

@@ -11,13 +11,14 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::GroupId;
 use elpis_monitor::alert::{Condition, PRIORITIES, format_rule_channels};
 use elpis_monitor::format::natural_cmp;
 use elpis_reports::labels::group_label;
 use elpis_store::secrets::redact_stored_target;
 use elpis_store::{CompoundAlert, NotificationChannel, RuleSettings, limiting_group};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// A tab's path and label, and the path and label of its main action, if any.
@@ -53,12 +54,9 @@ fn name_link(may_edit: bool, name: &str, url: &str) -> Markup {
 fn describe_scope(settings: &RuleSettings) -> String {
     let scope = &settings.rule.scope;
     let or = |text: &str, all: &str| if text.is_empty() { all } else { text }.to_owned();
-    let group = if settings.group.is_empty() {
-        String::new()
-    } else {
-        format!(" in {}", group_label(&settings.group))
-    };
-    format!("{} on {}{group}", or(&scope.modules, "all modules"), or(&scope.agents, "all agents"))
+    let group =
+        if settings.group.is_empty() { String::new() } else { tr!(" in {}", group_label(&settings.group)) };
+    tr!("{} on {}{group}", or(&scope.modules, tr("all modules")), or(&scope.agents, tr("all agents")))
 }
 
 /// Lists the channels with their escalation, but without the quotes that input needs.
@@ -75,22 +73,22 @@ fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
         PRIORITIES.iter().take_while(|(name, _)| *name != one.rule.priority_name()).count() as i64
     };
     vec![
-        Column::new("name", "Rule", |one: &RuleSettings| one.rule.template.name.clone()).primary().markup(move |one| html! {
+        Column::new("name", tr("Rule"), |one: &RuleSettings| one.rule.template.name.clone()).primary().markup(move |one| html! {
             (name_link(view.may_in(&SET_RULE, GroupId(limiting_group(&one.rule.scope))), &one.rule.template.name, &url("/settings/rule", &one.rule.template.name)))
-            @if one.rule.disabled { small { (labelled_badge("not_init", "disabled")) } }
+            @if one.rule.disabled { small { (labelled_badge("not_init", tr("disabled"))) } }
             @else if one.rule.standby { small { (labelled_badge("not_init", "standby")) } }
             @if !one.rule.description.is_empty() { small { (ellipsize(&one.rule.description, 120)) } }
         }),
-        Column::new("scope", "Applies to", describe_scope).hide_on_phone(),
-        Column::new("condition", "Condition", |one: &RuleSettings| one.rule.template.condition.format()).markup(|one| html! {
+        Column::new("scope", tr("Applies to"), describe_scope).hide_on_phone(),
+        Column::new("condition", tr("Condition"), |one: &RuleSettings| one.rule.template.condition.format()).markup(|one| html! {
             (ellipsize(&one.rule.template.condition.format(), 120))
             @if let Condition::Invalid { reason, .. } = &one.rule.template.condition { small { strong { "Never fires: " } (ellipsize(reason, 200)) } }
         }),
-        Column::new("priority", "Priority", |one: &RuleSettings| one.rule.priority_name().to_owned()).rank(priority_rank).hide_on_phone().markup(|one| {
+        Column::new("priority", tr("Priority"), |one: &RuleSettings| one.rule.priority_name().to_owned()).rank(priority_rank).hide_on_phone().markup(|one| {
             let name = one.rule.priority_name();
             labelled_badge(if ["critical", "warning", "normal"].contains(&name) { name } else { "not_init" }, name)
         }),
-        Column::new("channels", "Notifies", describe_channels),
+        Column::new("channels", tr("Notifies"), describe_channels),
     ]
 }
 
@@ -126,13 +124,13 @@ pub(super) async fn compounds(
     let edit_scope = view.caller.access().scope(SET_RULE.permission);
     compounds.sort_by(|a, b| natural_cmp(&a.name, &b.name));
     let columns = vec![
-        Column::new("name", "Name", |one: &CompoundAlert| one.name.clone()).primary().markup(|one| {
+        Column::new("name", tr("Name"), |one: &CompoundAlert| one.name.clone()).primary().markup(|one| {
             name_link(one.is_within(&edit_scope), &one.name, &url("/settings/compound", &one.name))
         }),
-        Column::new("agent", "Agent", |one: &CompoundAlert| one.agent.clone()),
-        Column::new("condition", "Critical while", |one: &CompoundAlert| one.when.clone()),
+        Column::new(tr("agent"), tr("Agent"), |one: &CompoundAlert| one.agent.clone()),
+        Column::new("condition", tr("Critical while"), |one: &CompoundAlert| one.when.clone()),
     ];
-    let list = List::new("compound alert", columns).empty(html! {
+    let list = List::new(tr("compound alert"), columns).empty(html! {
         strong { "No compound alerts yet" }
         "A compound alert combines the states of several modules, for example to alert when both uplinks of an office are down."
     });
@@ -157,25 +155,25 @@ pub(super) async fn channels(
         users.map(|one| one.rule.template.name.as_str()).collect::<Vec<_>>().join(", ")
     };
     let columns = vec![
-        Column::new("name", "Channel", |channel: &NotificationChannel| channel.name.clone()).primary().markup(|channel| html! {
+        Column::new("name", tr("Channel"), |channel: &NotificationChannel| channel.name.clone()).primary().markup(|channel| html! {
             (name_link(!channel.is_read_only, &channel.name, &edit_url(channel)))
-            @if channel.disabled { small { (labelled_badge("not_init", "disabled")) } }
+            @if channel.disabled { small { (labelled_badge("not_init", tr("disabled"))) } }
             @else if let Some((member, until)) = service::on_call(&channels, channel, view.now, &zone) {
                 small { "on call: " (member.name) " until " (view.timestamp(until)) }
             }
         }),
-        Column::new("type", "Type", |channel: &NotificationChannel| type_label(&stored, channel).to_owned()),
-        Column::new("group", "Owner group", |channel: &NotificationChannel| channel.owner.name.clone()).hide_when_narrow(),
+        Column::new("type", tr("Type"), |channel: &NotificationChannel| type_label(&stored, channel).to_owned()),
+        Column::new("group", tr("Owner group"), |channel: &NotificationChannel| channel.owner.name.clone()).hide_when_narrow(),
         // A webhook URL is a credential: anyone who knows it can post to the service.
-        Column::new("target", "Sends to", |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
-        Column::new("rules", "Rules", used_by).hide_on_phone(),
+        Column::new(tr("target"), tr("Sends to"), |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
+        Column::new("rules", tr("Rules"), used_by).hide_on_phone(),
         Column::actions(|channel: &NotificationChannel| html! { @if view.may_in(&TEST, GroupId(channel.owner.id)) { form method="post" action="/settings/channel" {
             (view.csrf()) input type="hidden" name="name" value=(channel.name);
             button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Send test" span.vh { " to " (channel.name) } }
         } } }),
     ];
     let list = List::new("channel", columns)
-        .filters(query.select("type", "Type", "Any type", KINDS.iter().map(|kind| (kind.id, kind.label))))
+        .filters(query.select("type", tr("Type"), tr("Any type"), KINDS.iter().map(|kind| (kind.id, kind.label))))
         .empty(html! { strong { "No channels yet" } "A channel sends notifications to an email address, or to a service such as Slack or PagerDuty." });
     let has_type = |channel: &&NotificationChannel| {
         query.get("type").is_empty()
@@ -197,5 +195,5 @@ fn kind(stored: &[NotificationChannel], channel: &NotificationChannel) -> Option
 
 fn type_label(stored: &[NotificationChannel], channel: &NotificationChannel) -> &'static str {
     kind(stored, channel)
-        .map_or(if channel.is_target_hidden() { "Hidden" } else { "Invalid" }, |kind| kind.label)
+        .map_or(if channel.is_target_hidden() { tr("Hidden") } else { tr("Invalid") }, |kind| kind.label)
 }

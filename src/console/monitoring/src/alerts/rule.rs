@@ -19,12 +19,13 @@ use elpis_console_core::ui::form::{
 };
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::alert::{PRIORITIES, RuleChannel, Window};
 use elpis_monitor::setting::{apply_changes, format_bool};
 use elpis_monitor::time::zone_name;
 use elpis_monitor::{GroupId, SettingValues};
 use elpis_store::{DeleteRule, PutRule, RULE_SETTINGS, RuleSettings, limiting_group};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const PATH: &str = "/settings/rule";
@@ -52,7 +53,7 @@ fn initial_form(settings: &RuleSettings) -> FormState {
     steps::set(&mut form, &settings.recipients);
     form.set_duration("gather", rule.group_wait_s);
     form.set_duration("period", u32::try_from(rule.template.limits.period_s).unwrap_or(0));
-    form.set("enabled", format_bool(!rule.disabled));
+    form.set(tr("enabled"), format_bool(!rule.disabled));
     form.set(
         "has_hours",
         format_bool(window.days != Window::default().days || !window.format_hours().is_empty()),
@@ -60,7 +61,7 @@ fn initial_form(settings: &RuleSettings) -> FormState {
     form.set_weekdays("days", window.days);
     editor::set_hours(&mut form, window);
     if window.schedule.is_none() {
-        form.set("hours", "");
+        form.set("hours", tr(""));
     }
     let initial = read_settings(&mut FormState::new(form.values().clone()));
     editor::set_initial(&mut form, initial);
@@ -80,8 +81,8 @@ fn read_settings(form: &mut FormState) -> SettingValues {
     if let Some(channels) = steps::read(form) {
         set("tell", channels);
     }
-    if form.values().contains_key("enabled") {
-        set("disabled", format_bool(!form.is_checked("enabled")));
+    if form.values().contains_key(tr("enabled")) {
+        set(tr("disabled"), format_bool(!form.is_checked(tr("enabled"))));
     }
     if form.is_checked("has_hours") {
         let days = form.weekdays_text("days");
@@ -139,7 +140,7 @@ pub(super) async fn submit(
     let stored =
         rules.iter().find(|one| !editor::is_new(&form) && is_same_name(&one.rule.template.name, &name));
     // Saving only the edited settings of a deleted rule would create a different rule.
-    if stored.is_none() && !editor::is_new(&form) && form.values().contains_key("enabled") {
+    if stored.is_none() && !editor::is_new(&form) && form.values().contains_key(tr("enabled")) {
         return Err(editor::not_found("alert rule", &name).into());
     }
     let is_editing_steps = steps::add_or_remove(&mut form);
@@ -199,7 +200,7 @@ async fn render(
     draft: &RuleSettings,
 ) -> Result<Response, ErrorPage> {
     let preview = Box::pin(preview::Preview::load(&view.caller.store(app)?, draft)).await?;
-    let title = if editor::is_new(form) { "New rule" } else { form.get("name") };
+    let title = if editor::is_new(form) { tr("New rule") } else { form.get("name") };
     let fields = fields(view, form, &preview);
     let body = html! {
         (editor::heading(LIST, title, &html! {}))
@@ -213,37 +214,38 @@ async fn render(
 
 fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
     let (channels, zone) = (&preview.channels, zone_name(&preview.zone));
-    let any_group = if view.caller.may_in_all_groups(&super::SET_RULE) { "any group" } else { "my group" };
+    let any_group =
+        if view.caller.may_in_all_groups(&super::SET_RULE) { tr("any group") } else { tr("my group") };
     html! {
-        @if editor::is_new(form) { div.pad { (form.field("name", "Rule name").required().text()) } }
+        @if editor::is_new(form) { div.pad { (form.field("name", tr("Rule name")).required().text()) } }
         section.pad {
             h2 { "When" }
             div.sentence {
-                span.phrase { "a module named" (form.field("modules", "Modules").placeholder("any name").inline().pattern_picker(Picker::ModuleName)) }
-                span.phrase { "on" (form.field("agents", "Agents").placeholder("any agent").inline().pattern_picker(Picker::Agent)) }
-                span.phrase { "in" (form.field("group", "Group").placeholder(any_group).inline().picker(Picker::Group)) }
+                span.phrase { "a module named" (form.field("modules", tr("Modules")).placeholder(tr("any name")).inline().pattern_picker(Picker::ModuleName)) }
+                span.phrase { "on" (form.field(tr("agents"), tr("Agents")).placeholder(tr("any agent")).inline().pattern_picker(Picker::Agent)) }
+                span.phrase { "in" (form.field("group", tr("Group")).placeholder(any_group).inline().picker(Picker::Group)) }
             }
             div.sentence {
                 (condition::fields(form))
-                span.phrase { "for" (form.field("values_in_a_row", "Consecutive samples").inline().number()) "or more samples in a row" }
+                span.phrase { "for" (form.field("values_in_a_row", tr("Consecutive samples")).inline().number()) "or more samples in a row" }
             }
             p.muted.small { (SELECTOR_HINT) " A group includes its subgroups." }
             div.coverage-inline { (preview_region("coverage-inline", &preview.coverage())) }
         }
         section.pad #steps { h2 { "Then notify" } (steps::fields(form, channels)) }
         div.pad {
-            (form.field("recovery", "Notify the same channels when the problem is resolved").checkbox())
-            (form.field("has_hours", "Only on certain days or at certain hours").checkbox())
+            (form.field("recovery", tr("Notify the same channels when the problem is resolved")).checkbox())
+            (form.field("has_hours", tr("Only on certain days or at certain hours")).checkbox())
             (shown_when("has_hours", &["yes"], &html! {
-                (form.field("days", "Active days").weekdays())
+                (form.field("days", tr("Active days")).weekdays())
                 (editor::hours_fields(form, zone))
                 p.muted.small { "Leave the times empty for the whole day. An overnight range belongs to the day on which it starts." }
-                (form.field("hours", "Several ranges").hint("Instead of the times above. Example: mon-thu 09:00-14:00, 15:00-18:00; fri 08:00-15:00").text())
+                (form.field("hours", tr("Several ranges")).hint(tr("Instead of the times above. Example: mon-thu 09:00-14:00, 15:00-18:00; fri 08:00-15:00")).text())
             }))
-            (form.field("enabled", "Rule is enabled").checkbox())
-            (form.field("standby", "Standby: record an event instead of notifying").checkbox())
+            (form.field(tr("enabled"), tr("Rule is enabled")).checkbox())
+            (form.field("standby", tr("Standby: record an event instead of notifying")).checkbox())
         }
-        div.pad { (advanced("Advanced settings", &advanced_fields(form))) }
+        div.pad { (advanced(tr("Advanced settings"), &advanced_fields(form))) }
         div.pad.tools {
             button.button.main name=(ACTION_FIELD) value="save" disabled[!view.writable] { "Save rule" }
             (preview_button())
@@ -254,12 +256,12 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
 
 fn advanced_fields(form: &FormState) -> Markup {
     html! {
-        (form.field("description", "Description").hint("What the rule is for, or what to do when it fires. Notifications include it.").multiline())
-        (form.field("priority", "Priority").hint("Severity of the rule's events. Only critical rules suppress the alerts of dependent agents.")
+        (form.field("description", tr("Description")).hint(tr("What the rule is for, or what to do when it fires. Notifications include it.")).multiline())
+        (form.field("priority", tr("Priority")).hint(tr("Severity of the rule's events. Only critical rules suppress the alerts of dependent agents."))
             .select(PRIORITIES.map(|(name, _)| (name, name))))
-        (form.field("gather", "Group wait").hint("How long to collect alerts into one notification. Enter 0 to send each one immediately.").duration())
-        (form.field("period", "Repeat interval").hint("The rule fires again after this time if the problem persists.").duration())
-        (form.field("at_most", "Maximum notifications").hint("How many times the rule fires within the repeat interval, once for each sample.").number())
+        (form.field("gather", tr("Group wait")).hint(tr("How long to collect alerts into one notification. Enter 0 to send each one immediately.")).duration())
+        (form.field("period", tr("Repeat interval")).hint(tr("The rule fires again after this time if the problem persists.")).duration())
+        (form.field("at_most", tr("Maximum notifications")).hint(tr("How many times the rule fires within the repeat interval, once for each sample.")).number())
         (steps::firing_fields(form))
         (editor::text_fields(form, RULE_SETTINGS, TEXT_SETTINGS))
     }

@@ -2,10 +2,11 @@
 
 use elpis_api::availability::format_percent;
 use elpis_availability::{Percent, State, Timeline, Totals};
+use elpis_i18n::html;
 use elpis_monitor::time::{format_time, format_time_range};
 use elpis_reports::availability::summary::{DOWN, EXCLUDED, SLICES, UNKNOWN, UP, style};
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 use std::ops::Range;
 
 const NOT_MONITORED: (&str, &str, u8) = ("Not monitored", "unmonitored", 20);

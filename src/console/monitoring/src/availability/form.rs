@@ -3,7 +3,8 @@
 use elpis_availability::NAMED_PERIODS;
 use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::{ellipsize, url_encode};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use serde::Serialize;
 use serde_json::json;
 
@@ -43,47 +44,51 @@ pub fn period_options(current: &str) -> Vec<(String, String)> {
 /// Renders the choice of a period. [`time_fields`] must follow it.
 pub fn period_field(form: &FormState) -> Markup {
     let mut options = period_options(form.get("period"));
-    options.push((CUSTOM_PERIOD.to_owned(), "Custom".to_owned()));
-    form.field("period", "Period").select(options)
+    options.push((CUSTOM_PERIOD.to_owned(), tr("Custom").to_owned()));
+    form.field("period", tr("Period")).select(options)
 }
 
 pub fn time_fields(form: &FormState) -> Markup {
     html! {
             (shown_when("period", &[CUSTOM_PERIOD], &html! {
-                (form.field("from", "From").hint("Such as 2026-11-01 08:00, in the cluster's time zone.").text())
-                (form.field("to", "To").placeholder("now").text())
+                (form.field(tr("from"), tr("From")).hint(tr("Such as 2026-11-01 08:00, in the cluster's time zone.")).text())
+                (form.field(tr("to"), tr("To")).placeholder(tr("now")).text())
             }))
     }
 }
 
 pub fn combination_field(form: &FormState) -> Markup {
-    let options =
-        [("", "Automatic"), ("all", "All must be up"), ("any", "One must be up"), ("average", "Average")];
-    form.field("combination", "Combine modules")
-        .hint("Automatic: all for one agent, otherwise average.")
+    let options = [
+        (tr(""), tr("Automatic")),
+        (tr("all"), tr("All must be up")),
+        (tr("any"), tr("One must be up")),
+        ("average", tr("Average")),
+    ];
+    form.field("combination", tr("Combine modules"))
+        .hint(tr("Automatic: all for one agent, otherwise average."))
         .select(with_current(&options, form.get("combination")))
 }
 
 pub fn measure_field(form: &FormState) -> Markup {
-    form.field("measure", "Measure")
-        .select([("uptime", "Hosts, URLs, services"), ("modules", "All modules, combined")])
+    form.field("measure", tr("Measure"))
+        .select([("uptime", tr("Hosts, URLs, services")), ("modules", tr("All modules, combined"))])
 }
 
 /// Renders the fields that decide what counts as up and down.
 pub fn rule_fields(form: &FormState) -> Markup {
     let options = |name: &str, options: &[(&str, &str)]| with_current(options, form.get(name));
     let statuses = [
-        ("", "Critical"),
-        ("warning", "Critical, warning"),
-        ("unknown", "Critical, unknown"),
-        ("warning,unknown", "Critical, warning, unknown"),
+        (tr(""), tr("Critical")),
+        ("warning", tr("Critical, warning")),
+        (tr("unknown"), tr("Critical, unknown")),
+        ("warning,unknown", tr("Critical, warning, unknown")),
     ];
     html! {
-        (form.field("down", "Counts as down").select(options("down", &statuses)))
-        (form.field("days", "Business days").placeholder("mon-fri").text())
-        (form.field("hours", "Business hours").placeholder("08:00-18:00").text())
-        (form.field("min", "Lowest good value").hint("Values decide instead of the status.").text())
-        (form.field("max", "Highest good value").text())
+        (form.field("down", tr("Counts as down")).select(options("down", &statuses)))
+        (form.field("days", tr("Business days")).placeholder("mon-fri").text())
+        (form.field("hours", tr("Business hours")).placeholder("08:00-18:00").text())
+        (form.field(tr("min"), tr("Lowest good value")).hint(tr("Values decide instead of the status.")).text())
+        (form.field(tr("max"), tr("Highest good value")).text())
     }
 }
 

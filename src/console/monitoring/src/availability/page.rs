@@ -21,9 +21,10 @@ use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::format_time_range;
 use elpis_reports::availability::report::{describe_subject, format_coverage, sort_by_availability};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const BASIC_FIELDS: [&str; 9] =
@@ -42,13 +43,13 @@ pub(super) async fn show(
     let mut form =
         FormState::new(names.map(|name| ((*name).to_owned(), list_query.get(name).to_owned())).collect());
     let is_submitted = !form.values().is_empty();
-    let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
+    let has_times = !form.get(tr("from")).is_empty() || !form.get(tr("to")).is_empty();
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { DEFAULT_PERIOD });
     // A bookmark without a measure has the same result as the API and the download.
     let is_uptime = !is_submitted || !form.get("status_page").is_empty();
     form.set_default("measure", if is_uptime { "uptime" } else { "modules" });
     if !is_submitted {
-        form.set("target", DEFAULT_TARGET);
+        form.set(tr("target"), DEFAULT_TARGET);
     }
     let clock = ClusterClock::read(&store, view.now).await?;
     let query = to_query(&form);
@@ -115,7 +116,7 @@ pub(super) async fn show(
         (render_form(&form))
         (content)
     };
-    Ok((status, view.render("Availability", &LiveUpdate::Refresh(0), &body)).into_response())
+    Ok((status, view.render(tr("Availability"), &LiveUpdate::Refresh(0), &body)).into_response())
 }
 
 fn to_query(form: &FormState) -> AvailabilityQuery {
@@ -126,19 +127,19 @@ fn to_query(form: &FormState) -> AvailabilityQuery {
     AvailabilityQuery {
         measure: value("measure"),
         status_page: value("status_page"),
-        agent: value("agent"),
+        agent: value(tr("agent")),
         module: value("module"),
         group: value("group"),
         period: value("period").filter(|_| !is_custom),
-        from: time("from"),
-        to: time("to"),
-        target: value("target"),
+        from: time(tr("from")),
+        to: time(tr("to")),
+        target: value(tr("target")),
         combination: value("combination").filter(|_| form.get("measure") != "uptime"),
         down: value("down"),
         days: value("days"),
         hours: value("hours"),
-        min: value("min"),
-        max: value("max"),
+        min: value(tr("min")),
+        max: value(tr("max")),
     }
 }
 
@@ -156,20 +157,20 @@ fn render_form(form: &FormState) -> Markup {
     html! {
         section.panel.availability-form { form.pad method="get" action="/availability" {
             div.fields {
-                @if has_status_page { (form.field("status_page", "Status page").text()) }
+                @if has_status_page { (form.field("status_page", tr("Status page")).text()) }
                 @else {
-                    (form.field("agent", "Agents").placeholder("All").hint("Such as web-* or tag:prod").pattern_picker(Picker::Agent))
-                    (form.field("group", "Group").placeholder("All").picker(Picker::Group))
-                    (form.field("module", "Modules").placeholder("Optional").hint("Lists these instead of hosts").pattern_picker(Picker::ModuleName))
+                    (form.field(tr("agent"), tr("Agents")).placeholder(tr("All")).hint(tr("Such as web-* or tag:prod")).pattern_picker(Picker::Agent))
+                    (form.field("group", tr("Group")).placeholder(tr("All")).picker(Picker::Group))
+                    (form.field("module", tr("Modules")).placeholder(tr("Optional")).hint(tr("Lists these instead of hosts")).pattern_picker(Picker::ModuleName))
                 }
                 (period_field(form))
-                (form.field("target", "Target (%)").placeholder("None").text())
+                (form.field(tr("target"), tr("Target (%)")).placeholder(tr("None")).text())
             }
-            @if !has_status_page { (selector_count("agent", "module", "group")) }
+            @if !has_status_page { (selector_count(tr("agent"), "module", "group")) }
             (time_fields(form))
             // Rules that are in use must be visible, because they change the metrics.
             @if has_rules { div.fields { (rules) } }
-            @else { (advanced("Business hours and rules", &rules)) }
+            @else { (advanced(tr("Business hours and rules"), &rules)) }
             div.tools { button.button.main { "Show report" } button.button name="download" value="pdf" { "Download PDF" } }
         } }
     }
@@ -207,20 +208,20 @@ fn summary(report: &AvailabilityReport, clock: &ClusterClock) -> Markup {
 /// Says how the overall durations relate to those of the rows.
 fn describe_durations(report: &AvailabilityReport) -> &'static str {
     match report.combination.as_str() {
-        "average" if report.modules.len() > 1 => "on average per module",
-        _ if report.is_per_row() => "in total",
-        _ => "",
+        "average" if report.modules.len() > 1 => tr("on average per module"),
+        _ if report.is_per_row() => tr("in total"),
+        _ => tr(""),
     }
 }
 
 fn breakdown(metrics: &AvailabilityMetrics) -> Markup {
     let parts = [
-        ("Up", metrics.up_s),
-        ("Down", metrics.down_s),
-        ("Unknown", metrics.unknown_s),
-        ("Monitoring outage", metrics.monitoring_outage_s),
-        ("Scheduled downtime", metrics.downtime_s),
-        ("Outside business hours", metrics.outside_hours_s),
+        (tr("Up"), metrics.up_s),
+        (tr("Down"), metrics.down_s),
+        (tr("Unknown"), metrics.unknown_s),
+        (tr("Monitoring outage"), metrics.monitoring_outage_s),
+        (tr("Scheduled downtime"), metrics.downtime_s),
+        (tr("Outside business hours"), metrics.outside_hours_s),
     ];
     html! { dl.pad.availability-times { @for (label, seconds) in parts { div { dt { (label) } dd { (format_seconds(seconds)) } } } } }
 }

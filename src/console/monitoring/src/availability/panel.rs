@@ -7,6 +7,7 @@ use elpis_availability::Definition;
 use elpis_console_core::app::App;
 use elpis_console_core::expiring_cache::ExpiringCache;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_span;
 use elpis_monitor::{Agent, ModuleId, Status};
 use elpis_reports::availability::input::{Input, LoadedSamples};
@@ -14,7 +15,7 @@ use elpis_reports::availability::report::{format_coverage, is_low_coverage};
 use elpis_reports::availability::uptime;
 use elpis_store::availability::ModuleSelection;
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Number of availability panels that are cached, and for how many seconds.
 const MAX_CACHED_PANELS: usize = 128;
@@ -100,11 +101,10 @@ async fn load(
 fn metrics(report_url: &str, reports: &[AvailabilityReport; 3]) -> Markup {
     let [.., longest] = reports;
     let subject = match longest.modules.as_slice() {
-        [] => Some("Needs regular reports, or a check such as a ping.".to_owned()),
-        [only] => {
-            (only.kind == RowKind::Host).then(|| "Time in which the host responded or reported.".to_owned())
-        }
-        _ => Some(format!("Across {}.", longest.describe_rows())),
+        [] => Some(tr("Needs regular reports, or a check such as a ping.").to_owned()),
+        [only] => (only.kind == RowKind::Host)
+            .then(|| tr("Time in which the host responded or reported.").to_owned()),
+        _ => Some(tr!("Across {}.", longest.describe_rows())),
     };
     html! {
         dl { @for ((label, period, _), report) in PERIODS.iter().zip(reports) {

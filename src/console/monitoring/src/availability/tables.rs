@@ -7,10 +7,11 @@ use elpis_api::availability::{
 };
 use elpis_console_core::ui::list::{Column, List};
 use elpis_console_core::ui::{count_of, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_reports::availability::report::rank;
 use elpis_reports::labels::format_in_zone;
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 
 const MAX_LISTED_OUTAGES: usize = 100;
 
@@ -50,33 +51,33 @@ pub(super) fn rows<'a>(
     };
     let mut columns = match is_export {
         true => vec![
-            Column::new("", "Agent", |row: &Row| row.agent.clone()),
-            Column::new("module", "Module", |row: &Row| row.module.clone()),
+            Column::new(tr(""), tr("Agent"), |row: &Row| row.agent.clone()),
+            Column::new("module", tr("Module"), |row: &Row| row.module.clone()),
         ],
         false => vec![
-            Column::new("module", "Name", |row: &Row| row.name.clone()).primary().markup(
+            Column::new("module", tr("Name"), |row: &Row| row.name.clone()).primary().markup(
                 move |row| html! { (link(row)) @if is_uptime { small { (describe_kind(row, zone)) } } },
             ),
-            Column::display_only("Timeline", bars).hide_when_narrow(),
+            Column::display_only(tr("Timeline"), bars).hide_when_narrow(),
         ],
     };
     columns.extend([
         percent(
             "availability",
-            label("Availability", "Availability (%)"),
+            label(tr("Availability"), tr("Availability (%)")),
             |all| all.availability_percent,
             target,
         ),
-        percent("coverage", label("Coverage", "Coverage (%)"), |all| all.coverage_percent, None)
+        percent("coverage", label(tr("Coverage"), tr("Coverage (%)")), |all| all.coverage_percent, None)
             .hide_on_phone(),
-        duration("down", label("Down", "Down (s)"), |all| Some(all.down_s)).hide_on_phone(),
+        duration("down", label(tr("Down"), tr("Down (s)")), |all| Some(all.down_s)).hide_on_phone(),
     ]);
     if is_export {
-        columns.push(duration("unknown", "Unknown (s)", |all| Some(all.unknown_s)));
-        columns.push(duration("downtime", "Downtime (s)", |all| Some(all.downtime_s)));
+        columns.push(duration(tr("unknown"), tr("Unknown (s)"), |all| Some(all.unknown_s)));
+        columns.push(duration("downtime", tr("Downtime (s)"), |all| Some(all.downtime_s)));
     }
     columns.push(
-        Column::new("outages", "Outages", |row: &Row| row.metrics.outage_count.to_string())
+        Column::new("outages", tr("Outages"), |row: &Row| row.metrics.outage_count.to_string())
             .rank(|row| i64::try_from(row.metrics.outage_count).unwrap_or(i64::MAX))
             .numeric()
             .hide_on_phone(),
@@ -86,23 +87,26 @@ pub(super) fn rows<'a>(
     }
     if target.is_some() {
         let remaining = |all: &AvailabilityMetrics| all.error_budget_remaining_s;
-        columns
-            .push(duration("budget", label("Budget left", "Budget left (s)"), remaining).hide_when_narrow());
-        columns.push(Column::new("target", "Target", |row: &Row| row.metrics.verdict().1.to_owned()).markup(
-            |row| {
-                let (status, label) = row.metrics.verdict();
-                labelled_badge(status, label)
-            },
-        ));
+        columns.push(
+            duration("budget", label(tr("Budget left"), tr("Budget left (s)")), remaining).hide_when_narrow(),
+        );
+        columns.push(
+            Column::new(tr("target"), tr("Target"), |row: &Row| row.metrics.verdict().1.to_owned()).markup(
+                |row| {
+                    let (status, label) = row.metrics.verdict();
+                    labelled_badge(status, label)
+                },
+            ),
+        );
     }
     if is_export {
-        columns.push(duration("", "Up (s)", |all| Some(all.up_s)));
-        columns.push(duration("", "Monitoring outage (s)", |all| Some(all.monitoring_outage_s)));
-        columns.push(duration("", "Outside business hours (s)", |all| Some(all.outside_hours_s)));
+        columns.push(duration(tr(""), tr("Up (s)"), |all| Some(all.up_s)));
+        columns.push(duration(tr(""), tr("Monitoring outage (s)"), |all| Some(all.monitoring_outage_s)));
+        columns.push(duration(tr(""), tr("Outside business hours (s)"), |all| Some(all.outside_hours_s)));
     }
     if is_export && is_uptime {
-        columns.push(Column::new("", "Name", |row: &Row| row.name.clone()));
-        columns.push(Column::new("", "Type", |row: &Row| row.kind.noun().to_owned()));
+        columns.push(Column::new(tr(""), tr("Name"), |row: &Row| row.name.clone()));
+        columns.push(Column::new(tr(""), tr("Type"), |row: &Row| row.kind.noun().to_owned()));
     }
     List::new(if is_uptime { "result" } else { "module" }, columns)
 }

@@ -11,10 +11,11 @@ use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::custom_field::{DisplayedField, display, is_same_name};
 use elpis_store::AgentRow;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) fn path(row: &AgentRow) -> String {
@@ -59,15 +60,15 @@ async fn render(view: &View, app: &App, row: &AgentRow, mut form: FormState) -> 
     let (definitions, mut fields) = service::load(&view.caller.store(app)?, row.agent.id).await?;
     for definition in &definitions {
         if !fields.iter().any(|one| is_same_name(&one.name, &definition.name)) {
-            fields.push(display(&definitions, &definition.name, ""));
+            fields.push(display(&definitions, &definition.name, tr("")));
         }
     }
     if let Some(edited) = fields.iter().find(|one| is_same_name(&one.name, form.get("name"))) {
         form.set_default("value", edited.text.as_str());
     }
     let inputs = html! {
-        (form.field("name", "Name").required().text())
-        (form.field("value", "Value").hint("It overrides a value that the agent reports. Leave it empty to remove your value.").text())
+        (form.field("name", tr("Name")).required().text())
+        (form.field("value", tr("Value")).hint(tr("It overrides a value that the agent reports. Leave it empty to remove your value.")).text())
     };
     let body = html! {
         (agent_tabs::header(view, row, "/settings"))
@@ -91,7 +92,7 @@ async fn render(view: &View, app: &App, row: &AgentRow, mut form: FormState) -> 
             }
         }
     };
-    Ok(view.render(&format!("Custom fields of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("Custom fields of {}", row.agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(

@@ -10,6 +10,7 @@ use elpis_console_core::resource::{self, Description, FormContent, Operations, R
 use elpis_console_core::ui::View;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::list::Column;
+use elpis_i18n::tr;
 use elpis_monitor::SettingValues;
 use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition};
 use elpis_monitor::setting::{FieldType, Setting, apply_changes};
@@ -60,15 +61,16 @@ impl Resource for Definitions {
             CustomFieldType::parse(&one.field_type).unwrap_or_default().label().to_owned()
         };
         vec![
-            Column::new("name", "Field", |one: &api::CustomField| one.name.clone()).primary(),
-            Column::new("type", "Type", label),
+            Column::new("name", tr("Field"), |one: &api::CustomField| one.name.clone()).primary(),
+            Column::new("type", tr("Type"), label),
         ]
     }
 
     fn save_command(save: Save) -> Result<AnyCommand, ApiError> {
         // This rejects unknown settings.
         apply_changes(Self::SETTINGS, &mut FieldDefinition::default(), &save.values)?;
-        Ok(DefineCustomField::parse(&save.key, save.values.get("type").map_or("", String::as_str))?.into())
+        Ok(DefineCustomField::parse(&save.key, save.values.get("type").map_or(tr(""), String::as_str))?
+            .into())
     }
 
     fn delete_command(key: String) -> AnyCommand {
@@ -84,6 +86,8 @@ impl Resource for Definitions {
     }
 
     fn form(_: &View, form: &FormState, _: &FieldDefinition, _: Option<&FieldDefinition>) -> FormContent {
-        form.field("type", "Type").select(CustomFieldType::ALL.map(|one| (one.name(), one.label()))).into()
+        form.field("type", tr("Type"))
+            .select(CustomFieldType::ALL.map(|one| (one.name(), one.label())))
+            .into()
     }
 }

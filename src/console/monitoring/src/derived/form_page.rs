@@ -12,9 +12,10 @@ use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_derived::{Kind, in_braces};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{ModuleId, SettingValues};
 use elpis_store::derived::{MODULE_KEYS, SaveDerived};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -26,57 +27,65 @@ const AT_LEAST: &str = "at least";
 
 fn picker(form: &FormState, label: &str) -> Markup {
     html! {
-        (form.field(PICK_FIELD, label).placeholder("Search by agent or module name").picker(Picker::Module))
+        (form.field(PICK_FIELD, label).placeholder(tr("Search by agent or module name")).picker(Picker::Module))
         div.tools { button.button name=(INSERT_BUTTON) value="yes" formnovalidate { "Insert module" } }
     }
 }
 
 fn service_fields(form: &FormState) -> Markup {
-    let rules = [("all", "All members"), (AT_LEAST, "At least some members"), ("weights", "Sum of weights")];
-    let weights = "A critical or unknown member weighs 1, and one in warning 0.5. To change that, write the member as \
-        db-1/Ping | critical=2 warning=1.";
+    let rules = [
+        (tr("all"), tr("All members")),
+        (AT_LEAST, tr("At least some members")),
+        ("weights", tr("Sum of weights")),
+    ];
+    let weights = tr(
+        "A critical or unknown member weighs 1, and one in warning 0.5. To change that, write the member as \
+        db-1/Ping | critical=2 warning=1.",
+    );
     html! {
-        (form.field("members", "Members").hint("One per line: an agent, a service, or AGENT/MODULE.").multiline())
-        (picker(form, "Find a module or service"))
-        (form.field("rule", "Rule").default("all")
-            .hint("The service is critical when too few members are available. Disabled and deleted members count as unknown.")
+        (form.field("members", tr("Members")).hint(tr("One per line: an agent, a service, or AGENT/MODULE.")).multiline())
+        (picker(form, tr("Find a module or service")))
+        (form.field("rule", tr("Rule")).default(tr("all"))
+            .hint(tr("The service is critical when too few members are available. Disabled and deleted members count as unknown."))
             .radios(rules))
-        (shown_when("rule", &[AT_LEAST], &form.field("minimum", "Minimum number of members").default("1").number()))
+        (shown_when("rule", &[AT_LEAST], &form.field("minimum", tr("Minimum number of members")).default("1").number()))
         (shown_when("rule", &["weights"], &html! {
-            (form.field("critical_at", "Critical from a sum of").placeholder("2").hint(weights).text())
-            (form.field("warning_at", "Warning from a sum of").hint("Defaults to half the critical sum.").text())
+            (form.field("critical_at", tr("Critical from a sum of")).placeholder("2").hint(weights).text())
+            (form.field("warning_at", tr("Warning from a sum of")).hint(tr("Defaults to half the critical sum.")).text())
         }))
-        (form.field("name_all_members", "Name members of other groups in notifications")
-            .hint("Everyone who can view the service will then see the names of its failing members.").checkbox())
+        (form.field("name_all_members", tr("Name members of other groups in notifications"))
+            .hint(tr("Everyone who can view the service will then see the names of its failing members.")).checkbox())
     }
 }
 
 fn synthetic_fields(form: &FormState) -> Markup {
-    let hint = "Use {AGENT/MODULE}, numbers, + - * / and parentheses. The functions sum, avg, min, max and count also accept \
-        patterns: avg({*/CPU load} in {Web}).";
+    let hint = tr(
+        "Use {AGENT/MODULE}, numbers, + - * / and parentheses. The functions sum, avg, min, max and count also accept \
+        patterns: avg({*/CPU load} in {Web}).",
+    );
     html! {
-        (form.field("expression", "Expression").placeholder("100 * {web-1/Errors} / sum({web-*/Requests})").hint(hint).multiline())
-        (picker(form, "Find a module"))
+        (form.field("expression", tr("Expression")).placeholder(tr("100 * {web-1/Errors} / sum({web-*/Requests})")).hint(hint).multiline())
+        (picker(form, tr("Find a module")))
     }
 }
 
 fn prediction_fields(form: &FormState) -> Markup {
     let methods = [
-        ("limit", "Days until a limit is reached"),
-        ("forecast", "Value at a future time"),
-        ("weekly", "Deviation from the weekly pattern"),
+        ("limit", tr("Days until a limit is reached")),
+        ("forecast", tr("Value at a future time")),
+        ("weekly", tr("Deviation from the weekly pattern")),
     ];
-    let directions = [("up", "Rises to the limit"), ("down", "Falls to the limit")];
+    let directions = [("up", tr("Rises to the limit")), ("down", tr("Falls to the limit"))];
     html! {
-        (form.field("source", "Module").hint("Search for a numeric module, or enter AGENT/MODULE.").picker(Picker::Module))
-        (form.field("method", "Method").default("limit").radios(methods))
+        (form.field("source", tr("Module")).hint(tr("Search for a numeric module, or enter AGENT/MODULE.")).picker(Picker::Module))
+        (form.field("method", tr("Method")).default("limit").radios(methods))
         (shown_when("method", &["limit"], &html! {
-            (form.field("limit", "Limit").default("100").hint("In the module's unit.").text())
-            (form.field("direction", "Direction").default("up").select(directions))
+            (form.field("limit", tr("Limit")).default("100").hint(tr("In the module's unit.")).text())
+            (form.field("direction", tr("Direction")).default("up").select(directions))
         }))
-        (shown_when("method", &["forecast"], &form.field("ahead", "Time ahead").default("1d").hint("Such as 12h or 30d.").text()))
+        (shown_when("method", &["forecast"], &form.field("ahead", tr("Time ahead")).default("1d").hint(tr("Such as 12h or 30d.")).text()))
         (shown_when("method", &["limit", "forecast"],
-            &form.field("period", "History").default("7d").hint("The trend is fitted to this period, from 1h to 90d.").text()))
+            &form.field("period", tr("History")).default("7d").hint(tr("The trend is fitted to this period, from 1h to 90d.")).text()))
     }
 }
 
@@ -84,41 +93,46 @@ fn prediction_fields(form: &FormState) -> Markup {
 fn new_module_fields(form: &FormState, kind: Kind) -> Markup {
     let (agent_hint, group_hint, threshold_hint) = match kind {
         Kind::Service => (
-            "Instead of a group. Defaults to an agent for the group's services, which is created if necessary.",
-            "Its users can view the service. Defaults to the group of the members.",
-            "",
+            tr(
+                "Instead of a group. Defaults to an agent for the group's services, which is created if necessary.",
+            ),
+            tr("Its users can view the service. Defaults to the group of the members."),
+            tr(""),
         ),
-        Kind::Synthetic => {
-            ("Defaults to the agent of the first module.", "Instead of an agent.", "Such as 80.. or ..10.")
-        }
+        Kind::Synthetic => (
+            tr("Defaults to the agent of the first module."),
+            tr("Instead of an agent."),
+            tr("Such as 80.. or ..10."),
+        ),
         Kind::Prediction => (
-            "Defaults to the module's agent.",
-            "Instead of an agent.",
-            "Defaults to ..14 (warning) and ..3 (critical) for days until a limit.",
+            tr("Defaults to the module's agent."),
+            tr("Instead of an agent."),
+            tr("Defaults to ..14 (warning) and ..3 (critical) for days until a limit."),
         ),
     };
     let fields = html! {
         @if kind != Kind::Service {
-            (form.field("unit", "Unit").text())
-            (form.field("warning", "Warning threshold").hint(threshold_hint).text())
-            (form.field("critical", "Critical threshold").text())
+            (form.field("unit", tr("Unit")).text())
+            (form.field("warning", tr("Warning threshold")).hint(threshold_hint).text())
+            (form.field("critical", tr("Critical threshold")).text())
         }
-        (form.field("group", "Group").hint(group_hint).picker(Picker::Group))
-        (form.field("agent", "Agent").hint(agent_hint).picker(Picker::Agent))
+        (form.field("group", tr("Group")).hint(group_hint).picker(Picker::Group))
+        (form.field(tr("agent"), tr("Agent")).hint(agent_hint).picker(Picker::Agent))
     };
-    advanced(if kind == Kind::Service { "Group and agent" } else { "Unit, thresholds and agent" }, &fields)
+    advanced(
+        if kind == Kind::Service { tr("Group and agent") } else { tr("Unit, thresholds and agent") },
+        &fields,
+    )
 }
 
 fn render(view: &View, kind: Kind, id: Option<ModuleId>, form: &FormState) -> Response {
     let pages = pages(kind);
     let (title, action, back) = match id {
-        Some(id) => {
-            (format!("Edit the {}", kind.noun()), format!("{}/{id}/edit", pages.path), path(kind, id))
-        }
-        None => (format!("Add a {}", kind.noun()), format!("{}/new", pages.path), pages.path.to_owned()),
+        Some(id) => (tr!("Edit the {}", kind.noun()), format!("{}/{id}/edit", pages.path), path(kind, id)),
+        None => (tr!("Add a {}", kind.noun()), format!("{}/new", pages.path), pages.path.to_owned()),
     };
     let fields = html! {
-        (form.field("name", "Name").required().text())
+        (form.field("name", tr("Name")).required().text())
         @match kind {
             Kind::Service => (service_fields(form)),
             Kind::Synthetic => (synthetic_fields(form)),
@@ -161,7 +175,7 @@ async fn insert_picked(view: &View, app: &App, kind: Kind, form: &mut FormState)
         Kind::Synthetic => format!("{} {}", form.get(key), in_braces(&name)),
         Kind::Prediction => name,
     };
-    form.set(PICK_FIELD, "");
+    form.set(PICK_FIELD, tr(""));
     form.set(key, text.trim());
     Ok(())
 }
@@ -225,7 +239,7 @@ pub(super) async fn new<V: Variant>(
         && let Some(row) = view.caller.store(&app)?.module(ModuleId(id)).await?
     {
         form.set("source", format!("{}/{}", row.agent, row.module.name));
-        form.set("name", format!("{}: prediction", row.module.name));
+        form.set("name", tr!("{}: prediction", row.module.name));
     }
     Ok(render(&view, V::KIND, None, &form))
 }

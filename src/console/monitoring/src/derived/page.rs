@@ -13,11 +13,12 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash};
 use elpis_derived::{Kind, NEVER_DAYS};
+use elpis_i18n::{html, tr};
 use elpis_monitor::ModuleId;
 use elpis_reports::labels::group_label;
 use elpis_store::derived::{DeleteDerived, DerivedModule};
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Seconds between updates of the pages that show statuses.
@@ -55,7 +56,7 @@ fn result(Entry { derived, row }: &Entry) -> String {
 
 fn module_list(view: &View, kind: Kind) -> List<'_, Entry> {
     let severity = |entry: &Entry| {
-        ["critical", "warning", "unknown", "normal"]
+        ["critical", "warning", tr("unknown"), "normal"]
             .iter()
             .take_while(|status| **status != entry.status())
             .count() as i64
@@ -67,18 +68,20 @@ fn module_list(view: &View, kind: Kind) -> List<'_, Entry> {
         }
     };
     let mut columns = vec![
-        Column::new("status", "Status", |entry: &Entry| entry.status().to_owned())
+        Column::new("status", tr("Status"), |entry: &Entry| entry.status().to_owned())
             .markup(status_badge)
             .rank(severity),
-        Column::new("name", "Name", |entry: &Entry| entry.derived.module.name.clone()).markup(name).primary(),
-        Column::new("result", if kind == Kind::Service { "Root cause" } else { "Result" }, result)
-            .markup(|entry| html! { (result(entry).trim_start_matches("Root cause: ")) })
+        Column::new("name", tr("Name"), |entry: &Entry| entry.derived.module.name.clone())
+            .markup(name)
+            .primary(),
+        Column::new("result", if kind == Kind::Service { tr("Root cause") } else { tr("Result") }, result)
+            .markup(|entry| html! { (result(entry).trim_start_matches(tr("Root cause: "))) })
             .class("text"),
         match kind {
-            Kind::Service => {
-                Column::new("group", "Group", |entry: &Entry| group_label(&entry.derived.group).to_owned())
-            }
-            _ => Column::new("agent", "Agent", |entry: &Entry| entry.row.agent_alias.clone()),
+            Kind::Service => Column::new("group", tr("Group"), |entry: &Entry| {
+                group_label(&entry.derived.group).to_owned()
+            }),
+            _ => Column::new(tr("agent"), tr("Agent"), |entry: &Entry| entry.row.agent_alias.clone()),
         },
     ];
     if view.may(pages(kind).edit) {
@@ -117,10 +120,12 @@ pub(super) async fn confirm_deletion<V: Variant>(
         (service::find(&view.caller.store(&app)?, V::KIND, &id).await?.derived, V::KIND.noun());
     view.require_in(pages(V::KIND).edit, derived.group_id())?;
     let dialog = DeletionDialog {
-        title: &format!("Delete the {noun} {}?", derived.module.name),
-        consequence: "Its samples will be deleted when their retention period ends. Its inputs are not affected. Services and other modules that use it will \
+        title: &tr!("Delete the {noun} {}?", derived.module.name),
+        consequence: tr(
+            "Its samples will be deleted when their retention period ends. Its inputs are not affected. Services and other modules that use it will \
             count it as unknown until you edit them.",
-        button: &format!("Delete {noun}"),
+        ),
+        button: &tr!("Delete {noun}"),
         action: &action_path(&derived, "delete"),
         back: &path(V::KIND, derived.id),
     };

@@ -10,10 +10,11 @@ use elpis_console_core::ui::format::labelled_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize};
 use elpis_derived::Kind;
+use elpis_i18n::{html, tr};
 use elpis_monitor::Status;
 use elpis_reports::labels::group_label;
 use elpis_store::derived::TreeRow;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of root causes above the tree.
@@ -36,7 +37,7 @@ fn branch(rows: &[TreeRow]) -> Markup {
     html! { @for (row, below) in items { li {
         (badge(row.member.status.as_str())) " " span.in-text { (name(row)) }
         @if row.member.status == Status::Unknown && row.member.condition != "is unknown" { " " (row.member.condition) }
-        @if row.is_in_downtime { " " (labelled_badge("held", "in downtime")) }
+        @if row.is_in_downtime { " " (labelled_badge("held", tr("in downtime"))) }
         @if row.is_root_cause { " " strong { "· root cause" } }
         @if let Some(rule) = &row.rule { span.under-line { (rule) } }
         @if !below.is_empty() { ul { (branch(below)) } }

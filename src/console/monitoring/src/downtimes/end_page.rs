@@ -11,9 +11,9 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::tags::ReportedTags;
 use elpis_store::{EndDowntime, EndOccurrence};
-use maud::html;
 use std::sync::Arc;
 
 pub(super) async fn show(
@@ -33,10 +33,10 @@ pub(super) async fn show(
     let (is_active, is_series) = (status == Status::Active, !downtime.cron.is_empty());
     let next = schedule::occurrences(&downtime, period.end, &zone, 1).pop();
     let (title, button) = match (is_active, is_series) {
-        (true, true) => ("End this occurrence or the series?", "Delete the whole series"),
-        (false, true) => ("Delete the whole series?", "Delete the whole series"),
-        (true, false) => ("End this downtime?", "End downtime now"),
-        (false, false) => ("Delete this downtime?", "Delete downtime"),
+        (true, true) => (tr("End this occurrence or the series?"), tr("Delete the whole series")),
+        (false, true) => (tr("Delete the whole series?"), tr("Delete the whole series")),
+        (true, false) => (tr("End this downtime?"), tr("End downtime now")),
+        (false, false) => (tr("Delete this downtime?"), tr("Delete downtime")),
     };
     let body = html! {
         form.panel.sheet method="post" action={"/downtimes/" (id) "/end"} aria-labelledby="sheet-title" {
@@ -45,7 +45,7 @@ pub(super) async fn show(
                 (view.csrf())
                 dl.facts {
                     dt { "Applies to" } dd { (ellipsize(&describe_scope(&downtime, &groups, &aliases), 300)) " (" (coverage.counts()) ")" }
-                    dt { (if is_series && !is_active { "Next" } else { "Period" }) } dd { (view.timestamp(period.start)) " to " (view.timestamp(period.end)) }
+                    dt { (if is_series && !is_active { tr("Next") } else { tr("Period") }) } dd { (view.timestamp(period.start)) " to " (view.timestamp(period.end)) }
                     @if is_series { dt { "Repeats" } dd { (schedule::describe_recurrence(&downtime, &zone)) } }
                     @if !downtime.name.is_empty() { dt { "Reason" } dd { (downtime.name) } }
                 }
@@ -78,7 +78,7 @@ pub(super) async fn submit(
         return Ok(flash::redirect_with_text(
             &view,
             "/downtimes",
-            "This occurrence has ended. Later occurrences are unchanged.",
+            tr("This occurrence has ended. Later occurrences are unchanged."),
         ));
     }
     let store = view.caller.store(&app)?;

@@ -10,11 +10,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::GroupId;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::{format_duration, format_time};
 use elpis_store::{ExtendDowntime, limiting_group};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::ops::Range;
 use std::sync::Arc;
@@ -48,8 +49,8 @@ pub(super) async fn show(
     };
     let mut rows: Vec<Row> = downtimes.into_iter().map(row).collect();
     let count = |status: Status| rows.iter().filter(|row| row.status == status).count();
-    let counts = format!("{} active, {} scheduled", count(Status::Active), count(Status::Scheduled));
-    let is_selected = |filter: &str, value: &str| ["", value].contains(&query.get(filter));
+    let counts = tr!("{} active, {} scheduled", count(Status::Active), count(Status::Scheduled));
+    let is_selected = |filter: &str, value: &str| [tr(""), value].contains(&query.get(filter));
     rows.retain(|row| {
         is_selected("status", row.status.name()) && is_selected("id", &row.downtime.id.to_string())
     });
@@ -58,7 +59,7 @@ pub(super) async fn show(
     });
 
     let statuses = Status::ALL.map(|status| (status.name(), status.name()));
-    let list = List::new("downtime", columns(&view)).filters(query.select("status", "Status", "Any status", statuses)).empty(html! {
+    let list = List::new("downtime", columns(&view)).filters(query.select("status", tr("Status"), tr("Any status"), statuses)).empty(html! {
         strong { "No downtimes scheduled" } "A downtime suppresses notifications during maintenance. Samples are still recorded."
     });
     let page = list.paginate(&query, rows);
@@ -73,7 +74,7 @@ pub(super) async fn show(
         }
         section.panel.stacked-list.downtimes { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Downtimes", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(tr("Downtimes"), &LiveUpdate::Refresh(10), &body))
 }
 
 fn columns(view: &View) -> Vec<Column<'_, Row>> {
@@ -83,7 +84,7 @@ fn columns(view: &View) -> Vec<Column<'_, Row>> {
             .markup(move |row| html! { span.phone-label { (label) " " } (view.timestamp(at(row))) })
     };
     let mut columns = vec![
-        Column::new("status", "Status", |row: &Row| row.status.name().to_owned())
+        Column::new("status", tr("Status"), |row: &Row| row.status.name().to_owned())
             .rank(|row| row.status as i64)
             .markup(|row| {
                 labelled_badge(
@@ -95,12 +96,12 @@ fn columns(view: &View) -> Vec<Column<'_, Row>> {
                     row.status.name(),
                 )
             }),
-        Column::new("scope", "Applies to", |row: &Row| row.scope.clone()).primary(),
-        time("start", "Start", |row| row.period.start),
-        time("end", "End", |row| row.period.end),
-        Column::new("repeats", "Repeats", |row: &Row| row.recurrence.clone()),
-        Column::new("reason", "Reason", |row: &Row| row.downtime.name.clone()).class("reason"),
-        Column::new("user", "Scheduled by", |row: &Row| row.downtime.user.clone()).hide_when_narrow(),
+        Column::new("scope", tr("Applies to"), |row: &Row| row.scope.clone()).primary(),
+        time("start", tr("Start"), |row| row.period.start),
+        time("end", tr("End"), |row| row.period.end),
+        Column::new("repeats", tr("Repeats"), |row: &Row| row.recurrence.clone()),
+        Column::new("reason", tr("Reason"), |row: &Row| row.downtime.name.clone()).class("reason"),
+        Column::new("user", tr("Scheduled by"), |row: &Row| row.downtime.user.clone()).hide_when_narrow(),
     ];
     if view.may(&super::SET) {
         columns.push(Column::actions(move |row| actions(view, row)));
@@ -114,8 +115,8 @@ fn actions(view: &View, row: &Row) -> Markup {
     }
     let (path, scope) = (format!("/downtimes/{}", row.downtime.id), ellipsize(&row.scope, 80));
     let end = match row.status {
-        Status::Active => "End…",
-        Status::Scheduled | Status::Ended => "Delete…",
+        Status::Active => tr("End…"),
+        Status::Scheduled | Status::Ended => tr("Delete…"),
     };
     html! {
         @if row.status == Status::Active {
@@ -156,15 +157,15 @@ pub(super) async fn extend(
         Ok(extended) => {
             let until = format_time(end + i64::from(by_s), view.now, &view.zone);
             match extended.output == id {
-                true => format!("Downtime extended until {until}."),
-                false => format!(
+                true => tr!("Downtime extended until {until}."),
+                false => tr!(
                     "This occurrence was extended until {until} and is now listed separately. Later occurrences are unchanged."
                 ),
             }
         }
         // The list shows the current end, which explains the conflict better than an error page.
         Err(error) if error.status == axum::http::StatusCode::CONFLICT => {
-            format!("Not extended: {}.", error.message)
+            tr!("Not extended: {}.", error.message)
         }
         Err(error) => return Err(error.into()),
     };

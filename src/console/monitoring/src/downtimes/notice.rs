@@ -4,9 +4,10 @@ use super::service::describe_list;
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{View, ellipsize};
+use elpis_i18n::html;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::{Agent, Module};
-use maud::{Markup, html};
+use maud::Markup;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 

@@ -2,11 +2,12 @@
 
 use super::schedule;
 use elpis_console_core::ui::View;
+use elpis_i18n::html;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::zone_name;
 use elpis_store::ScopeCoverage;
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Number of occurrences shown for a recurring downtime.
 const SHOWN_OCCURRENCES: usize = 3;

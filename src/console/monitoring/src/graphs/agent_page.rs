@@ -12,9 +12,10 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::list::{Column, List, ListQuery, pager};
 use elpis_console_core::ui::{ErrorPage, View, agent_tabs, badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::natural_cmp;
 use elpis_store::{ModuleFilter, ModuleRow};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Minimum interval of live refresh, in seconds.
@@ -71,13 +72,13 @@ pub(super) async fn show(
             nav.switches aria-label="Graph overlays" { @for overlay in [Overlay::Thresholds, Overlay::Unknown, Overlay::LiveRefresh] {
                 (controls::switch(&options, overlay, &filter))
             } }
-            (pager(&list_query, page.rows.len(), page.total, "numeric module"))
+            (pager(&list_query, page.rows.len(), page.total, tr("numeric module")))
         }
     };
     let refresh_s = Some(options.refresh_s())
         .filter(|seconds| *seconds > 0)
         .map_or(0, |seconds| seconds.max(MIN_REFRESH_S));
-    Ok(view.render(&format!("{} graphs", agent.agent.alias), &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render(&tr!("{} graphs", agent.agent.alias), &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 /// Describes what the filter searches and the CSV export contains.
@@ -85,9 +86,11 @@ fn module_list() -> List<'static, ModuleRow> {
     List::new(
         "module",
         vec![
-            Column::new("name", "Module", |row: &ModuleRow| row.module.name.clone()),
-            Column::new("status", "Status", |row: &ModuleRow| row.state.status.as_str().to_owned()),
-            Column::new("value", "Last value", |row: &ModuleRow| row.module.format_value(&row.state.data)),
+            Column::new("name", tr("Module"), |row: &ModuleRow| row.module.name.clone()),
+            Column::new("status", tr("Status"), |row: &ModuleRow| row.state.status.as_str().to_owned()),
+            Column::new("value", tr("Last value"), |row: &ModuleRow| {
+                row.module.format_value(&row.state.data)
+            }),
         ],
     )
 }

@@ -5,9 +5,10 @@ use super::controls;
 use super::range::TimeRange;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{View, ellipsize};
+use elpis_i18n::html;
 use elpis_monitor::ModuleId;
 use elpis_store::{ModuleHistory, ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::{HashMap, HashSet};
 
 pub struct Graphs {

@@ -10,13 +10,14 @@ pub(super) use line::Line;
 use super::export::{axis_unit, swatch};
 use super::range::TimeRange;
 use elpis_api::reports::ReportChart;
+use elpis_i18n::{html, tr};
 use elpis_monitor::Status;
 use elpis_monitor::format::ellipsize;
 use elpis_reports::graphs::axis::AxisUnit;
 use elpis_reports::graphs::series::{Series, first_value_at, threshold_range};
 use elpis_reports::labels::module_label;
 use elpis_store::{ModuleHistory, ModuleRow};
-use maud::{Markup, html};
+use maud::Markup;
 use plot::Plot;
 use serde::Serialize;
 
@@ -103,10 +104,10 @@ impl Chart {
             let mut line = Line::new(&row.module, Series::of_row(row, history), label, line_class(index));
             // The current state says nothing about a range in the past.
             line.remark = match row.state.status {
-                _ if range.length.is_none() => "",
+                _ if range.length.is_none() => tr(""),
                 _ if row.module.disabled => " (disabled)",
                 Status::Unknown => " (unknown)",
-                _ => "",
+                _ => tr(""),
             };
             chart.push(line);
         }
@@ -161,9 +162,9 @@ impl Chart {
 
     fn label(&self, line: &Line) -> String {
         let axis = match self.axis_of(line) {
-            Some(0) => "",
-            Some(_) => " (right axis)",
-            None => " (not drawn: third unit)",
+            Some(0) => tr(""),
+            Some(_) => tr(" (right axis)"),
+            None => tr(" (not drawn: third unit)"),
         };
         format!("{}{}{axis}", line.label, line.remark)
     }

@@ -6,11 +6,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::lookup;
 use elpis_console_core::ui::ellipsize;
 use elpis_console_core::ui::form::{FormState, Picker};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{Module, ModuleId};
 use elpis_reports::graphs::axis::AxisUnit;
 use elpis_reports::labels::module_label;
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Maximum number of modules that are offered if the entry of the picker matches several.
 const MAX_CANDIDATES: usize = 10;
@@ -91,7 +92,7 @@ impl Comparison {
         store: &ScopedStore,
         entry: &str,
     ) -> Result<Result<ModuleRow, String>, ApiError> {
-        let no_match = || "No module matches. Enter part of its name or of its agent's name.".to_owned();
+        let no_match = || tr("No module matches. Enter part of its name or of its agent's name.").to_owned();
         let id = match entry.parse() {
             Ok(id) => ModuleId(id),
             Err(_) => {
@@ -146,7 +147,7 @@ impl Comparison {
     }
 
     fn third_unit_reason(&self, module: &Module) -> String {
-        format!(
+        tr!(
             "It needs a third axis ({}), but a graph has only two ({} and {}). Remove the modules on the right axis first.",
             AxisUnit::of(module).describe(),
             self.left_unit.describe(),
@@ -161,9 +162,8 @@ impl Comparison {
     /// Returns a notice for each module in the URL that is not drawn.
     pub(super) fn notices(&self) -> impl Iterator<Item = String> {
         let omitted = self.added.iter().filter(|added| added.placement == Placement::NotDrawn);
-        omitted.map(|added| {
-            format!("{} is not shown. {}", added.label(), self.third_unit_reason(&added.row.module))
-        })
+        omitted
+            .map(|added| tr!("{} is not shown. {}", added.label(), self.third_unit_reason(&added.row.module)))
     }
 
     /// Renders the picker, and a link to remove each added module.
@@ -172,7 +172,7 @@ impl Comparison {
         html! { div.pad.compare {
             form method="get" data-submit-on-pick {
                 (hidden_fields(&options.range.params())) (hidden_fields(&options.overlay_params()))
-                (self.form.field("add", "Compare with another module").placeholder("Agent or module name").required().picker(Picker::Module))
+                (self.form.field("add", tr("Compare with another module")).placeholder(tr("Agent or module name")).required().picker(Picker::Module))
                 button.button { "Add to graph" }
             }
             @if !self.candidates.is_empty() { ul { @for (id, label) in &self.candidates {

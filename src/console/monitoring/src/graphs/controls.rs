@@ -4,8 +4,9 @@ use super::query::{GraphOptions, OVERLAYS, Overlay};
 use super::range::TimeRange;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::url_encode;
+use elpis_i18n::{html, tr};
 use elpis_monitor::ModuleId;
-use maud::{Markup, html};
+use maud::Markup;
 
 pub(super) type Params<'a> = &'a [(&'static str, String)];
 
@@ -32,17 +33,17 @@ pub(super) fn overlay_switches(options: &GraphOptions, has_state_bars: bool) -> 
 pub(super) fn switch(options: &GraphOptions, overlay: Overlay, extra: Params<'_>) -> Markup {
     let (is_on, weeks) = (options.shows(overlay), options.comparison_weeks());
     let label = match overlay {
-        Overlay::Thresholds => "Thresholds".to_owned(),
-        Overlay::Unknown => "Unknown periods".to_owned(),
-        Overlay::Events => "Events".to_owned(),
-        Overlay::Alerts => "Alerts".to_owned(),
-        Overlay::Percentile => "95th percentile".to_owned(),
-        Overlay::Earlier if weeks == 1 => "Previous week".to_owned(),
+        Overlay::Thresholds => tr("Thresholds").to_owned(),
+        Overlay::Unknown => tr("Unknown periods").to_owned(),
+        Overlay::Events => tr("Events").to_owned(),
+        Overlay::Alerts => tr("Alerts").to_owned(),
+        Overlay::Percentile => tr("95th percentile").to_owned(),
+        Overlay::Earlier if weeks == 1 => tr("Previous week").to_owned(),
         // Few installations retain enough data to compare ranges of more than a year.
         Overlay::Earlier if weeks > 53 && !is_on => return html! {},
-        Overlay::Earlier => format!("{weeks} weeks earlier"),
+        Overlay::Earlier => tr!("{weeks} weeks earlier"),
         Overlay::LiveRefresh if !options.range.is_ongoing() => return html! {},
-        Overlay::LiveRefresh => "Live refresh".to_owned(),
+        Overlay::LiveRefresh => tr("Live refresh").to_owned(),
     };
     let params = [options.toggled(overlay).overlay_params().as_slice(), extra].concat();
     html! {

@@ -1,6 +1,7 @@
 //! Converts the histories of modules to the charts of reports. Performs no I/O.
 
 use elpis_api::reports::{ReportChart, ReportPoint, ReportSeries};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_quantity;
 use elpis_monitor::graph::Point;
 use elpis_pdf::{Axis, LineChart};
@@ -9,7 +10,7 @@ use elpis_reports::graphs::series::Series;
 use elpis_reports::labels::module_label;
 use elpis_store::{ModuleHistory, ModuleRow};
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Returns one chart for each unit of the modules.
 pub fn charts(modules: &[(ModuleRow, ModuleHistory)]) -> Vec<ReportChart> {
@@ -69,9 +70,9 @@ pub fn line_chart(chart: &ReportChart, span: (i64, i64), zone: &TimeZone) -> Lin
         let extremes = series.points.iter().map(|point| (point.min, point.max));
         let format = |value| format_quantity(value, &chart.unit);
         let remark = match extremes.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) {
-            None => " (no data)".to_owned(),
+            None => tr(" (no data)").to_owned(),
             Some(_) if chart.boolean => String::new(),
-            Some((min, max)) => format!(" (min {}, max {})", format(min), format(max)),
+            Some((min, max)) => tr!(" (min {}, max {})", format(min), format(max)),
         };
         elpis_pdf::Series {
             label: module_label(&series.module, &series.agent) + &remark,

@@ -14,6 +14,7 @@ use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::lookup;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::{ErrorPage, View, count_of, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::Module;
 use elpis_monitor::format::{format_quantity, plain_number};
 use elpis_monitor::graph::{Point, Window};
@@ -21,7 +22,7 @@ use elpis_monitor::time::zone_name;
 use elpis_reports::graphs::series::Series;
 use elpis_reports::labels::{format_in_zone, module_label};
 use elpis_store::{ModuleEvent, ModuleHistory, ModuleRow, ScopedStore, event_summary};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of event markers; more could not be distinguished in the graph.
@@ -49,14 +50,14 @@ fn mark(module: &Module, event: &ModuleEvent) -> Marker {
     let class = match event.severity {
         4 | 6 => "critical",
         3 => "warning",
-        5 => "unknown",
+        5 => tr("unknown"),
         _ => "normal",
     };
     let is_alert = event.event_type.starts_with("alert_");
     // The text of a status change ends with the bare value.
     let stored = event.text.strip_suffix(')').and_then(|text| text.rsplit('(').next());
     let value = stored.filter(|data| data.parse::<f64>().is_ok()).map(|data| module.display_value(data));
-    let text = ellipsize(&event_summary(&event.text, &value.unwrap_or_default(), ""), 300);
+    let text = ellipsize(&event_summary(&event.text, &value.unwrap_or_default(), tr("")), 300);
     Marker { at: event.at, class, is_alert, text }
 }
 
@@ -81,7 +82,7 @@ impl ModuleGraph {
         chart.show_states_of(row, &history);
         options.apply_to(&mut chart);
         if options.shows(Overlay::Percentile) && !chart.has_state_bars() {
-            let remark = if history.is_downsampled { " (estimate)" } else { "" };
+            let remark = if history.is_downsampled { " (estimate)" } else { tr("") };
             let label = |p95| format!("p95: {}{remark}", format_quantity(p95, &ellipsize(&module.unit, 20)));
             chart.p95 = history.graph.p95.map(|p95| (p95, label(p95)));
         }
@@ -95,7 +96,7 @@ impl ModuleGraph {
             for point in &mut series.points {
                 (point.from, point.to) = (point.from + shift_s, point.to + shift_s);
             }
-            let label = format!("{} earlier", count_of(options.comparison_weeks(), "week"));
+            let label = tr!("{} earlier", count_of(options.comparison_weeks(), "week"));
             chart.push(Line::new(module, series, label, "before".to_owned()));
             others.push(earlier);
         }
@@ -149,11 +150,11 @@ impl ModuleGraph {
     fn describe_range(&self) -> String {
         let [from, to] =
             <[i64; 2]>::from(self.options.range.span).map(|at| self.format_time(at, "%Y-%m-%d %H:%M"));
-        format!("{from} to {to} {}", zone_name(&self.options.range.zone))
+        tr!("{from} to {to} {}", zone_name(&self.options.range.zone))
     }
 
     fn title(&self) -> String {
-        format!("{} from {}", ellipsize(&self.module.name, 200), self.describe_range())
+        tr!("{} from {}", ellipsize(&self.module.name, 200), self.describe_range())
     }
 
     /// Returns the explanations below the legend.
@@ -161,29 +162,30 @@ impl ModuleGraph {
         let chart = &self.chart;
         let is_aggregated = self.own_points().iter().any(|point| point.min != point.max);
         let notes = [
-            (self.module.is_text(), "Value changes per interval"),
-            (is_aggregated && chart.has_state_bars(), "An interval is down if it has at least one failure"),
-            (is_aggregated && !chart.has_state_bars(), "Line: average; band: minimum to maximum"),
-            (chart.marks.iter().any(|mark| !mark.is_alert), "▼ event"),
-            (chart.marks.iter().any(|mark| mark.is_alert), "◆ alert"),
+            (self.module.is_text(), tr("Value changes per interval")),
+            (
+                is_aggregated && chart.has_state_bars(),
+                tr("An interval is down if it has at least one failure"),
+            ),
+            (is_aggregated && !chart.has_state_bars(), tr("Line: average; band: minimum to maximum")),
+            (chart.marks.iter().any(|mark| !mark.is_alert), tr("▼ event")),
+            (chart.marks.iter().any(|mark| mark.is_alert), tr("◆ alert")),
         ];
         let mut notes = Vec::from_iter(notes.into_iter().filter(|note| note.0).map(|note| note.1.to_owned()));
         if let Some((p95, _)) = chart.p95 {
             let remark = if self.history.is_downsampled {
-                " (estimate from downsampled data, likely too low)"
+                tr(" (estimate from downsampled data, likely too low)")
             } else {
-                ""
+                tr("")
             };
-            notes.push(format!(
+            notes.push(tr!(
                 "95th percentile: {}{remark}",
                 format_quantity(p95, &ellipsize(&self.module.unit, 20))
             ));
         }
         if let Some(first) = chart.first_value_at {
             let time = self.format_time(first, "%Y-%m-%d %H:%M");
-            notes.push(format!(
-                "First value at {time}; no earlier data in this range or the 48 hours before it"
-            ));
+            notes.push(tr!("First value at {time}; no earlier data in this range or the 48 hours before it"));
         }
         notes
     }

@@ -3,8 +3,9 @@
 use super::controls::{Params, hidden_fields, url};
 use super::range::{DAY_S, TimeRange, YEAR_S, length_label};
 use elpis_console_core::ui::form::FormState;
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::zone_name;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The lengths in the toolbar, and the further ones in its menu.
 const COMMON_LENGTHS_S: [i64; 4] = [3600, 6 * 3600, DAY_S, 7 * DAY_S];
@@ -34,7 +35,7 @@ pub fn render(range: &TimeRange, other_params: &[(&'static str, String)]) -> Mar
     html! { nav.time-picker aria-label="Time range" data-range=(range.query()) {
         div.spans {
             (presets(&COMMON_LENGTHS_S))
-            @if let Some(yesterday) = range.yesterday() { (link(&yesterday, "Yesterday")) }
+            @if let Some(yesterday) = range.yesterday() { (link(&yesterday, tr("Yesterday"))) }
         }
         div.time-steps {
             details.menu open[range.rejected.is_some()] {
@@ -46,9 +47,9 @@ pub fn render(range: &TimeRange, other_params: &[(&'static str, String)]) -> Mar
                 }
             }
             // These follow the label, so that they stay under the pointer when its width changes.
-            (step("range-earlier", "Earlier", range.earlier(), "M10 3 5 8l5 5"))
-            (step("range-later", "Later", range.later(), "m6 3 5 5-5 5"))
-            (step("range-wider", "Zoom out", range.zoomed_out(), "M2 7a5 5 0 1 0 10 0A5 5 0 0 0 2 7m3 0h4m1.6 3.6L14 14"))
+            (step("range-earlier", tr("Earlier"), range.earlier(), "M10 3 5 8l5 5"))
+            (step("range-later", tr("Later"), range.later(), "m6 3 5 5-5 5"))
+            (step("range-wider", tr("Zoom out"), range.zoomed_out(), "M2 7a5 5 0 1 0 10 0A5 5 0 0 0 2 7m3 0h4m1.6 3.6L14 14"))
         }
         @if range.is_shortened {
             p.small.muted { "This page shows at most " (length_label(range.max_s)) ". For a longer range, open a module's own graph." }
@@ -58,17 +59,17 @@ pub fn render(range: &TimeRange, other_params: &[(&'static str, String)]) -> Mar
 
 fn custom_range(range: &TimeRange, other_params: Params<'_>) -> Markup {
     let mut form = FormState::default();
-    form.set_date_time("from", range.span.0, &range.zone);
-    form.set_date_time("to", range.span.1, &range.zone);
+    form.set_date_time(tr("from"), range.span.0, &range.zone);
+    form.set_date_time(tr("to"), range.span.1, &range.zone);
     if let Some((from, to, why)) = &range.rejected {
-        form.set("from", from);
-        form.set("to", to);
+        form.set(tr("from"), from);
+        form.set(tr("to"), to);
         form.add_error("to", why);
     }
     html! { form method="get" {
         (hidden_fields(other_params))
-        (form.field("from", "From").required().date_time())
-        (form.field("to", "To").date_time())
+        (form.field(tr("from"), tr("From")).required().date_time())
+        (form.field(tr("to"), tr("To")).date_time())
         span.small.muted { "Times are in " (zone_name(&range.zone)) "." }
         input.button.main type="submit" value="Apply time range";
     } }

@@ -4,6 +4,7 @@ use elpis_api::time::TimeInput;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::View;
+use elpis_i18n::tr;
 use elpis_monitor::format::format_seconds;
 use elpis_monitor::graph::MAX_WINDOW_S;
 use elpis_monitor::time::{Unit, offset_at, parse_duration_in};
@@ -143,7 +144,7 @@ impl TimeRange {
     pub fn params(&self) -> Vec<(&'static str, String)> {
         match self.length {
             Some(length) => vec![("span", length.to_string())],
-            None => vec![("from", self.span.0.to_string()), ("to", self.span.1.to_string())],
+            None => vec![(tr("from"), self.span.0.to_string()), (tr("to"), self.span.1.to_string())],
         }
     }
 
@@ -155,7 +156,7 @@ impl TimeRange {
     /// Describes the range, such as `Last 6 h` or `Fri 1 Jan, 12:00 to 16:00`.
     pub fn label(&self) -> String {
         if let Some(length_s) = self.length {
-            return format!("Last {}", length_label(length_s));
+            return tr!("Last {}", length_label(length_s));
         }
         let (from, to) = self.span;
         let text = |at: i64, format: &str| format_in_zone(at, &self.zone, format);
@@ -164,13 +165,13 @@ impl TimeRange {
         let clock = if self.seconds() < 600 { "%H:%M:%S" } else { "%H:%M" };
         // Around a daylight-saving change, the clock alone does not tell the time.
         let is_ambiguous = offset_at(&self.zone, from - 3600) != offset_at(&self.zone, to + 3600);
-        let time = |at: i64| text(at, &[clock, if is_ambiguous { " %Z" } else { "" }].concat());
+        let time = |at: i64| text(at, &[clock, if is_ambiguous { " %Z" } else { tr("") }].concat());
         if self.is_one_day() {
-            format!("{}, all day", date(from))
+            tr!("{}, all day", date(from))
         } else if date(from) == date(to) {
-            format!("{}, {} to {}", date(from), time(from), time(to))
+            tr!("{}, {} to {}", date(from), time(from), time(to))
         } else {
-            format!("{}, {} to {}, {}", date(from), time(from), date(to), time(to))
+            tr!("{}, {} to {}, {}", date(from), time(from), date(to), time(to))
         }
     }
 

@@ -9,11 +9,12 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_size;
 use elpis_reports::labels::{format_span, group_label};
 use elpis_store::event_summary;
 use elpis_store::incidents::{CLOSED, MAX_ATTACHMENT_BYTES};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) async fn show(
@@ -52,7 +53,7 @@ pub(super) async fn render(view: &View, app: &App, id: u32, form: &FormState) ->
         }
         (form.with_summary(&panels))
     };
-    Ok(view.render(&format!("Incident {id}: {}", incident.title), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("Incident {id}: {}", incident.title), &LiveUpdate::Refresh(0), &body))
 }
 
 fn actions(view: &View, incident: &Incident) -> Markup {
@@ -67,10 +68,10 @@ fn actions(view: &View, incident: &Incident) -> Markup {
     };
     html! { div.tools.end {
         @if incident.status == CLOSED {
-            (button("Reopen", "status", CLOSED, "open"))
+            (button(tr("Reopen"), "status", CLOSED, "open"))
         } @else {
-            @if incident.owner != view.caller.name() { (button("Assign to me", "owner", &incident.owner, view.caller.name())) }
-            (button("Close incident", "status", &incident.status, CLOSED))
+            @if incident.owner != view.caller.name() { (button(tr("Assign to me"), "owner", &incident.owner, view.caller.name())) }
+            (button(tr("Close incident"), "status", &incident.status, CLOSED))
         }
         a.button href={(url) "/edit"} { "Edit" }
         @if incident.status == CLOSED { a.button href={(url) "/delete"} data-dialog { "Delete…" } }
@@ -97,7 +98,7 @@ fn facts_panel(view: &View, incident: &Incident) -> Markup {
 
 fn severity_badge(severity: &str) -> Markup {
     let state = match severity {
-        "minor" => "unknown",
+        "minor" => tr("unknown"),
         "notice" => "not_init",
         name => name,
     };
@@ -106,9 +107,9 @@ fn severity_badge(severity: &str) -> Markup {
 
 /// Rewords the text of an event, which may follow the name of its agent.
 fn readable(text: &str) -> String {
-    let start = [": Module '", ": Alert "].into_iter().filter_map(|start| text.find(start)).min();
+    let start = [tr(": Module '"), tr(": Alert ")].into_iter().filter_map(|start| text.find(start)).min();
     let (agent, event) = text.split_at(start.map_or(0, |start| start + 2));
-    format!("{agent}{}", event_summary(event, "", ""))
+    format!("{agent}{}", event_summary(event, tr(""), tr("")))
 }
 
 /// Renders a linked problem or event.
@@ -126,7 +127,7 @@ fn timeline_panel(view: &View, details: &IncidentDetails, may_edit: bool, form: 
         header { h2 { "Timeline" } span.muted { "newest first" } }
         @if may_edit { form.pad.note-form method="post" action={(url) "/notes"} {
             (view.csrf())
-            (form.field("note", "Note").required().multiline())
+            (form.field("note", tr("Note")).required().multiline())
             div.tools { button.button.main disabled[!view.writable] { "Add note" } }
         } }
         ol.incident-items { @for entry in details.timeline.iter().rev() { li.is-note[entry.kind == timeline::NOTE] {
@@ -165,7 +166,7 @@ fn links_panel(view: &View, details: &IncidentDetails, may_edit: bool) -> Markup
 
 fn attachments_panel(view: &View, details: &IncidentDetails, may_edit: bool, form: &FormState) -> Markup {
     let url = format!("{}/attachments", page_url(details.incident.id));
-    let hint = format!("Up to {} MiB.", MAX_ATTACHMENT_BYTES >> 20);
+    let hint = tr!("Up to {} MiB.", MAX_ATTACHMENT_BYTES >> 20);
     html! { section.panel {
         header { h2 { "Attachments" } }
         @if !details.attachments.is_empty() {
@@ -181,7 +182,7 @@ fn attachments_panel(view: &View, details: &IncidentDetails, may_edit: bool, for
         }
         @if may_edit { form.pad method="post" action=(url) enctype="multipart/form-data" {
             (view.csrf())
-            (form.field("file", "File").hint(&hint).required().typed("file"))
+            (form.field("file", tr("File")).hint(&hint).required().typed("file"))
             div.tools { button.button disabled[!view.writable] { "Attach" } }
         } }
     } }

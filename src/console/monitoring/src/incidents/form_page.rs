@@ -13,12 +13,13 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{self, Field, FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::incidents::{
     AddLinks, INCIDENT_SETTINGS, IncidentFilter, IncidentRow, LinkRow, PRIORITIES, STATUSES, SetIncident,
 };
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of existing incidents that the form offers.
@@ -38,11 +39,12 @@ fn input(name: &str, field: Field<'_>, sources: &[String], current_source: &str)
         "status" => field.select(options(STATUSES)),
         "source" => {
             let mut names: Vec<&str> =
-                std::iter::once("").chain(sources.iter().map(String::as_str)).collect();
+                std::iter::once(tr("")).chain(sources.iter().map(String::as_str)).collect();
             if !names.contains(&current_source) {
                 names.push(current_source);
             }
-            field.select(names.into_iter().map(|name| (name, if name.is_empty() { "None" } else { name })))
+            field
+                .select(names.into_iter().map(|name| (name, if name.is_empty() { tr("None") } else { name })))
         }
         "owner" => field.picker(Picker::User),
         _ => field.picker(Picker::Group),
@@ -85,7 +87,7 @@ async fn selection_panel(view: &View, app: &App, links: &[LinkRow]) -> Result<Ma
             header { h2 { "Existing incident" } }
             form.pad method="post" action="/incidents/link" {
                 (view.csrf()) (hidden_links(links))
-                (form.field("incident", "Incident").select(choices))
+                (form.field("incident", tr("Incident")).select(choices))
                 div.tools { button.button disabled[!view.writable] { "Add to this incident" } }
             }
         } }
@@ -102,20 +104,20 @@ async fn render_new(view: &View, app: &App, links: &[LinkRow], mut form: FormSta
     form.set_default("priority", "medium");
     form.set_default("owner", view.caller.name());
     let group_hint = match links {
-        [] => {
-            "Users who can view this group can see the incident. If empty, only users who can view all your groups can."
-        }
-        _ => {
-            "Users who can view this group can see the incident. Defaults to the selection's group, if it has only one."
-        }
+        [] => tr(
+            "Users who can view this group can see the incident. If empty, only users who can view all your groups can.",
+        ),
+        _ => tr(
+            "Users who can view this group can see the incident. Defaults to the selection's group, if it has only one.",
+        ),
     };
     let fields = html! {
         @for setting in INCIDENT_SETTINGS.iter().filter(|setting| setting.name != "status") {
             @let hint = if setting.name == "group" { group_hint.to_owned() } else { format!("{}.", setting.help) };
-            (input(setting.name, form.field(setting.name, setting.label).hint(&hint), &sources, ""))
+            (input(setting.name, form.field(setting.name, setting.label).hint(&hint), &sources, tr("")))
         }
     };
-    let title = if links.is_empty() { "Open an incident" } else { "Add to an incident" };
+    let title = if links.is_empty() { tr("Open an incident") } else { tr("Add to an incident") };
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/incidents" { "Incidents" } }
         div.head { h1 { (title) } }
@@ -149,8 +151,8 @@ async fn show_for_selection(
     query: Fields,
 ) -> PageResult {
     let query: SettingValues = query.into_iter().collect();
-    if query.get("all").is_some_and(|all| all == "yes") {
-        let text = "An incident cannot link all matching rows. Go back and select the rows individually.";
+    if query.get(tr("all")).is_some_and(|all| all == "yes") {
+        let text = tr("An incident cannot link all matching rows. Go back and select the rows individually.");
         return Err(ApiError::bad_request(text).into());
     }
     let links = service::resolve_links(&view.caller.store(app)?, &request, view.now).await?;
@@ -197,7 +199,7 @@ pub(super) async fn submit_new(
         Err(error) => (Vec::new(), Err(error)),
     };
     match result {
-        Ok(id) => Ok(flash::redirect_with_text(&view, &page_url(id), &format!("Opened incident {id}."))),
+        Ok(id) => Ok(flash::redirect_with_text(&view, &page_url(id), &tr!("Opened incident {id}."))),
         Err(error) if error.status.is_client_error() => {
             let form = FormState::new(values).with_errors(&error);
             Ok((error.status, render_new(&view, &app, &links, form).await?).into_response())
@@ -216,7 +218,7 @@ pub(super) async fn submit_links(
     let links = submitted_links(&view, &app, &fields).await?;
     let result = view.caller.execute(&app, &AddLinks { incident, links }).await?;
     let confirmation =
-        if result.affected.is_empty() { "The selection was already linked." } else { "Linked." };
+        if result.affected.is_empty() { tr("The selection was already linked.") } else { tr("Linked.") };
     Ok(flash::redirect_with_text(&view, &page_url(incident), confirmation))
 }
 
@@ -228,7 +230,7 @@ async fn render_existing(view: &View, app: &App, id: u32, form: &FormState) -> P
     let fields = html! { @for setting in INCIDENT_SETTINGS {
         (form.setting_with(setting, &(setting.get)(&incident), |field| input(setting.name, field, &sources, &incident.source)))
     } };
-    let title = format!("Edit incident {id}");
+    let title = tr!("Edit incident {id}");
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/incidents" { "Incidents" } }
         div.head { h1 { (title) } }

@@ -14,6 +14,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::upload::read_file;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::tr;
 use elpis_monitor::SettingValues;
 use elpis_store::incidents::{AddAttachment, DeleteAttachment, DeleteLink, DeleteNote, MAX_ATTACHMENT_BYTES};
 use std::sync::Arc;
@@ -93,9 +94,9 @@ async fn confirm(
 ) -> PageResult {
     view.require_in(&DELETE, view.caller.store(app)?.incident(id).await?.group_id)?;
     let dialog = DeletionDialog {
-        title: &format!("Delete this {noun}?"),
+        title: &tr!("Delete this {noun}?"),
         consequence,
-        button: &format!("Delete {noun}"),
+        button: &tr!("Delete {noun}"),
         action: &format!("{}{path}/delete", page_url(id)),
         back: &page_url(id),
     };
@@ -108,8 +109,8 @@ pub(super) async fn confirm_deletion(
     Path(id): Path<u32>,
 ) -> PageResult {
     let consequence =
-        "Its notes, attachments and timeline are deleted permanently. Linked events are not affected.";
-    confirm(&view, &app, id, ("incident", ""), consequence).await
+        tr("Its notes, attachments and timeline are deleted permanently. Linked events are not affected.");
+    confirm(&view, &app, id, ("incident", tr("")), consequence).await
 }
 
 pub(super) async fn confirm_note_deletion(
@@ -117,7 +118,8 @@ pub(super) async fn confirm_note_deletion(
     State(app): State<Arc<App>>,
     Path((incident, id)): Path<(u32, u32)>,
 ) -> PageResult {
-    let consequence = "The timeline will show that you deleted a note. Its text remains in the audit log.";
+    let consequence =
+        tr("The timeline will show that you deleted a note. Its text remains in the audit log.");
     confirm(&view, &app, incident, ("note", &format!("/notes/{id}")), consequence).await
 }
 
@@ -126,7 +128,7 @@ pub(super) async fn confirm_detach(
     State(app): State<Arc<App>>,
     Path((incident, id)): Path<(u32, u32)>,
 ) -> PageResult {
-    let consequence = "The file is deleted permanently. The timeline will show that you deleted it.";
+    let consequence = tr("The file is deleted permanently. The timeline will show that you deleted it.");
     confirm(&view, &app, incident, ("attachment", &format!("/attachments/{id}")), consequence).await
 }
 
@@ -160,5 +162,5 @@ pub(super) async fn unlink(
     _: CsrfForm<EmptyForm>,
 ) -> PageResult {
     view.caller.execute_delete(&app, &DeleteLink { incident, id }).await?;
-    Ok(flash::redirect_with_text(&view, &page_url(incident), "Unlinked."))
+    Ok(flash::redirect_with_text(&view, &page_url(incident), tr("Unlinked.")))
 }

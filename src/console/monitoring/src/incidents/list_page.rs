@@ -7,10 +7,11 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::natural_cmp;
 use elpis_reports::labels::group_label;
 use elpis_store::incidents::{CLOSED, IncidentFilter, IncidentRow, PRIORITIES, STATUSES};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Returns the label of a status or a priority, such as `In progress`.
@@ -33,7 +34,7 @@ pub(super) fn priority_badge(priority: &str, status: &str) -> Markup {
         _ if status == CLOSED => "not_init",
         "critical" => "critical",
         "high" => "warning",
-        "medium" => "unknown",
+        "medium" => tr("unknown"),
         _ => "not_init",
     };
     labelled_badge(state, &label(priority))
@@ -45,23 +46,24 @@ pub(super) fn owner_label(owner: &str) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, IncidentRow>> {
     vec![
-        Column::new("", "ID", |row: &IncidentRow| row.id.to_string()).class("muted").hide_on_phone(),
-        Column::new("", "Priority", |row: &IncidentRow| label(&row.priority))
+        Column::new(tr(""), tr("ID"), |row: &IncidentRow| row.id.to_string()).class("muted").hide_on_phone(),
+        Column::new(tr(""), tr("Priority"), |row: &IncidentRow| label(&row.priority))
             .markup(|row| priority_badge(&row.priority, &row.status)),
-        Column::new("", "Title", |row: &IncidentRow| row.title.clone())
+        Column::new(tr(""), tr("Title"), |row: &IncidentRow| row.title.clone())
             .primary()
             .class("text")
             .markup(|row| html! { a href=(page_url(row.id)) { (row.title) } }),
-        Column::new("", "Status", |row: &IncidentRow| label(&row.status)).class("nowrap"),
-        Column::new("", "Owner", |row: &IncidentRow| row.owner.clone())
+        Column::new(tr(""), tr("Status"), |row: &IncidentRow| label(&row.status)).class("nowrap"),
+        Column::new(tr(""), tr("Owner"), |row: &IncidentRow| row.owner.clone())
             .markup(|row| owner_label(&row.owner))
             .hide_on_phone(),
-        Column::new("", "Group", |row: &IncidentRow| group_label(&row.group).to_owned()).hide_on_phone(),
-        Column::new("", "Source", |row: &IncidentRow| row.source.clone()).hide_when_narrow(),
-        Column::new("", "Opened", |row: &IncidentRow| view.export_time(row.opened_at))
+        Column::new(tr(""), tr("Group"), |row: &IncidentRow| group_label(&row.group).to_owned())
+            .hide_on_phone(),
+        Column::new(tr(""), tr("Source"), |row: &IncidentRow| row.source.clone()).hide_when_narrow(),
+        Column::new(tr(""), tr("Opened"), |row: &IncidentRow| view.export_time(row.opened_at))
             .markup(|row| view.timestamp(row.opened_at))
             .hide_when_narrow(),
-        Column::new("", "Updated", |row: &IncidentRow| view.export_time(row.updated_at))
+        Column::new(tr(""), tr("Updated"), |row: &IncidentRow| view.export_time(row.updated_at))
             .markup(|row| view.timestamp(row.updated_at))
             .hide_on_phone(),
     ]
@@ -91,12 +93,12 @@ pub(super) async fn show(
         groups.iter().map(|one| (&*one.name, group_label(&one.name))).collect();
     groups.sort_by(|a, b| natural_cmp(a.1, b.1));
     let mut statuses = options(STATUSES);
-    statuses.insert(0, ("active".to_owned(), "Not closed".to_owned()));
+    statuses.insert(0, ("active".to_owned(), tr("Not closed").to_owned()));
     let filters = html! {
-        (query.select("status", "Status", "Any status", statuses))
-        (query.select("priority", "Priority", "Any priority", options(PRIORITIES)))
-        (query.select("owner", "Owner", "Any owner", [(view.caller.name(), "Assigned to me")]))
-        (query.select("group", "Group", "All groups", groups))
+        (query.select("status", tr("Status"), tr("Any status"), statuses))
+        (query.select("priority", tr("Priority"), tr("Any priority"), options(PRIORITIES)))
+        (query.select("owner", tr("Owner"), tr("Any owner"), [(view.caller.name(), tr("Assigned to me"))]))
+        (query.select("group", tr("Group"), tr("All groups"), groups))
     };
     let list = List::new("incident", columns(&view)).filters(filters).empty(html! {
         strong { "No incidents" }
@@ -113,5 +115,5 @@ pub(super) async fn show(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Incidents", &LiveUpdate::Refresh(30), &body))
+    Ok(view.render(tr("Incidents"), &LiveUpdate::Refresh(30), &body))
 }

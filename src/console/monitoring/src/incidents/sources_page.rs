@@ -9,9 +9,9 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::incidents::AddSource;
-use maud::html;
 use std::sync::Arc;
 
 const PAGE: &str = "/incident-sources";
@@ -32,12 +32,12 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
             } } } }
             @if may_edit { form.pad method="post" action=(PAGE) {
                 (view.csrf())
-                (form.with_summary(&form.field("name", "New source").hint("Deleting a source does not change the incidents that have it.").required().text()))
+                (form.with_summary(&form.field("name", tr("New source")).hint(tr("Deleting a source does not change the incidents that have it.")).required().text()))
                 div.tools { button.button.main disabled[!view.writable] { "Add source" } }
             } }
         }
     };
-    Ok(view.render("Incident sources", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Incident sources"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

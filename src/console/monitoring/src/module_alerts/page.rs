@@ -7,9 +7,10 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{GroupId, ModuleId};
 use elpis_store::{AlertMode, ForceAlert, ModuleAlert, SetAlertMode, limiting_group};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -45,8 +46,11 @@ fn may_edit_rule(view: &View, alert: &ModuleAlert) -> bool {
 
 fn buttons(view: &View, module: ModuleId, alert: &ModuleAlert) -> Markup {
     let name = &alert.rule.template.name;
-    let modes =
-        [(AlertMode::Enabled, "Enable"), (AlertMode::Standby, "Standby"), (AlertMode::Disabled, "Disable")];
+    let modes = [
+        (AlertMode::Enabled, tr("Enable")),
+        (AlertMode::Standby, tr("Standby")),
+        (AlertMode::Disabled, tr("Disable")),
+    ];
     html! {
         form.tools method="post" action={"/modules/" (module) "/alerts/mode"} {
             (view.csrf()) input type="hidden" name="rule" value=(name);
@@ -90,6 +94,6 @@ pub(crate) async fn force(
     Ok(flash::redirect_with_text(
         &view,
         "/notifications",
-        "The rule has fired. The status of its notifications appears here in a moment.",
+        tr("The rule has fired. The status of its notifications appears here in a moment."),
     ))
 }

@@ -5,10 +5,11 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{Column, List, ListQuery, search_words};
 use elpis_console_core::ui::sparkline::{Span, Sparklines};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{Agent, AgentId, effective_interval};
 use elpis_store::{ModuleFilter, ModuleRow, ScopedStore, severity_rank};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Returns an agent's modules, sorted by severity, module group and name.
 pub(crate) async fn load(store: &ScopedStore, agent: AgentId) -> Result<Vec<ModuleRow>, ApiError> {
@@ -40,7 +41,7 @@ pub(crate) fn filters(query: &ListQuery, rows: &[ModuleRow]) -> Markup {
     groups.dedup();
     html! {
         (columns::state_filter(query))
-        @if !groups.is_empty() { (query.select("module_group", "Module group", "All module groups", groups.iter().map(|name| (name, name)))) }
+        @if !groups.is_empty() { (query.select("module_group", tr("Module group"), tr("All module groups"), groups.iter().map(|name| (name, name)))) }
     }
 }
 
@@ -59,13 +60,13 @@ pub(crate) fn list<'a>(
     let mut all = vec![
         columns::state(view),
         columns::name(),
-        Column::new("type", "Type", |row: &ModuleRow| row.module.module_type.name().to_owned())
+        Column::new("type", tr("Type"), |row: &ModuleRow| row.module.module_type.name().to_owned())
             .class("muted module-type")
             .hide_when_narrow(),
     ];
     if shows_groups {
         all.push(
-            Column::new("group", "Module group", |row: &ModuleRow| row.module.group_name().to_owned())
+            Column::new("group", tr("Module group"), |row: &ModuleRow| row.module.group_name().to_owned())
                 .hide_on_phone(),
         );
     }
@@ -76,7 +77,7 @@ pub(crate) fn list<'a>(
     }
     all.extend([
         columns::value(),
-        Column::new("changed", "Last change", |row: &ModuleRow| {
+        Column::new("changed", tr("Last change"), |row: &ModuleRow| {
             view.export_time(row.state.last_status_change)
         })
         .rank(|row| row.state.last_status_change)
@@ -84,7 +85,7 @@ pub(crate) fn list<'a>(
         .hide_when_narrow()
         .numeric(),
         columns::last_seen(view, "seen"),
-        Column::new("node", "Node", |row: &ModuleRow| row.running_by.clone())
+        Column::new("node", tr("Node"), |row: &ModuleRow| row.running_by.clone())
             .hide_when_narrow()
             .class("nowrap"),
     ]);

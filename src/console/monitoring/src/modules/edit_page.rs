@@ -16,10 +16,10 @@ use elpis_console_core::ui::edit::{check_confirmation, delete_form, settings_for
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, form, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::module_settings;
 use elpis_monitor::{Module, ModuleId, SettingValues};
 use elpis_store::{DeleteModule, ModulePattern, ModuleSearch, ScopedStore, SetModules, SettingsUpdate};
-use maud::html;
 use std::sync::{Arc, LazyLock};
 
 /// The settings that are not folded away.
@@ -65,18 +65,18 @@ async fn render_page(view: &View, app: &App, id: ModuleId, form: FormState) -> R
     let row = lookup::find_module(&view.caller.store(app)?, id).await?;
     view.require_in(&SET, row.group)?;
     let consequences = match row.module.is_check() {
-        true => "The check will stop, and its samples will be deleted when their retention period ends.",
+        true => tr("The check will stop, and its samples will be deleted when their retention period ends."),
         false if row.module.is_derived => {
-            "Its definition will be deleted, and its samples when their retention period ends."
+            tr("Its definition will be deleted, and its samples when their retention period ends.")
         }
         false => {
-            "The module's samples will be deleted when their retention period ends. If its agent still \
-             reports the module, the next report will create it again."
+            tr("The module's samples will be deleted when their retention period ends. If its agent still \
+             reports the module, the next report will create it again.")
         }
     };
     let delete = delete_form(view, &format!("/modules/{id}/delete"), &row.module.name, consequences);
     let body = html! { (page::page_header(view, &row, "settings")) (settings_form(view, (module_settings(), BASIC_SETTINGS), &row.module, &form, &delete)) };
-    Ok(view.render(&format!("{} settings", row.module.name), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("{} settings", row.module.name), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(crate) async fn show(
@@ -138,7 +138,7 @@ pub(crate) async fn delete(
 /// Returns the IDs of the modules that a request selects. Filters and patterns match only those that may be changed.
 async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Result<Vec<u32>, ApiError> {
     let store = &store.limited_to_write_scope();
-    let (name, agent) = (value(pairs, "name").to_owned(), value(pairs, "agent").to_owned());
+    let (name, agent) = (value(pairs, "name").to_owned(), value(pairs, tr("agent")).to_owned());
     Ok(match Selector::parse(pairs, "/modules")? {
         Selector::Ids(ids) => ids,
         // The list on an agent's page.

@@ -10,8 +10,8 @@ use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, ListPage, ListQuery, search_words};
 use elpis_console_core::ui::tags;
+use elpis_i18n::{html, tr};
 use elpis_store::{ModuleOrder, ModulePattern, ModuleRow, ModuleSearch, ServerKind};
-use maud::html;
 use std::sync::Arc;
 
 /// Converts the list's parameters. A `name` or `agent` without `*` matches anywhere in a name.
@@ -25,7 +25,7 @@ pub(super) fn search(query: &ListQuery) -> Result<ModuleSearch, ApiError> {
         words: search_words(query.search()),
         pattern: ModulePattern {
             name: pattern("name"),
-            agent: pattern("agent"),
+            agent: pattern(tr("agent")),
             kind: (query.get("kind") == "checks").then_some(ServerKind::Network),
         },
         status: columns::STATES.into_iter().find(|status| status.as_str() == query.get("state")),
@@ -48,7 +48,7 @@ pub(crate) async fn list(
     let store = view.caller.store(&app)?;
     let (ids, total) = store.search_modules(&search(&query)?).await?;
     let page = ListPage { rows: store.modules_by_id(&ids).await?, total };
-    let agent = Column::new("agent", "Agent", |row: &ModuleRow| row.agent_alias.clone())
+    let agent = Column::new(tr("agent"), tr("Agent"), |row: &ModuleRow| row.agent_alias.clone())
         .markup(
             |row| html! { a href={"/agents/id:" (row.module.agent)} title=(row.agent) { (row.agent_alias) } },
         )
@@ -56,15 +56,15 @@ pub(crate) async fn list(
         .hide_on_phone();
     let name =
         columns::name().markup(|row| html! { (columns::link(row)) small.phone-only { (row.agent_alias) } });
-    let all = vec![columns::state(&view), name, agent, columns::value(), columns::last_seen(&view, "")];
+    let all = vec![columns::state(&view), name, agent, columns::value(), columns::last_seen(&view, tr(""))];
     let list = columns::list(&view, all)
         .filters(html! {
-            @for (name, label) in [("name", "Module name pattern"), ("agent", "Agent name pattern")] {
+            @for (name, label) in [("name", tr("Module name pattern")), (tr("agent"), tr("Agent name pattern"))] {
                 input.less[query.get(name).is_empty()] type="search" name=(name) value=(query.get(name)) placeholder=(label) aria-label=(label) maxlength="200";
             }
             (tags::filter_input(&query))
             (columns::state_filter(&query))
-            (query.select("kind", "Type", "All types", [("checks", "Network checks")]))
+            (query.select("kind", tr("Type"), tr("All types"), [("checks", tr("Network checks"))]))
         })
         .empty(html! { strong { "No modules yet" } "Modules are created from agents' reports, or when you add a check." });
     if query.wants_csv() {
@@ -80,5 +80,5 @@ pub(crate) async fn list(
         }
         section.panel { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Modules", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(tr("Modules"), &LiveUpdate::Refresh(10), &body))
 }

@@ -20,6 +20,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, format, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::tags::is_tag_line;
 use elpis_monitor::{ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
@@ -29,7 +30,7 @@ use elpis_store::{
     CompoundAlert, EventFilter, EventRow, ModuleAlert, ModuleRow, NotificationFilter, NotificationRow,
     RunCheck,
 };
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -154,9 +155,14 @@ pub(super) async fn render(
     let policy =
         Box::pin(elpis_console_collection::policies::origin::module_panel(view, &store, row)).await?;
     let problem = Box::pin(ModuleProblem::load(view, &store, row)).await?;
-    let resolved =
-        Box::pin(problems::panels::resolved(view, &store, row.module.agent, Some(id), "Resolved problems"))
-            .await?;
+    let resolved = Box::pin(problems::panels::resolved(
+        view,
+        &store,
+        row.module.agent,
+        Some(id),
+        tr("Resolved problems"),
+    ))
+    .await?;
     let data = PageData {
         problem,
         resolved,
@@ -322,7 +328,7 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, 
             (pin)
             @if let Some(parent) = parent { dt { "Parent module" } dd { a href={"/modules/" (parent.module.id)} { (parent.module.name) } } }
             dt { "Interval" } dd { @if !module.cron.is_empty() { (module.cron) } @else if module.interval_s == 0 { "same as the agent" } @else { (elpis_monitor::time::format_duration(module.interval_s)) } }
-            @for (label, threshold) in [("Warning", &module.warning), ("Critical", &module.critical)] {
+            @for (label, threshold) in [(tr("Warning"), &module.warning), (tr("Critical"), &module.critical)] {
                 dt { (label) } dd { @if threshold.is_enabled() { (ellipsize(&threshold.describe(&module.unit), 120)) } @else { "off" } }
             }
             dt { "Last value" } dd { @match row.state.data.as_str() {
@@ -332,7 +338,7 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, 
             } }
             @if !module.description.is_empty() { dt { "Description" } dd { (ellipsize(&module.description, 500)) } }
             @let own = module.tags();
-            @for (label, list) in [("Tags", &own.assigned), ("Reported tags", &own.reported)] {
+            @for (label, list) in [(tr("Tags"), &own.assigned), (tr("Reported tags"), &own.reported)] {
                 @if !list.is_empty() { dt { (label) } dd { (tags::links(list, "/modules")) } }
             }
             @let info: Vec<&str> = module.extended_info.lines().filter(|line| !is_tag_line(line)).take(20).collect();

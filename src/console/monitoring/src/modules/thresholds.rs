@@ -14,10 +14,11 @@ use elpis_console_core::lookup;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, changed_values, preview_button, preview_region};
 use elpis_console_core::ui::{ErrorPage, View, count_of, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::setting::{FieldType, apply_changes, module_settings};
 use elpis_monitor::{Module, SettingValues};
 use elpis_store::{ModulePattern, ModuleRow, ScopedStore, SetModules, SettingsUpdate};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const SETTINGS: [&str; 3] = ["warning", "critical", "values_in_a_row"];
@@ -94,14 +95,14 @@ pub(super) async fn preview(
     };
     let pattern = ModulePattern { name: row.module.name.clone(), ..ModulePattern::default() };
     let namesakes = match store.find_modules(&pattern).await?.len() {
-        0..=1 => "No other module has this name.".to_owned(),
-        10_001.. => "More than 10,000 modules have this name.".to_owned(),
-        count => format!("{} have this name.", count_of(count, "module")),
+        0..=1 => tr("No other module has this name.").to_owned(),
+        10_001.. => tr("More than 10,000 modules have this name.").to_owned(),
+        count => tr!("{} have this name.", count_of(count, "module")),
     };
     let times = |count: u32| match count {
-        0 => "never".to_owned(),
+        0 => tr("never").to_owned(),
         1 => "once".to_owned(),
-        count => format!("{count} times"),
+        count => tr!("{count} times"),
     };
     Ok(html! { p.note.info {
         "In the last 24 hours, these thresholds would have triggered critical " (times(counts.critical))
@@ -124,7 +125,7 @@ pub(super) fn panel(
         div.cols.even { @for setting in settings {
             @if setting.field_type == FieldType::Range {
                 (form.setting_with(setting, &(setting.get)(module), |field| match module.is_text() {
-                    true => field.hint("A regular expression, or none. Start with ! for values that do not match.").text(),
+                    true => field.hint(tr("A regular expression, or none. Start with ! for values that do not match.")).text(),
                     false => field.threshold(&module.unit),
                 }))
             } @else { (form.setting(setting, module)) }

@@ -8,11 +8,12 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::Status;
 use elpis_store::{
     NotificationChannel, NotificationKind, NotificationLogQuery, NotificationRow, ReviewNotification,
 };
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub const STATE_FILTERS: [(&str, &str); 5] = [
@@ -45,10 +46,10 @@ pub(crate) async fn show(
         with_command_output: view.caller.may_in_all_groups(&super::RESEND),
     };
     let (rows, total) = store.notification_log(&log_query).await?;
-    let list = List::new("notification", columns(&view, &channels))
+    let list = List::new(tr("notification"), columns(&view, &channels))
         .filters(html! {
-            (query.select("state", "Status", "Any status", STATE_FILTERS))
-            (query.select("channel", "Channel", "Any channel", channels.iter().map(|channel| (&channel.name, &channel.name))))
+            (query.select("state", tr("Status"), tr("Any status"), STATE_FILTERS))
+            (query.select("channel", tr("Channel"), tr("Any channel"), channels.iter().map(|channel| (&channel.name, &channel.name))))
         })
         .empty(html! { strong { "No notifications" } "Alert notifications are listed here with their delivery status." });
     let page = ListPage { rows, total };
@@ -60,26 +61,24 @@ pub(crate) async fn show(
         section.panel.notification-log { (list.render(&view, &query, &page)) }
     };
     let live = LiveUpdate::Refresh(if before.is_some() || query.offset() > 0 { 0 } else { 5 });
-    Ok(view.render("Notifications", &live, &body))
+    Ok(view.render(tr("Notifications"), &live, &body))
 }
 
 fn columns<'a>(view: &'a View, channels: &'a [NotificationChannel]) -> Vec<Column<'a, NotificationRow>> {
     let queued = |row: &NotificationRow, format| view.format_time(row.queued_ms.div_euclid(1000), format);
     vec![
-        Column::new("", "Time", move |row| queued(row, "%Y-%m-%d %H:%M:%S %:z")).markup(
+        Column::new(tr(""), tr("Time"), move |row| queued(row, "%Y-%m-%d %H:%M:%S %:z")).markup(
             move |row| html! { span.nowrap.less { (queued(row, "%Y-%m-%d")) } " " (queued(row, "%H:%M:%S")) },
         ),
-        Column::new("", "Channel", |row: &NotificationRow| row.channel.clone()).markup(|row| {
+        Column::new(tr(""), tr("Channel"), |row: &NotificationRow| row.channel.clone()).markup(|row| {
             html! { (row.channel) @if !row.to.is_empty() { small.less { (ellipsize(&row.to, 80)) } } }
         }),
-        Column::new("", "Subject", subject_text).markup(subject).primary(),
-        Column::new("", "Status", move |row| delivery_status(view, row))
+        Column::new(tr(""), tr("Subject"), subject_text).markup(subject).primary(),
+        Column::new(tr(""), tr("Status"), move |row| delivery_status(view, row))
             .markup(move |row| html! { (delivery_status(view, row)) (review_buttons(view, channels, row)) }),
-        Column::new(
-            "",
-            "Response",
-            |row: &NotificationRow| if row.state == "sent" { row.result.clone() } else { String::new() },
-        )
+        Column::new(tr(""), tr("Response"), |row: &NotificationRow| {
+            if row.state == "sent" { row.result.clone() } else { String::new() }
+        })
         .class("text")
         .hide_on_phone(),
     ]
@@ -89,14 +88,14 @@ fn delivery_status(view: &View, row: &NotificationRow) -> String {
     let time = |ms: i64| view.format_time(ms.div_euclid(1000), "%H:%M");
     let result = ellipsize(&row.result, 200);
     match row.state.as_str() {
-        "sent" if row.repeated => format!("sent at {}, possibly twice", time(row.sent_ms)),
-        "sent" => format!("sent at {}", time(row.sent_ms)),
-        "failed" => format!("failed: {result}"),
-        "held" => format!("needs review, may have been delivered: {result}"),
+        "sent" if row.repeated => tr!("sent at {}, possibly twice", time(row.sent_ms)),
+        "sent" => tr!("sent at {}", time(row.sent_ms)),
+        "failed" => tr!("failed: {result}"),
+        "held" => tr!("needs review, may have been delivered: {result}"),
         "dropped" => result,
-        _ if row.attempts > 0 && !result.is_empty() => format!("attempt {} failed: {result}", row.attempts),
+        _ if row.attempts > 0 && !result.is_empty() => tr!("attempt {} failed: {result}", row.attempts),
         "claimed" | "handing" => "sending".to_owned(),
-        _ => format!("scheduled for {}", time(row.due_ms)),
+        _ => tr!("scheduled for {}", time(row.due_ms)),
     }
 }
 
@@ -104,8 +103,8 @@ fn subject_text(row: &NotificationRow) -> String {
     let (kind, payload) = (row.kind.as_str(), &row.payload);
     match row.module_count {
         _ if row.kind == NotificationKind::Test => kind.to_owned(),
-        1 => format!("{kind}: {} on {}", payload.module, payload.agent),
-        count => format!("{kind}: {count} modules on {}", payload.agent),
+        1 => tr!("{kind}: {} on {}", payload.module, payload.agent),
+        count => tr!("{kind}: {count} modules on {}", payload.agent),
     }
 }
 
@@ -162,7 +161,7 @@ fn state(row: &NotificationRow) -> Markup {
         }
         (NotificationKind::Recovered, Status::Normal) => labelled_badge("normal", "resolved"),
         (NotificationKind::Recovered, status) => {
-            labelled_badge(status.as_str(), &format!("now {}", status.as_str()))
+            labelled_badge(status.as_str(), &tr!("now {}", status.as_str()))
         }
         (_, status) => badge(status.as_str()),
     }

@@ -2,10 +2,11 @@
 
 use super::service::Schedules;
 use elpis_console_core::ui::View;
+use elpis_i18n::{html, tr};
 use elpis_store::{NotificationChannel, OnCallPeriod};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
-use maud::{Markup, html};
+use maud::Markup;
 use std::ops::Range;
 
 /// Number of weeks that the calendar shows.
@@ -43,8 +44,8 @@ pub(super) fn render(
         .iter()
         .position(|id| id.is_some() && *id == period.channel_id())
     {
-        Some(index) => format!("shift shift-{}", index % COLOURS),
-        None => "shift nobody".to_owned(),
+        Some(index) => tr!("shift shift-{}", index % COLOURS),
+        None => tr("shift nobody").to_owned(),
     };
     html! { ol.calendar aria-label={"Calendar of " (rotation.name)} { @for day in days {
         @let of_day = || periods.iter().filter(|period| period.start < day.end && period.end > day.start);
@@ -65,7 +66,7 @@ pub(super) fn render(
 
 fn who(period: &OnCallPeriod) -> Markup {
     html! {
-        strong { (period.channel.map_or("Nobody", |channel| &channel.name)) }
+        strong { (period.channel.map_or(tr("Nobody"), |channel| &channel.name)) }
         @if period.override_id.is_some() { " (override)" }
     }
 }

@@ -13,10 +13,11 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, preview_button, preview_region};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::time::{format_time, zone_name};
 use elpis_store::{AddOverride, NotificationChannel};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) async fn show(
@@ -27,8 +28,8 @@ pub(super) async fn show(
     let schedules = Schedules::load(&view.caller, &app).await?;
     let mut form = FormState::new(input);
     let rotation = schedules.find_rotation(form.get("rotation"))?;
-    form.set_date_time("from", view.now, &view.zone);
-    form.set_date_time("to", schedules.on_call(rotation).until.unwrap_or(view.now + 86_400), &view.zone);
+    form.set_date_time(tr("from"), view.now, &view.zone);
+    form.set_date_time(tr("to"), schedules.on_call(rotation).until.unwrap_or(view.now + 86_400), &view.zone);
     Ok(render(&view, &schedules, rotation, &form, None))
 }
 
@@ -49,7 +50,7 @@ pub(super) async fn submit(
         match Box::pin(view.caller.execute(&app, command)).await {
             Ok(_) => {
                 let [from, to] = [command.start, command.end].map(|at| format_time(at, view.now, &view.zone));
-                let text = format!("Override added. {} is on call from {from} to {to}.", command.channel);
+                let text = tr!("Override added. {} is on call from {from} to {to}.", command.channel);
                 return Ok(flash::redirect_with_text(&view, "/on-call", &text));
             }
             Err(error) => {
@@ -63,15 +64,15 @@ pub(super) async fn submit(
 
 fn read(view: &View, form: &mut FormState) -> Option<AddOverride> {
     for (name, message) in [
-        ("channel", "choose who is on call"),
-        ("from", "enter a date and time"),
-        ("to", "enter a date and time"),
+        ("channel", tr("choose who is on call")),
+        (tr("from"), tr("enter a date and time")),
+        (tr("to"), tr("enter a date and time")),
     ] {
         if form.get(name).is_empty() {
             form.add_error(name, message);
         }
     }
-    let [start, end] = ["from", "to"].map(|name| form.date_time(name, view.now, &view.zone));
+    let [start, end] = [tr("from"), tr("to")].map(|name| form.date_time(name, view.now, &view.zone));
     let [rotation, channel] = ["rotation", "channel"].map(|name| form.get(name).to_owned());
     let command =
         AddOverride { rotation, channel, start: start?, end: end?, user: view.caller.name().to_owned() };
@@ -104,17 +105,17 @@ fn render(
     form: &FormState,
     command: Option<&AddOverride>,
 ) -> Response {
-    let title = format!("Add override to {}", rotation.name);
+    let title = tr!("Add override to {}", rotation.name);
     let channels = schedules
         .candidates()
         .filter(|channel| !channel.disabled)
         .map(|channel| (channel.name.as_str(), channel.name.as_str()));
     let zone = zone_name(&view.zone);
     let fields = html! {
-        (form.field("channel", "On call instead").required().select([("", "Choose a channel")].into_iter().chain(channels)))
+        (form.field("channel", tr("On call instead")).required().select([(tr(""), tr("Choose a channel"))].into_iter().chain(channels)))
         div.field-pair {
-            (form.field("from", "From").hint(zone).required().date_time())
-            (form.field("to", "To").hint(zone).required().date_time())
+            (form.field(tr("from"), tr("From")).hint(zone).required().date_time())
+            (form.field(tr("to"), tr("To")).hint(zone).required().date_time())
         }
         (preview_region("override-preview", &preview(view, schedules, command)))
     };
@@ -166,5 +167,5 @@ pub(super) async fn confirm_deletion(
             }
         }
     };
-    Ok(view.render("Delete override", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Delete override"), &LiveUpdate::Refresh(0), &body))
 }

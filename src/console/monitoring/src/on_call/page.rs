@@ -9,9 +9,10 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::{format_time_of_day, zone_name};
 use elpis_store::NotificationChannel;
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::ops::Range;
 use std::sync::Arc;
@@ -51,19 +52,19 @@ pub(super) async fn show(
             } } }
         }
     };
-    Ok(view.render("On call", &LiveUpdate::Refresh(30), &body))
+    Ok(view.render(tr("On call"), &LiveUpdate::Refresh(30), &body))
 }
 
 fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, days: &[Range<i64>]) -> Markup {
     let (on_call, overrides) = (schedules.on_call(rotation), schedules.overrides(rotation));
     let (is_weekly, handover_s) = rotation.rotation().as_ref().map(shift_settings).unwrap_or_default();
     let name = url_encode(&rotation.name);
-    let nobody = || labelled_badge("critical", "Nobody");
+    let nobody = || labelled_badge("critical", tr("Nobody"));
     html! { section.panel.rotation {
         header {
             h2 { (rotation.name) }
             span.muted {
-                "Handover every " (if is_weekly { "Monday" } else { "day" }) " at " (format_time_of_day(handover_s)) ", " (zone_name(&schedules.zone))
+                "Handover every " (if is_weekly { tr("Monday") } else { "day" }) " at " (format_time_of_day(handover_s)) ", " (zone_name(&schedules.zone))
             }
             @if !rotation.is_read_only { div.tools.end {
                 a.button.soft href={"/on-call/override?rotation=" (name)} data-dialog { "Add override" span.vh { " to " (rotation.name) } }
@@ -80,7 +81,7 @@ fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, day
                         }
                         @match on_call.until { Some(until) => { "until " (view.timestamp(until)) } None => "until further notice", }
                     } }
-                    None => { (nobody()) small { (if rotation.disabled { "The rotation is disabled." } else { "All members are disabled." }) } }
+                    None => { (nobody()) small { (if rotation.disabled { tr("The rotation is disabled.") } else { tr("All members are disabled.") }) } }
                 }
             } }
             @if let Some(until) = on_call.until { div { dt { "Next" } dd {
@@ -103,9 +104,9 @@ fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, day
 
 pub(super) fn describe_override(view: &View, one: &OnCallOverride) -> Markup {
     html! {
-        strong { (if one.channel.is_empty() { "A deleted channel" } else { &one.channel }) }
+        strong { (if one.channel.is_empty() { tr("A deleted channel") } else { &one.channel }) }
         " is on call from " (view.timestamp(one.from)) " to " (view.timestamp(one.to)) ". "
         span.muted { "Added by " (one.user) ". " }
-        @if one.ignored { (labelled_badge("warning", "Ignored: channel unavailable")) }
+        @if one.ignored { (labelled_badge("warning", tr("Ignored: channel unavailable"))) }
     }
 }

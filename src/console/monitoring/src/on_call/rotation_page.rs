@@ -11,10 +11,11 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_region};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::time::{format_time_of_day, offset_at, parse_time_of_day, zone_name};
 use elpis_store::SaveRotation;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of members. The stored list has at most 2,000 characters.
@@ -79,7 +80,7 @@ pub(super) async fn submit(
     if let Some(command) = command.as_ref().filter(|_| form.is_valid()) {
         match Box::pin(view.caller.execute(&app, command)).await {
             Ok(_) if command.is_new => {
-                let text = format!("Rotation added. To use it, let an alert rule notify “{}”.", command.name);
+                let text = tr!("Rotation added. To use it, let an alert rule notify “{}”.", command.name);
                 return Ok(flash::redirect_with_text(&view, "/on-call", &text));
             }
             Ok(saved) => return Ok(flash::redirect_after_save("/on-call", &saved)),
@@ -136,15 +137,15 @@ fn member_fields(schedules: &Schedules, form: &FormState) -> Markup {
     let option = |channel: &elpis_store::NotificationChannel| {
         (
             channel.name.clone(),
-            format!("{}{}", channel.name, if channel.disabled { " (disabled, skipped)" } else { "" }),
+            format!("{}{}", channel.name, if channel.disabled { tr(" (disabled, skipped)") } else { tr("") }),
         )
     };
     let options =
-        || [(String::new(), "None".to_owned())].into_iter().chain(schedules.candidates().map(option));
+        || [(String::new(), tr("None").to_owned())].into_iter().chain(schedules.candidates().map(option));
     html! { fieldset.members {
         legend { "Members, in order" }
         @for index in 0..(used + SPARE_FIELDS).min(MAX_MEMBERS) {
-            @let label = if index == 0 { "Current shift".to_owned() } else { format!("Shift {}", index + 1) };
+            @let label = if index == 0 { "Current shift".to_owned() } else { tr!("Shift {}", index + 1) };
             (form.field(&member_field(index), &label).select(options()))
         }
         p.muted.small { "Each member is a notification channel. " a href="/settings/channel" { "Add a channel" } " for anyone who is missing." }
@@ -154,14 +155,14 @@ fn member_fields(schedules: &Schedules, form: &FormState) -> Markup {
 fn render(view: &View, schedules: &Schedules, form: &FormState, command: Option<&SaveRotation>) -> Response {
     let existing = form.get("existing");
     let title =
-        if existing.is_empty() { "Add rotation".to_owned() } else { format!("Edit rotation {existing}") };
-    let zone_hint = format!("In the cluster's time zone, {}.", zone_name(&schedules.zone));
+        if existing.is_empty() { tr("Add rotation").to_owned() } else { tr!("Edit rotation {existing}") };
+    let zone_hint = tr!("In the cluster's time zone, {}.", zone_name(&schedules.zone));
     let fields = html! {
-        @if existing.is_empty() { (form.field("name", "Name").placeholder("On call").hint("Alert rules notify the rotation by this name.").required().text())
-            (form.field("group", "Owner group").hint("Optional. The group whose users may see, use and change the rotation.").picker(Picker::Group)) }
+        @if existing.is_empty() { (form.field("name", tr("Name")).placeholder(tr("On call")).hint(tr("Alert rules notify the rotation by this name.")).required().text())
+            (form.field("group", tr("Owner group")).hint(tr("Optional. The group whose users may see, use and change the rotation.")).picker(Picker::Group)) }
         div.field-pair {
-            (form.field("shift", "Handover").select([("weekly", "Every Monday"), ("daily", "Every day")]))
-            (form.field("handover", "Time of day").hint(&zone_hint).required().typed("time"))
+            (form.field("shift", tr("Handover")).select([("weekly", tr("Every Monday")), ("daily", tr("Every day"))]))
+            (form.field("handover", tr("Time of day")).hint(&zone_hint).required().typed("time"))
         }
         (member_fields(schedules, form))
         (preview_region("rotation-preview", &preview(view, schedules, command)))
@@ -174,7 +175,7 @@ fn render(view: &View, schedules: &Schedules, form: &FormState, command: Option<
             div.pad {
                 (form.with_summary(&fields))
                 div.tools {
-                    button.button.main disabled[!view.writable] { (if existing.is_empty() { "Add rotation" } else { "Save rotation" }) }
+                    button.button.main disabled[!view.writable] { (if existing.is_empty() { tr("Add rotation") } else { tr("Save rotation") }) }
                     (preview_button())
                     a.button.quiet href="/on-call" data-close { "Cancel" }
                     @if !existing.is_empty() { a.end href={"/settings/channel?name=" (url_encode(existing))} { "Fallback, test and deletion" } }

@@ -12,9 +12,10 @@ use elpis_console_core::http::serve::Peer;
 use elpis_console_core::ui::format::format_elapsed;
 use elpis_console_core::ui::layout::{ErrorPage, html_document, html_response, theme};
 use elpis_console_core::ui::{assets, badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::Status;
 use elpis_store::{AcknowledgeByLink, LinkedProblem};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum number of problems to list.
@@ -32,9 +33,9 @@ fn card(headers: &HeaderMap, title: &str, body: &Markup) -> Response {
 /// Returns the channel that received the link with this token, and the notification's problems that are still
 /// open.
 async fn resolve_link(app: &App, peer: Peer, token: &str) -> Result<(String, Vec<LinkedProblem>), ApiError> {
-    let linked = Caller::from_ack_link(&ACK, "", peer.0).store(app)?.linked_problems(token).await?;
+    let linked = Caller::from_ack_link(&ACK, tr(""), peer.0).store(app)?.linked_problems(token).await?;
     let expired_message =
-        "This link has already been used or has expired. Sign in to see the current problems.";
+        tr("This link has already been used or has expired. Sign in to see the current problems.");
     linked.ok_or_else(|| ApiError::not_found(expired_message))
 }
 
@@ -48,7 +49,7 @@ pub(crate) async fn show(
     if problems.is_empty() {
         return Ok(card(
             &headers,
-            "Resolved",
+            tr("Resolved"),
             &html! { p { "All problems in this notification have been resolved." } },
         ));
     }
@@ -66,7 +67,7 @@ pub(crate) async fn show(
     };
     Ok(card(
         &headers,
-        if has_unacknowledged { "Unacknowledged problems" } else { "Already acknowledged" },
+        if has_unacknowledged { tr("Unacknowledged problems") } else { tr("Already acknowledged") },
         &body,
     ))
 }
@@ -81,5 +82,5 @@ pub(crate) async fn acknowledge(
     let result =
         Caller::from_ack_link(&ACK, &channel, peer.0).execute(&app, &AcknowledgeByLink { token }).await?;
     let body = html! { p { "Notifications stop until the problem is resolved or gets worse." } };
-    Ok(card(&headers, &format!("Acknowledged by {}", result.output), &body))
+    Ok(card(&headers, &tr!("Acknowledged by {}", result.output), &body))
 }

@@ -3,10 +3,11 @@
 use super::{ACK, NOTE, UNACK, notified};
 use crate::{downtimes, traps};
 use elpis_console_core::ui::{View, ellipsize, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::alert::name_list::entry_for;
 use elpis_monitor::{GroupId, ModuleId};
 use elpis_store::{Acknowledgement, Problem};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The snooze durations offered, with their labels.
 const SNOOZE_OPTIONS: [(&str, &str); 3] =
@@ -37,8 +38,8 @@ fn owner_buttons(view: &View, id: ModuleId, group: GroupId, ack: &Acknowledgemen
 
 fn describe(view: &View, ack: &Acknowledgement) -> String {
     let state = match ack.until {
-        0 => format!("Acknowledged by {}", ack.user),
-        until => format!("Snoozed by {} until {}", ack.user, notified::short_time(view, until)),
+        0 => tr!("Acknowledged by {}", ack.user),
+        until => tr!("Snoozed by {} until {}", ack.user, notified::short_time(view, until)),
     };
     if ack.note.is_empty() { state } else { format!("{state}: {}", ack.note) }
 }

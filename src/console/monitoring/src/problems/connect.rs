@@ -2,10 +2,11 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::html;
 use elpis_monitor::{AgentId, GroupId};
 use elpis_remote_protocol::Protocol;
 use elpis_store::ScopedStore;
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 
 pub fn connect_tab(agent: AgentId) -> String {

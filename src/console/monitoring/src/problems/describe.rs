@@ -1,11 +1,12 @@
 //! The name and the cause of a problem, as people read them.
 
 use elpis_console_core::ui::ellipsize;
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::reformat_value;
 use elpis_monitor::{AgentId, ModuleId, Status};
 use elpis_store::Problem;
 use elpis_store::problem_records::{ProblemRecord, RecordKey, display_name};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The texts that open and resolved problems have in common.
 pub(super) struct Description {
@@ -22,10 +23,10 @@ pub(super) struct Description {
 fn cause(status: Status, (data, plain): &(String, String), threshold: &str, error: &str) -> String {
     let value = if data.parse::<f64>().is_ok() { reformat_value(data, plain) } else { ellipsize(data, 1000) };
     match (threshold, error) {
-        (_, "") if status == Status::Unknown => "no data".to_owned(),
-        ("", "") => value,
-        (_, "") => format!("{value} ({threshold})"),
-        ("", _) => error.to_owned(),
+        (_, tr("")) if status == Status::Unknown => tr("no data").to_owned(),
+        (tr(""), tr("")) => value,
+        (_, tr("")) => format!("{value} ({threshold})"),
+        (tr(""), _) => error.to_owned(),
         _ => format!("{value} ({threshold}): {error}"),
     }
 }
@@ -41,10 +42,10 @@ pub(super) fn subject_url(agent: AgentId, module: ModuleId) -> String {
 
 fn names(module: &str, data: &str, agent: &str) -> (String, String) {
     if module.is_empty() {
-        return ("No data".to_owned(), format!("no data from {agent}"));
+        return (tr("No data").to_owned(), tr!("no data from {agent}"));
     }
     let name = display_name(module, data);
-    let title = format!("{name} on {agent}");
+    let title = tr!("{name} on {agent}");
     (name, title)
 }
 
@@ -53,8 +54,8 @@ impl Description {
         let (name, title) = names(&problem.module, &problem.value.0, &problem.agent_alias);
         let (module, cause) = if problem.module.is_empty() {
             let modules = match problem.modules.len() {
-                1 => "1 module is unknown".to_owned(),
-                count => format!("all {count} modules are unknown"),
+                1 => tr("1 module is unknown").to_owned(),
+                count => tr!("all {count} modules are unknown"),
             };
             (
                 ModuleId(0),
@@ -70,7 +71,7 @@ impl Description {
     pub(super) fn of_record(record: &ProblemRecord) -> Description {
         let (name, title) = names(&record.module_name, &record.value.0, &record.agent_alias);
         let cause = match record.key.module.0 {
-            0 => "the agent stopped reporting".to_owned(),
+            0 => tr("the agent stopped reporting").to_owned(),
             _ => cause(record.status, &record.value, &record.threshold, &record.error),
         };
         Description { name, title, cause, url: record_url(record.key), has_record: true }

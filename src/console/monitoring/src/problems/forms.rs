@@ -13,6 +13,7 @@ use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_i18n::tr;
 use elpis_monitor::ModuleId;
 use elpis_store::{Acknowledge, Attention, Problem, ProblemFilter, ScopedStore, Unacknowledge};
 use std::collections::HashSet;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 type Fields = [(String, String)];
 
 pub(super) fn value<'a>(form: &'a Fields, name: &str) -> &'a str {
-    form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value)
+    form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value)
 }
 
 /// Returns the IDs of the problems selected in a form.
@@ -38,7 +39,7 @@ async fn bulk_selection(
     now: i64,
     form: &Fields,
 ) -> Result<(Vec<Problem>, usize), ApiError> {
-    if value(form, "all") == "yes" {
+    if value(form, tr("all")) == "yes" {
         let filters = form.iter().filter(|(name, _)| !matches!(&**name, "note" | "back" | "csrf"));
         let filter = table::filter(&ListQuery::new("/", filters.cloned().collect())?);
         return Ok((store.limited_to_write_scope().problem_outlines(now, &filter).await?, 0));
@@ -64,7 +65,7 @@ pub(crate) async fn acknowledge(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let clock = ClusterClock { now: view.now, zone: view.zone.clone() };
-    let until = snooze_end(&clock, &TimeInput(value(&form, "for").to_owned()), &TimeInput::default())?;
+    let until = snooze_end(&clock, &TimeInput(value(&form, tr("for")).to_owned()), &TimeInput::default())?;
     let (user, note) = (view.caller.name().to_owned(), value(&form, "note").to_owned());
     let back = safe_redirect_path(Some(value(&form, "back")));
 
@@ -81,10 +82,10 @@ pub(crate) async fn acknowledge(
         let (open, unseen): (Vec<_>, Vec<_>) =
             unacknowledged.partition(|one| one.since.max(one.changed_at) <= shown_at);
         let skipped = [
-            (count(Attention::Acknowledged), "already acknowledged"),
-            (resolved, "already resolved"),
-            (count(Attention::Suppressed), "skipped as suppressed"),
-            (unseen.len(), "skipped as new or changed"),
+            (count(Attention::Acknowledged), tr("already acknowledged")),
+            (resolved, tr("already resolved")),
+            (count(Attention::Suppressed), tr("skipped as suppressed")),
+            (unseen.len(), tr("skipped as new or changed")),
         ];
         if !open.is_empty() {
             let modules = open.iter().flat_map(|one| &one.modules).copied().collect();
@@ -102,7 +103,7 @@ pub(crate) async fn acknowledge(
         // The page was rendered before that acknowledgement.
         Some(ack) if ack.user != user => {
             let text =
-                format!("Nothing was changed, because {} has already acknowledged this problem.", ack.user);
+                tr!("Nothing was changed, because {} has already acknowledged this problem.", ack.user);
             return Ok(flash::redirect_with_text(&view, back, &text));
         }
         _ => (note, until),
@@ -110,11 +111,11 @@ pub(crate) async fn acknowledge(
     let modules = store.modules_of_problems(&ids, view.now).await?;
     view.caller.execute(&app, &Acknowledge { modules, user, note, until }).await?;
     Ok(match until {
-        0 => flash::redirect_with(back, "acknowledged"),
+        0 => flash::redirect_with(back, tr("acknowledged")),
         until => flash::redirect_with_text(
             &view,
             back,
-            &format!("Snoozed: no notifications until {}.", clock.format(until)),
+            &tr!("Snoozed: no notifications until {}.", clock.format(until)),
         ),
     })
 }

@@ -2,8 +2,9 @@
 
 use elpis_console_core::ui::ellipsize;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_store::{Attention, Coverage, DeliveryStatus, Problem, ProblemDelivery};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Returns the channels that were notified or attempted, and those that are scheduled, earliest first.
 fn split(problem: &Problem) -> (Vec<&ProblemDelivery>, Vec<&ProblemDelivery>) {
@@ -19,28 +20,28 @@ pub(super) fn short_time(view: &View, at: i64) -> String {
 fn describe(view: &View, delivery: &ProblemDelivery) -> String {
     let (time, reason) = (short_time(view, delivery.at), ellipsize(&delivery.result, 80));
     match delivery.status {
-        DeliveryStatus::Sent => format!("sent at {time}"),
+        DeliveryStatus::Sent => tr!("sent at {time}"),
         DeliveryStatus::Sending => "sending".to_owned(),
-        DeliveryStatus::Scheduled => format!("scheduled for {time}"),
-        DeliveryStatus::Retrying => format!("failed, retrying: {reason}"),
-        DeliveryStatus::Failed => format!("failed: {reason}"),
-        DeliveryStatus::NeedsReview => format!("needs review: {reason}"),
+        DeliveryStatus::Scheduled => tr!("scheduled for {time}"),
+        DeliveryStatus::Retrying => tr!("failed, retrying: {reason}"),
+        DeliveryStatus::Failed => tr!("failed: {reason}"),
+        DeliveryStatus::NeedsReview => tr!("needs review: {reason}"),
     }
 }
 
 /// Explains why a problem has no notifications, briefly and in full.
 fn why_nobody(problem: &Problem) -> (&'static str, &'static str) {
     match problem.coverage {
-        Coverage::NoRule => ("no rule", "no rule covers this problem"),
-        Coverage::Muted => ("muted", "alerts are muted or on standby"),
-        Coverage::NoChannel => ("no channel", "the rule has no channels"),
+        Coverage::NoRule => (tr("no rule"), tr("no rule covers this problem")),
+        Coverage::Muted => ("muted", tr("alerts are muted or on standby")),
+        Coverage::NoChannel => (tr("no channel"), tr("the rule has no channels")),
         Coverage::Covered => match problem.attention() {
-            Attention::Acknowledged => ("acknowledged", "the problem is acknowledged"),
-            Attention::Suppressed => ("suppressed", "notifications are suppressed"),
+            Attention::Acknowledged => (tr("acknowledged"), tr("the problem is acknowledged")),
+            Attention::Suppressed => ("suppressed", tr("notifications are suppressed")),
             Attention::Unacknowledged if problem.alerts.is_empty() => {
-                ("not fired yet", "the rule has not fired yet")
+                (tr("not fired yet"), tr("the rule has not fired yet"))
             }
-            Attention::Unacknowledged => ("none queued", "the rule has not queued a notification"),
+            Attention::Unacknowledged => (tr("none queued"), tr("the rule has not queued a notification")),
         },
     }
 }
@@ -68,7 +69,7 @@ pub(super) fn cell(view: &View, problem: &Problem) -> Markup {
 /// Returns the column's complete content as text.
 pub(super) fn text(view: &View, problem: &Problem) -> String {
     if problem.deliveries.is_empty() {
-        return format!("nobody: {}", why_nobody(problem).1);
+        return tr!("nobody: {}", why_nobody(problem).1);
     }
     let line = |delivery: &ProblemDelivery| format!("{} ({})", delivery.channel, describe(view, delivery));
     problem.deliveries.iter().map(line).collect::<Vec<_>>().join(", ")

@@ -2,10 +2,11 @@
 
 use elpis_console_core::ui::layout::{View, format_fault_tolerance};
 use elpis_console_core::ui::{badge, format, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::StatusCounts;
 use elpis_reports::labels::group_label;
 use elpis_store::{GroupRow, Overview};
-use maud::{Markup, html};
+use maud::Markup;
 
 pub(super) fn render(view: &View, overview: &Overview) -> Markup {
     html! {
@@ -22,7 +23,7 @@ pub(super) fn render(view: &View, overview: &Overview) -> Markup {
 /// Renders how many node failures the cluster tolerates, and what limits that number.
 fn fault_tolerance(view: &View) -> Markup {
     let Some(status) = &view.cluster else {
-        return html! { (labelled_badge("unknown", "The node daemon is not responding")) p.muted { "Monitoring may still be running, but this node cannot determine its state." } };
+        return html! { (labelled_badge(tr("unknown"), tr("The node daemon is not responding"))) p.muted { "Monitoring may still be running, but this node cannot determine its state." } };
     };
     let state = status.tolerance_state();
     let up = status.nodes.iter().filter(|node| node.state == "up").count();
@@ -31,7 +32,7 @@ fn fault_tolerance(view: &View) -> Markup {
         @if !status.reason.is_empty() { p.muted { (status.reason) } }
         dl.facts {
             dt { "Nodes up" } dd { @if status.is_current() { (up) " of " (status.nodes.len()) } @else { "unknown" } }
-            dt { "Master" } dd { (status.master.as_deref().unwrap_or("none")) }
+            dt { "Master" } dd { (status.master.as_deref().unwrap_or(tr("none"))) }
         }
     }
 }

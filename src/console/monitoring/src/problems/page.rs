@@ -12,9 +12,10 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_store::pandora::compare::Waiting;
 use elpis_store::{ProblemPage, ProblemQuery, ProblemTotals, ScopedStore, UndeliveredSummary};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(crate) async fn show(
@@ -122,7 +123,7 @@ async fn import_notice(view: &View, store: &ScopedStore) -> Result<Markup, Error
 pub(super) fn tabs(query: &ListQuery) -> Markup {
     html! { div.problem-tabs {
         nav.tabs.page-tabs aria-label="Open or resolved" {
-            @for (path, label) in [("/", "Open"), ("/problems/resolved", "Resolved")] {
+            @for (path, label) in [("/", tr("Open")), ("/problems/resolved", tr("Resolved"))] {
                 a href=(path) aria-current=[(path == query.path()).then_some("page")] { (label) }
             }
         }
@@ -134,27 +135,27 @@ pub(super) fn tabs(query: &ListQuery) -> Markup {
 fn title(is_monitoring: bool, unacknowledged: usize) -> String {
     match unacknowledged {
         _ if !is_monitoring => "(?) Problems".to_owned(),
-        0 => "Problems".to_owned(),
-        count => format!("({count}) Problems"),
+        0 => tr("Problems").to_owned(),
+        count => tr!("({count}) Problems"),
     }
 }
 
 /// Returns the page's headline, which summarizes the current state regardless of the filters.
 fn headline(is_monitoring: bool, monitors_anything: bool, totals: ProblemTotals) -> String {
     match (totals.unacknowledged, totals.problems) {
-        (0, _) if !is_monitoring => "Monitoring may have stopped".to_owned(),
-        (0, 0) if !monitors_anything => "Nothing is monitored yet".to_owned(),
-        (0, 0) => "Everything is normal".to_owned(),
-        (0, _) => "No unacknowledged problems".to_owned(),
+        (0, _) if !is_monitoring => tr("Monitoring may have stopped").to_owned(),
+        (0, 0) if !monitors_anything => tr("Nothing is monitored yet").to_owned(),
+        (0, 0) => tr("Everything is normal").to_owned(),
+        (0, _) => tr("No unacknowledged problems").to_owned(),
         (unacknowledged, _) => count_of(unacknowledged, "unacknowledged problem"),
     }
 }
 
 fn agent_summary(affected: usize, total: u32) -> String {
     match (total, affected) {
-        (0, _) => "no agents".to_owned(),
+        (0, _) => tr("no agents").to_owned(),
         (total, 0) => count_of(total, "agent"),
-        (total, affected) => format!("{affected} of {} affected", count_of(total, "agent")),
+        (total, affected) => tr!("{affected} of {} affected", count_of(total, "agent")),
     }
 }
 

@@ -5,10 +5,11 @@ use super::describe::{Description, record_url};
 use super::resolved::period;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{View, badge, ellipsize};
+use elpis_i18n::html;
 use elpis_monitor::{AgentId, ModuleId, Status};
 use elpis_store::problem_records::RecordFilter;
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 
 const MAX_ROWS: u32 = 8;
 

@@ -17,6 +17,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{ApiResult, json_response, parse_body};
 use elpis_console_core::lookup;
 use elpis_console_core::ui::{ErrorPage, View, ellipsize, flash};
+use elpis_i18n::tr;
 use elpis_store::problem_records::{AddProblemNote, ProblemRecord, RecordFilter, RecordKey};
 use elpis_store::{ModuleFilter, ModuleRow, ScopedStore};
 use std::sync::Arc;
@@ -132,5 +133,5 @@ pub(super) async fn submit_note(
         "" => record_url(record.key),
         back => safe_redirect_path(Some(back)).to_owned(),
     };
-    Ok(flash::redirect_with_text(&view, &back, "Note added."))
+    Ok(flash::redirect_with_text(&view, &back, tr("Note added.")))
 }

@@ -21,19 +21,19 @@ use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_span;
 use elpis_store::problem_records::{MAX_COUNTED, ProblemRecord, RETENTION_DAYS, RecordFilter};
 use elpis_store::{Group, ScopedStore};
-use maud::html;
 use std::sync::Arc;
 
 /// Formats a past time, such as `Yesterday 14:05`.
 pub(super) fn day_and_time(view: &View, at: i64) -> String {
     let is_same = |other: i64, format: &str| view.format_time(at, format) == view.format_time(other, format);
     let format = match () {
-        () if is_same(view.now, "%F") => "Today %H:%M",
-        () if is_same(view.now - 86_400, "%F") => "Yesterday %H:%M",
+        () if is_same(view.now, "%F") => tr("Today %H:%M"),
+        () if is_same(view.now - 86_400, "%F") => tr("Yesterday %H:%M"),
         () if is_same(view.now, "%Y") => "%a %-d %b %H:%M",
         () => "%-d %b %Y %H:%M",
     };
@@ -42,7 +42,7 @@ pub(super) fn day_and_time(view: &View, at: i64) -> String {
 
 /// Formats the start and the duration.
 pub(super) fn period(view: &View, record: &ProblemRecord) -> String {
-    format!("{}, for {}", day_and_time(view, record.key.began), format_span(duration(record, view.now)))
+    tr!("{}, for {}", day_and_time(view, record.key.began), format_span(duration(record, view.now)))
 }
 
 async fn load(store: &ScopedStore, filter: &RecordFilter) -> Result<ListPage<ProblemRecord>, ApiError> {
@@ -58,32 +58,32 @@ fn counted_up_to(filter: &RecordFilter) -> u64 {
 
 fn columns(view: &View, is_csv: bool) -> Vec<Column<'_, ProblemRecord>> {
     let mut columns = vec![
-        Column::new("", "Severity", |one: &ProblemRecord| state_label(one.status_name()).to_owned())
+        Column::new(tr(""), tr("Severity"), |one: &ProblemRecord| state_label(one.status_name()).to_owned())
             .class("state")
             .markup(|one| badge(one.status_name())),
-        Column::new("", "Agent", |one: &ProblemRecord| one.agent_alias.clone())
+        Column::new(tr(""), tr("Agent"), |one: &ProblemRecord| one.agent_alias.clone())
             .class("agent")
             .markup(|one| html! { a href={"/agents/id:" (one.key.agent)} title=(one.agent_alias) { (one.agent_alias) } }),
-        Column::new("", "Problem", |one: &ProblemRecord| Description::of_record(one).name)
+        Column::new(tr(""), tr("Problem"), |one: &ProblemRecord| Description::of_record(one).name)
             .primary()
             .markup(|one| Description::of_record(one).link()),
-        Column::new("", "Began", |one: &ProblemRecord| view.export_time(one.key.began))
+        Column::new(tr(""), tr("Began"), |one: &ProblemRecord| view.export_time(one.key.began))
             .class("began")
             .markup(|one| html! { (day_and_time(view, one.key.began)) }),
-        Column::new("", "Duration", |one: &ProblemRecord| duration(one, view.now).to_string())
+        Column::new(tr(""), tr("Duration"), |one: &ProblemRecord| duration(one, view.now).to_string())
             .class("since")
             .markup(|one| html! { (format_span(duration(one, view.now))) }),
-        Column::new("", "Owner", |one: &ProblemRecord| one.owner.clone()).class("handled").markup(|one| {
+        Column::new(tr(""), tr("Owner"), |one: &ProblemRecord| one.owner.clone()).class("handled").markup(|one| {
             html! { (one.owner) @if !one.note.is_empty() { " " small title=(one.note) { "“" (ellipsize(&one.note, 120)) "”" } } }
         }),
     ];
     if is_csv {
         columns.extend([
-            Column::new("", "Error", |one: &ProblemRecord| one.error.clone()),
-            Column::new("", "Value", |one: &ProblemRecord| one.value.0.clone()),
-            Column::new("", "Threshold", |one: &ProblemRecord| one.threshold.clone()),
-            Column::new("", "Note", |one: &ProblemRecord| one.note.clone()),
-            Column::new("", "Record", |one: &ProblemRecord| one.key.to_string()),
+            Column::new(tr(""), tr("Error"), |one: &ProblemRecord| one.error.clone()),
+            Column::new(tr(""), tr("Value"), |one: &ProblemRecord| one.value.0.clone()),
+            Column::new(tr(""), tr("Threshold"), |one: &ProblemRecord| one.threshold.clone()),
+            Column::new(tr(""), tr("Note"), |one: &ProblemRecord| one.note.clone()),
+            Column::new(tr(""), tr("Record"), |one: &ProblemRecord| one.key.to_string()),
         ]);
     }
     columns
@@ -97,8 +97,8 @@ fn describe_list<'a>(
 ) -> List<'a, ProblemRecord> {
     let filters = html! {
         (table::severity_and_group_filters(query, groups))
-        (query.hidden("agent"))
-        div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
+        (query.hidden(tr("agent")))
+        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
     };
     List::new("problem", columns(view, query.wants_csv())).filters(filters).empty(html! {
         strong { "No resolved problems" } "When a problem ends, it stays here with its cause for " (RETENTION_DAYS) " days."
@@ -127,7 +127,7 @@ pub(super) async fn show(
         (page::tabs(&query))
         div.head {
             h1 { "Resolved problems" @if let Some(agent) = &agent { " of " (agent.alias) } }
-            @if agent.is_some() { a href=(query.url_with("agent", "")) { "Show all agents" } }
+            @if agent.is_some() { a href=(query.url_with(tr("agent"), tr(""))) { "Show all agents" } }
         }
         section.panel.problem-rows.resolved-list { @match &found {
             Some(found) => { (list.render(&view, &query, found)) }
@@ -140,7 +140,7 @@ pub(super) async fn show(
     // A search may read all records, and a refresh would shift the rows of later pages.
     let live = LiveUpdate::Refresh(if query.is_filtered() || offset > 0 { 0 } else { 30 });
     let status = if found.is_some() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
-    Ok((status, view.render("Resolved problems", &live, &body)).into_response())
+    Ok((status, view.render(tr("Resolved problems"), &live, &body)).into_response())
 }
 
 pub(super) async fn list(

@@ -9,9 +9,10 @@ use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
 use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{badge, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::{group_label, natural_cmp};
 use elpis_store::{Attention, Group, PROBLEM_SEVERITIES, Problem, ProblemFilter};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::BTreeMap;
 
 pub(super) fn filter(query: &ListQuery) -> ProblemFilter {
@@ -22,9 +23,9 @@ pub(super) fn filter(query: &ListQuery) -> ProblemFilter {
 
 fn attention_label(attention: Attention) -> &'static str {
     match attention {
-        Attention::Unacknowledged => "Unacknowledged",
-        Attention::Acknowledged => "Acknowledged",
-        Attention::Suppressed => "Suppressed",
+        Attention::Unacknowledged => tr("Unacknowledged"),
+        Attention::Acknowledged => tr("Acknowledged"),
+        Attention::Suppressed => tr("Suppressed"),
     }
 }
 
@@ -33,8 +34,8 @@ pub(super) fn severity_and_group_filters(query: &ListQuery, groups: &[Group]) ->
         groups.iter().map(|one| (&*one.name, group_label(&one.name))).collect();
     groups.sort_by(|a, b| natural_cmp(a.1, b.1));
     html! {
-        (query.select("severity", "Severity", "Any severity", PROBLEM_SEVERITIES.map(|name| (name, state_label(name)))))
-        (query.select("group", "Group", "All groups", groups))
+        (query.select("severity", tr("Severity"), tr("Any severity"), PROBLEM_SEVERITIES.map(|name| (name, state_label(name)))))
+        (query.select("group", tr("Group"), tr("All groups"), groups))
     }
 }
 
@@ -43,26 +44,26 @@ pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> L
     let filters = html! {
         (tags::filter_input(query))
         (severity_and_group_filters(query, groups))
-        (query.select("state", "State", "Any state", Attention::ALL.map(|one| (one.as_str(), attention_label(one)))))
+        (query.select("state", tr("State"), tr("Any state"), Attention::ALL.map(|one| (one.as_str(), attention_label(one)))))
     };
     let columns = vec![
-        Column::new("", "ID", |one: &Problem| one.id().to_string()),
-        Column::new("", "Severity", |one: &Problem| state_label(one.status_name()).to_owned()),
-        Column::new("", "Agent", |one: &Problem| one.agent_alias.clone()),
-        Column::new("", "Group", |one: &Problem| group_label(&one.group).to_owned()),
-        Column::new("", "Module", |one: &Problem| one.module.clone()),
-        Column::new("", "Value", |one: &Problem| one.value.1.clone()),
-        Column::new("", "Threshold", |one: &Problem| one.threshold.clone()),
-        Column::new("", "Since", |one: &Problem| view.export_time(one.since)),
-        Column::new("", "Notified", |one: &Problem| notified::text(view, one)),
-        Column::new("", "Acknowledged by", |one: &Problem| {
+        Column::new(tr(""), tr("ID"), |one: &Problem| one.id().to_string()),
+        Column::new(tr(""), tr("Severity"), |one: &Problem| state_label(one.status_name()).to_owned()),
+        Column::new(tr(""), tr("Agent"), |one: &Problem| one.agent_alias.clone()),
+        Column::new(tr(""), tr("Group"), |one: &Problem| group_label(&one.group).to_owned()),
+        Column::new(tr(""), tr("Module"), |one: &Problem| one.module.clone()),
+        Column::new(tr(""), tr("Value"), |one: &Problem| one.value.1.clone()),
+        Column::new(tr(""), tr("Threshold"), |one: &Problem| one.threshold.clone()),
+        Column::new(tr(""), tr("Since"), |one: &Problem| view.export_time(one.since)),
+        Column::new(tr(""), tr("Notified"), |one: &Problem| notified::text(view, one)),
+        Column::new(tr(""), tr("Acknowledged by"), |one: &Problem| {
             one.acknowledgement.as_ref().map(|ack| ack.user.clone()).unwrap_or_default()
         }),
-        Column::new("", "Note", |one: &Problem| {
+        Column::new(tr(""), tr("Note"), |one: &Problem| {
             one.acknowledgement.as_ref().map(|ack| ack.note.clone()).unwrap_or_default()
         }),
-        Column::new("", "Suppressed by", |one: &Problem| suppression(view, one)),
-        Column::new("", "Error", |one: &Problem| one.remark.clone()),
+        Column::new(tr(""), tr("Suppressed by"), |one: &Problem| suppression(view, one)),
+        Column::new(tr(""), tr("Error"), |one: &Problem| one.remark.clone()),
     ];
     let bulk_fields = html! {
         input type="hidden" name="back" value=(view.return_url());
@@ -70,8 +71,8 @@ pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> L
         input type="text" name="note" placeholder="Note (optional)" aria-label="Note for the selected problems" maxlength="1000" autocomplete="off";
     };
     let actions = vec![
-        BulkAction::post("Acknowledge", "/problems/ack"),
-        BulkAction::get("Add to incident", "/incidents/from-problems"),
+        BulkAction::post(tr("Acknowledge"), "/problems/ack"),
+        BulkAction::get(tr("Add to incident"), "/incidents/from-problems"),
     ];
     List::new("problem", columns)
         .filters(filters)
@@ -116,7 +117,7 @@ pub(super) fn render(
             @if is_selectable { (list.bulk_form(view, query, page)) }
         }
         @if !suppressed.is_empty() { details #held open[query.is_filtered() || query.offset() > 0] {
-            summary.pager { (labelled_badge("held", &format!("{} suppressed", count(Attention::Suppressed)))) " (no notifications are sent)" }
+            summary.pager { (labelled_badge("held", &tr!("{} suppressed", count(Attention::Suppressed)))) " (no notifications are sent)" }
             table { tbody { @for one in suppressed { tr {
                 td.state { (badge(one.status_name())) } td.agent { (agent_link(one)) } td.name { (Description::of_open(one).link()) }
                 td.since { (view.relative_time(one.began())) }
@@ -132,8 +133,8 @@ pub(super) fn render(
 
 pub(super) fn suppression(view: &View, problem: &Problem) -> String {
     match (problem.downtime_end.map(|end| notified::short_time(view, end)), &*problem.suppressed_by) {
-        (Some(end), "downtime") => format!("downtime until {end}"),
-        (Some(end), reason) => format!("downtime until {end}: {reason}"),
+        (Some(end), "downtime") => tr!("downtime until {end}"),
+        (Some(end), reason) => tr!("downtime until {end}: {reason}"),
         (None, reason) => reason.to_owned(),
     }
 }

@@ -14,11 +14,11 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{ModuleId, SettingValues};
 use elpis_reports::labels::{group_label, module_label};
 use elpis_store::ScopedStore;
 use elpis_store::saved_graphs::{DEFAULT_RANGE_S, GraphModules, MAX_MODULES, SaveGraph, SavedGraph};
-use maud::html;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ async fn read_modules(store: &ScopedStore, form: &mut FormState) -> Result<Vec<M
                 ids.push(id);
             }
             select_modules(form, &ids);
-            form.set("modules", "");
+            form.set("modules", tr(""));
         }
         Err(why) => form.add_error("modules", why),
     }
@@ -110,31 +110,31 @@ async fn render(
     }
     // Without this option, the browser would select the first group of the list.
     let extra_group = match graph {
-        None => Some(("", "Default (that of the first module)")),
+        None => Some((tr(""), tr("Default (that of the first module)"))),
         Some(graph) if groups.iter().all(|group| group.id != graph.group_id) => {
             Some((graph.group.as_str(), graph.group.as_str()))
         }
         Some(_) => None,
     };
     let checkbox = |id: &ModuleId| {
-        let missing = || format!("Module {id} (missing)");
+        let missing = || tr!("Module {id} (missing)");
         let label = row_of(id).map_or_else(missing, |row| module_label(&row.module.name, &row.agent_alias));
         form.field(&checkbox_name(*id), &label).checkbox()
     };
     let hidden = graph.map_or(0, SavedGraph::hidden_count);
-    let hint = format!("Up to {MAX_MODULES} numeric modules with at most two different units.");
+    let hint = tr!("Up to {MAX_MODULES} numeric modules with at most two different units.");
     let inputs = html! {
-        (form.field("name", "Name").required().text())
-        (form.field("group", "Group").hint("Users who can view this group can open the graph. They see only the modules of their own groups.")
+        (form.field("name", tr("Name")).required().text())
+        (form.field("group", tr("Group")).hint(tr("Users who can view this group can open the graph. They see only the modules of their own groups."))
             .select(extra_group.into_iter().chain(groups.iter().map(|group| (group.name.as_str(), group_label(&group.name))))))
-        (form.field("range", "Default time range").duration())
+        (form.field("range", tr("Default time range")).duration())
         @if !listed.is_empty() { fieldset.field.graph-modules { legend { "Modules" } @for id in &listed { (checkbox(id)) } } }
         @if hidden > 0 { p.muted { "Saving keeps " (count_of(hidden, "module")) " in groups that you cannot view." } }
-        (form.field("modules", "Add a module").placeholder("Agent or module name").hint(&hint).picker(Picker::Module))
+        (form.field("modules", tr("Add a module")).placeholder(tr("Agent or module name")).hint(&hint).picker(Picker::Module))
     };
     let (title, back, action) = match graph {
-        Some(graph) => (format!("Edit {}", graph.name), path(graph.id), format!("{}/edit", path(graph.id))),
-        None => ("Add a graph".to_owned(), PAGE.to_owned(), format!("{PAGE}/new")),
+        Some(graph) => (tr!("Edit {}", graph.name), path(graph.id), format!("{}/edit", path(graph.id))),
+        None => (tr("Add a graph").to_owned(), PAGE.to_owned(), format!("{PAGE}/new")),
     };
     // Browser validation would prevent picking a module before the name is entered.
     let body = html! {

@@ -13,12 +13,13 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::ModuleId;
 use elpis_monitor::time::format_duration;
 use elpis_reports::labels::{group_label, module_label};
 use elpis_store::ModuleRow;
 use elpis_store::saved_graphs::{DeleteGraph, SavedGraph};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) fn path(id: u32) -> String {
@@ -38,7 +39,7 @@ fn buttons(view: &View, graph: &SavedGraph) -> Markup {
 
 /// Lists a graph's modules, starting with the number of those that cannot be shown.
 fn summarize_modules(graph: &SavedGraph) -> String {
-    let counts = [(graph.missing_count(), "missing"), (graph.hidden_count(), "in other groups")];
+    let counts = [(graph.missing_count(), "missing"), (graph.hidden_count(), tr("in other groups"))];
     let counts =
         counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, why)| format!("{count} {why}"));
     let names = graph.sources.iter().filter_map(|source| source.names.as_ref());
@@ -48,14 +49,14 @@ fn summarize_modules(graph: &SavedGraph) -> String {
 
 fn graph_list(view: &View) -> List<'_, SavedGraph> {
     let mut columns = vec![
-        Column::new("name", "Graph", |graph: &SavedGraph| graph.name.clone())
+        Column::new("name", tr("Graph"), |graph: &SavedGraph| graph.name.clone())
             .markup(|graph| html! { a href=(path(graph.id)) { (graph.name) } })
             .primary(),
-        Column::new("group", "Group", |graph: &SavedGraph| group_label(&graph.group).to_owned()),
-        Column::new("modules", "Modules", summarize_modules)
+        Column::new("group", tr("Group"), |graph: &SavedGraph| group_label(&graph.group).to_owned()),
+        Column::new("modules", tr("Modules"), summarize_modules)
             .markup(|graph| html! { (ellipsize(&summarize_modules(graph), 160)) })
             .class("text"),
-        Column::new("range", "Time range", |graph: &SavedGraph| format_duration(graph.range_s))
+        Column::new("range", tr("Time range"), |graph: &SavedGraph| format_duration(graph.range_s))
             .rank(|graph| i64::from(graph.range_s))
             .hide_on_phone(),
     ];
@@ -87,7 +88,7 @@ pub(super) async fn list(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Saved graphs", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Saved graphs"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn module_table(view: &View, rows: &[&ModuleRow]) -> Markup {
@@ -152,9 +153,9 @@ pub(super) async fn confirm_deletion(
     let graph = service::find(&view.caller.store(&app)?, &id).await?;
     view.require_in(&super::DELETE, graph.group_id)?;
     let dialog = DeletionDialog {
-        title: &format!("Delete the graph {}?", graph.name),
-        consequence: "It is deleted for all users. Its modules and their data are not affected.",
-        button: "Delete graph",
+        title: &tr!("Delete the graph {}?", graph.name),
+        consequence: tr("It is deleted for all users. Its modules and their data are not affected."),
+        button: tr("Delete graph"),
         action: &format!("{}/delete", path(graph.id)),
         back: &path(graph.id),
     };

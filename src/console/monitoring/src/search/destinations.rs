@@ -3,6 +3,7 @@
 use super::saved_objects::Match;
 use elpis_console_core::ui::navigation::{ACTIONS, Link, places};
 use elpis_console_core::ui::{View, manual};
+use elpis_i18n::tr;
 
 const MAX_PAGES: usize = 8;
 const MAX_PASSAGES: usize = 5;
@@ -30,7 +31,7 @@ pub(super) fn actions_and_pages(view: &View, words: &[String]) -> Vec<Match> {
         found(place.link, &location, &location)
     });
     let mut all: Vec<_> =
-        ACTIONS.iter().filter_map(|link| found(link, ACTION_VERBS, "")).chain(pages).collect();
+        ACTIONS.iter().filter_map(|link| found(link, ACTION_VERBS, tr(""))).chain(pages).collect();
     all.sort_by_key(|(rank, _)| *rank);
     all.into_iter().take(MAX_PAGES).map(|(_, one)| one).collect()
 }

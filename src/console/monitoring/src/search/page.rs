@@ -11,8 +11,9 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::search_words;
 use elpis_console_core::ui::{ErrorPage, ellipsize, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_store::{ModuleOrder, ModuleSearch};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Query(query): Query<SearchQuery>,
 ) -> Result<Response, ErrorPage> {
-    let text: String = query.q.as_deref().unwrap_or("").trim().chars().take(200).collect();
+    let text: String = query.q.as_deref().unwrap_or(tr("")).trim().chars().take(200).collect();
     if text.is_empty() {
         return Ok(redirect("/agents"));
     }
@@ -68,7 +69,7 @@ pub(crate) async fn show(
             section.panel { div.empty { strong { "No results" } "The search covers modules, dashboards, maps, saved graphs, reports, incidents, pages, actions, the manual, and the names, addresses, descriptions, custom IDs and operating systems of agents." } }
         }
         div.stack {
-            (links("Actions and pages", &pages))
+            (links(tr("Actions and pages"), &pages))
             @for category in &categories { section.panel {
                 header { h2 { (category.heading) } a.end href=(category.list_url) { "View all " (category.total) span.vh { " " (category.heading) } } }
                 (rows(&category.matches))
@@ -85,10 +86,10 @@ pub(crate) async fn show(
                     td { (view.module_status(row)) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td.agent { (row.agent_alias) } td.num.less { (row.module.display_value(&row.state.data)) }
                 } } } }
             } }
-            (links("Manual", &manual))
+            (links(tr("Manual"), &manual))
         }
     };
-    Ok(view.render("Search", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Search"), &LiveUpdate::Refresh(0), &body))
 }
 
 /// The keyboard shortcuts, which are active while no input field has the focus.
@@ -118,5 +119,5 @@ pub(crate) async fn keys(view: View) -> Response {
             } } }
         }
     };
-    view.render("Keyboard shortcuts", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Keyboard shortcuts"), &LiveUpdate::Refresh(0), &body)
 }

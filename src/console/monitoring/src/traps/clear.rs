@@ -12,10 +12,11 @@ use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::lookup::parse_module_id;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::trap::is_alert_module_name;
 use elpis_store::Problem;
 use elpis_store::traps::ClearTrapAlert;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 async fn execute(caller: &Caller, app: &App, id: &str) -> Result<ClearedTrapAlert, ApiError> {
@@ -35,7 +36,7 @@ pub(super) async fn submit(
 ) -> Result<Response, ErrorPage> {
     let cleared = execute(&view.caller, &app, &id).await?;
     let back = form.iter().find(|(name, _)| name == "back").map(|(_, value)| value.as_str());
-    let text = format!("{} will be cleared in a moment.", cleared.module);
+    let text = tr!("{} will be cleared in a moment.", cleared.module);
     Ok(flash::redirect_with_text(&view, safe_redirect_path(back), &text))
 }
 

@@ -12,10 +12,11 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_mib::MibIndex;
 use elpis_reports::labels::format_span;
 use elpis_store::traps::DeleteTraps;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum length of a variable's description, and of a value in a side panel, in characters.
@@ -35,16 +36,19 @@ pub(super) fn source(trap: &Trap) -> Markup {
 /// Renders what the trap did to an alert when it arrived, which may differ from the alert's current state.
 pub(super) fn alert(trap: &Trap) -> Option<Markup> {
     let (badge, rule) = match (trap.severity.as_str(), trap.cleared_rule.as_str()) {
-        ("", "") => return None,
-        ("", rule) => (labelled_badge("normal", "cleared"), rule),
-        (severity, _) => (labelled_badge(severity, &format!("raised {severity}")), trap.rule.as_str()),
+        (tr(""), tr("")) => return None,
+        (tr(""), rule) => (labelled_badge("normal", "cleared"), rule),
+        (severity, _) => (labelled_badge(severity, &tr!("raised {severity}")), trap.rule.as_str()),
     };
     Some(html! { (badge) span.under-line { (rule) } })
 }
 
 fn actions(view: &View, trap: &Trap) -> Markup {
-    let (action, label) =
-        if trap.acknowledged { ("/traps/unack", "Unacknowledge") } else { ("/traps/ack", "Acknowledge") };
+    let (action, label) = if trap.acknowledged {
+        ("/traps/unack", tr("Unacknowledge"))
+    } else {
+        ("/traps/ack", tr("Acknowledge"))
+    };
     html! {
         div.tools.end {
             @if view.may(&ACKNOWLEDGE) { form method="post" action=(action) {
@@ -130,7 +134,7 @@ pub(super) async fn show(
     let store = view.caller.store(&app)?;
     let index = mibs::index_of(&store).await?;
     let trap = service::find(&store, &index, &id).await?;
-    let title = format!("{} from {}", ellipsize(trap.short_name(), 60), trap.source);
+    let title = tr!("{} from {}", ellipsize(trap.short_name(), 60), trap.source);
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/traps" { "Traps" } }
         div.head { h1 { (title) } (actions(&view, &trap)) }
@@ -148,11 +152,10 @@ pub(super) async fn confirm_deletion(
     let store = view.caller.store(&app)?;
     let index = mibs::index_of(&store).await?;
     let trap = service::find(&store, &index, &id).await?;
-    let (title, page) =
-        (format!("Delete trap {} from {}?", trap.id, trap.source), format!("/traps/{}", trap.id));
-    let consequence = "The trap will be deleted permanently. An alert that it raised remains open.";
+    let (title, page) = (tr!("Delete trap {} from {}?", trap.id, trap.source), format!("/traps/{}", trap.id));
+    let consequence = tr("The trap will be deleted permanently. An alert that it raised remains open.");
     let action = &format!("{page}/delete");
-    Ok(DeletionDialog { title: &title, consequence, button: "Delete", action, back: &page }.render(&view))
+    Ok(DeletionDialog { title: &title, consequence, button: tr("Delete"), action, back: &page }.render(&view))
 }
 
 pub(super) async fn delete(

@@ -17,11 +17,11 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_mib::{MibIndex, is_name};
 use elpis_monitor::SettingValues;
 use elpis_store::ScopedStore;
 use elpis_store::traps::{MAX_SELECTED_TRAPS, TrapQuery};
-use maud::html;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -55,38 +55,39 @@ async fn parse_filters(
 
 fn status(trap: &Trap) -> String {
     if trap.acknowledged {
-        format!("acknowledged by {}", trap.acknowledged_by)
+        tr!("acknowledged by {}", trap.acknowledged_by)
     } else {
-        "unacknowledged".to_owned()
+        tr("unacknowledged").to_owned()
     }
 }
 
 fn columns(view: &View, is_export: bool) -> Vec<Column<'_, Trap>> {
     let mut columns = vec![
-        Column::new("", "Time", |trap: &Trap| view.export_time(trap.timestamp))
+        Column::new(tr(""), tr("Time"), |trap: &Trap| view.export_time(trap.timestamp))
             .markup(|trap| view.exact_time(trap.timestamp)),
-        Column::new("", "Source", |trap: &Trap| trap.source.clone())
+        Column::new(tr(""), tr("Source"), |trap: &Trap| trap.source.clone())
             .class("name")
             .markup(detail_page::source),
-        Column::new("", "Trap", |trap: &Trap| trap.short_name().to_owned()).primary().class("text").markup(
-            |trap| {
+        Column::new(tr(""), tr("Trap"), |trap: &Trap| trap.short_name().to_owned())
+            .primary()
+            .class("text")
+            .markup(|trap| {
                 html! {
                     a href={"/traps/" (trap.id)} { (ellipsize(trap.short_name(), 120)) }
                     small { bdi { (printable(&ellipsize(&trap.format_variables(), MAX_VARIABLES_CHARS))) } }
                 }
-            },
-        ),
-        Column::new("", "Alert", |trap: &Trap| trap.rule.clone())
+            }),
+        Column::new(tr(""), tr("Alert"), |trap: &Trap| trap.rule.clone())
             .markup(|trap| detail_page::alert(trap).unwrap_or_default()),
-        Column::new("", "Status", status).class("muted"),
+        Column::new(tr(""), tr("Status"), status).class("muted"),
     ];
     if is_export {
         columns.extend([
-            Column::new("", "Agent", |trap: &Trap| trap.agent.clone()),
-            Column::new("", "OID", |trap: &Trap| trap.oid.clone()),
-            Column::new("", "Variables", |trap: &Trap| printable(&trap.format_variables())),
-            Column::new("", "ID", |trap: &Trap| trap.id.to_string()),
-            Column::new("", "Cleared alert", |trap: &Trap| trap.cleared_rule.clone()),
+            Column::new(tr(""), tr("Agent"), |trap: &Trap| trap.agent.clone()),
+            Column::new(tr(""), tr("OID"), |trap: &Trap| trap.oid.clone()),
+            Column::new(tr(""), tr("Variables"), |trap: &Trap| printable(&trap.format_variables())),
+            Column::new(tr(""), tr("ID"), |trap: &Trap| trap.id.to_string()),
+            Column::new(tr(""), tr("Cleared alert"), |trap: &Trap| trap.cleared_rule.clone()),
         ]);
     }
     columns
@@ -96,15 +97,15 @@ fn columns(view: &View, is_export: bool) -> Vec<Column<'_, Trap>> {
 /// that arrive after the page was rendered.
 fn trap_list<'a>(view: &'a View, Filters { query, form, .. }: &Filters, newest: u64) -> List<'a, Trap> {
     let filters = html! {
-        (query.select("status", "Status", "Any status", ["unacknowledged", "acknowledged"].map(|name| (name, name))))
-        (form.field("oid", "Trap name or OID").inline().placeholder("Any name or OID").text())
-        (form.field("source", "Source address").inline().placeholder("Any IP address").text())
-        (form.field("agent", "Agent").inline().placeholder("Any agent").picker(Picker::Agent))
-        div.time-range { (form.field("from", "From").date_time()) (form.field("to", "To").date_time()) }
+        (query.select("status", tr("Status"), tr("Any status"), [tr("unacknowledged"), tr("acknowledged")].map(|name| (name, name))))
+        (form.field("oid", tr("Trap name or OID")).inline().placeholder(tr("Any name or OID")).text())
+        (form.field("source", tr("Source address")).inline().placeholder(tr("Any IP address")).text())
+        (form.field(tr("agent"), tr("Agent")).inline().placeholder(tr("Any agent")).picker(Picker::Agent))
+        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
     };
     let actions = vec![
-        BulkAction::post("Acknowledge", "/traps/ack"),
-        BulkAction::post("Unacknowledge", "/traps/unack"),
+        BulkAction::post(tr("Acknowledge"), "/traps/ack"),
+        BulkAction::post(tr("Unacknowledge"), "/traps/unack"),
     ];
     let bulk_fields = html! {
         input type="hidden" name="back" value=(view.return_url());
@@ -136,9 +137,8 @@ pub(super) async fn show(
                 div.empty role="alert" { strong { "Correct the filter to see traps" } a href="/traps" { "Show all" } }
             }
         };
-        return Ok(
-            (StatusCode::BAD_REQUEST, view.render("Traps", &LiveUpdate::Refresh(0), &body)).into_response()
-        );
+        return Ok((StatusCode::BAD_REQUEST, view.render(tr("Traps"), &LiveUpdate::Refresh(0), &body))
+            .into_response());
     }
     let (started, limit) = (Instant::now(), query.limit().min(MAX_ROWS));
     // One more trap reveals whether the list continues.
@@ -175,7 +175,7 @@ pub(super) async fn show(
         }
         section.panel.event-list { (list.render(&view, query, &page)) }
     };
-    Ok(view.render("Traps", &LiveUpdate::Refresh(refresh_s), &body))
+    Ok(view.render(tr("Traps"), &LiveUpdate::Refresh(refresh_s), &body))
 }
 
 /// Returns the IDs of the traps that match the submitted filters, and that the user may change.
@@ -206,15 +206,15 @@ pub(super) async fn acknowledge(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<Vec<(String, String)>>,
 ) -> Result<Response, ErrorPage> {
-    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value);
-    let ids = if value("all") == "yes" {
+    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value);
+    let ids = if value(tr("all")) == "yes" {
         all_matching(&view, &app, form.iter().cloned().collect()).await?
     } else {
         let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| service::parse_id(id));
         ids.collect::<Result<_, _>>()?
     };
     let changed = service::acknowledge(&view.caller, &app, ids).await?;
-    let verb = if view.caller.performs(&ACKNOWLEDGE) { "acknowledged" } else { "unacknowledged" };
+    let verb = if view.caller.performs(&ACKNOWLEDGE) { tr("acknowledged") } else { tr("unacknowledged") };
     let confirmation = format!("{} {verb}.", count_of(changed, "trap"));
     Ok(flash::redirect_with_text(&view, safe_redirect_path(Some(value("back"))), &confirmation))
 }

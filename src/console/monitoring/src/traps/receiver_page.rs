@@ -10,11 +10,12 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::trap::TRAP_RECEIVER_SETTINGS;
 use elpis_store::AnyCommand;
 use elpis_store::traps::SetTrapReceiver;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const SETTINGS_PATH: &str = "/trap-settings";
@@ -51,9 +52,9 @@ pub(super) async fn server_warning(view: &View, app: &App) -> Markup {
             if failing.is_empty() {
                 return html! {};
             }
-            format!("These nodes may not be receiving traps: {}.", failing.join(", "))
+            tr!("These nodes may not be receiving traps: {}.", failing.join(", "))
         }
-        Err(error) => format!("The state of the trap servers is unknown: {}.", error.message),
+        Err(error) => tr!("The state of the trap servers is unknown: {}.", error.message),
     };
     html! { p.note role="status" { (text) " " a href="/trap-servers" { "Show the trap servers" } } }
 }
@@ -63,7 +64,7 @@ fn server_row(view: &View, server: &TrapServer) -> Markup {
     let state = match server.state.as_str() {
         "up" => "normal",
         "down" => "critical",
-        _ => "unknown",
+        _ => tr("unknown"),
     };
     html! { tr {
         td.name { (server.node) @if server.started > 0 { small { "started " (view.relative_time(server.started)) } } }
@@ -94,7 +95,7 @@ pub(super) async fn show_servers(view: View, State(app): State<Arc<App>>) -> Res
             } }
         }
     };
-    Ok(view.render("Trap servers", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(tr("Trap servers"), &LiveUpdate::Refresh(5), &body))
 }
 
 async fn render_settings(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
@@ -112,7 +113,7 @@ async fn render_settings(view: &View, app: &App, form: &FormState) -> Result<Res
             @if view.may(&SET_SETTINGS) { div.tools { button.button.main disabled[!view.writable] { "Save settings" } } }
         } }
     };
-    Ok(view.render("Trap settings", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Trap settings"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show_settings(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {

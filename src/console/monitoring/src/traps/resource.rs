@@ -10,10 +10,11 @@ use elpis_console_core::resource::{Description, Draft, FormContent, Operations, 
 use elpis_console_core::ui::form::{self, FormState, Picker};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
 use elpis_store::{AnyCommand, CreateOnly, SaveMode, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::marker::PhantomData;
 
 /// The three response types have the same fields.
@@ -49,8 +50,9 @@ impl<T: TrapObject> Resource for Objects<T> {
     }
 
     fn columns(_: &View) -> Vec<Column<'_, Response>> {
-        let mut columns =
-            vec![Column::new("name", "Name", |one: &Response| one.name.clone()).primary().markup(name_cell)];
+        let mut columns = vec![
+            Column::new("name", tr("Name"), |one: &Response| one.name.clone()).primary().markup(name_cell),
+        ];
         for setting in T::COLUMNS.iter().filter_map(|name| T::SETTINGS.iter().find(|one| one.name == *name)) {
             let value = |one: &Response| one.settings.get(setting.name).cloned().unwrap_or_default();
             let column = Column::new(setting.name, setting.label, value);
@@ -91,7 +93,7 @@ impl<T: TrapObject> Resource for Objects<T> {
         FormContent {
             above: html! { @for warning in row.iter().flat_map(|entry| &entry.warnings) { p.note { (warning) } } },
             intro: html! { p { (T::DESCRIPTION.purpose) } },
-            fields: html! { (settings(false)) @if !T::ADVANCED.is_empty() { (form::advanced("Advanced settings", &settings(true))) } },
+            fields: html! { (settings(false)) @if !T::ADVANCED.is_empty() { (form::advanced(tr("Advanced settings"), &settings(true))) } },
         }
     }
 }
@@ -99,8 +101,8 @@ impl<T: TrapObject> Resource for Objects<T> {
 fn name_cell(Response { name, warnings, settings }: &Response) -> Markup {
     html! {
         (name)
-        @if settings.get("disabled").is_some_and(|value| value == "yes") { " " (labelled_badge("held", "disabled")) }
-        @if !warnings.is_empty() { " " (labelled_badge("warning", "needs attention")) }
+        @if settings.get(tr("disabled")).is_some_and(|value| value == "yes") { " " (labelled_badge("held", tr("disabled"))) }
+        @if !warnings.is_empty() { " " (labelled_badge("warning", tr("needs attention"))) }
         @for warning in warnings { span.under-line { (warning) } }
     }
 }

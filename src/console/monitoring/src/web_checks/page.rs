@@ -15,11 +15,12 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize};
+use elpis_i18n::{html, tr};
 use elpis_monitor::Status;
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::time::format_duration;
 use elpis_store::{ModuleRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) const DEFAULT_RANGE_S: i64 = 86_400;
@@ -47,7 +48,7 @@ pub(super) async fn show(
     let availability =
         Box::pin(availability::panel::for_module(&app, &store, check.module.id, view.now)).await;
     let body = html! {
-        (agent_tabs::header(&view, &agent, ""))
+        (agent_tabs::header(&view, &agent, tr("")))
         (downtime)
         div.cols.agent-overview { div.stack { (picker::render(&range, &[])) (panels) } (availability) }
     };
@@ -67,7 +68,7 @@ pub(crate) async fn panels(
     let (timelines, graphs, outages) = tokio::try_join!(
         Box::pin(uptime::timelines(store, &subjects, period.clone(), view.now)),
         Box::pin(Graphs::load(store, &timed, range)),
-        Box::pin(problems::panels::resolved(view, store, module.agent, Some(module.id), "Outages")),
+        Box::pin(problems::panels::resolved(view, store, module.agent, Some(module.id), tr("Outages"))),
     )?;
     let failing =
         site.modules().find(|row| row.state.status != Status::Normal && !row.state.last_error.is_empty());
@@ -97,7 +98,7 @@ pub(crate) async fn panels(
             }
         }
         (graphs.notice())
-        @if !timed.is_empty() { div.panel.graph-grid { (graphs.card(view, "Response time", &timed)) } }
+        @if !timed.is_empty() { div.panel.graph-grid { (graphs.card(view, tr("Response time"), &timed)) } }
         (outages)
     })
 }

@@ -9,8 +9,8 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_i18n::{html, tr};
 use elpis_store::pandora::compare::Waiting;
-use maud::html;
 use std::sync::Arc;
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
@@ -18,17 +18,21 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
     let ids = store.waiting_imports(kind, u32::MAX).await?;
     let (effect, warnings) = match kind {
         Waiting::Checks => (
-            "Elpis starts running them now. While Pandora FMS also runs them, each target is checked twice as often. \
+            tr(
+                "Elpis starts running them now. While Pandora FMS also runs them, each target is checked twice as often. \
              Rules that are not on standby notify of their failures.",
+            ),
             Vec::new(),
         ),
         Waiting::Rules => (
-            "Elpis starts notifying of alerts and traps now, including the alerts that are already open. Turn off the \
+            tr(
+                "Elpis starts notifying of alerts and traps now, including the alerts that are already open. Turn off the \
              alerts in Pandora FMS afterwards, or recipients get each one twice.",
+            ),
             enable::warnings(&store, &ids).await?,
         ),
     };
-    let title = format!("Enable the imported {noun}s?");
+    let title = tr!("Enable the imported {noun}s?");
     let body = html! {
         form.panel.sheet method="post" action={"/import/enable/" (noun) "s"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }

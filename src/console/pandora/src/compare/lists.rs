@@ -6,7 +6,8 @@ use elpis_api::import_comparison::{
 };
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{View, badge, count_of, ellipsize, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 type Labels<'a> = [(&'a str, &'a str)];
 
@@ -25,7 +26,7 @@ fn label(labels: &Labels<'_>, name: &str) -> String {
 
 fn filters(query: &ListQuery, title: &str, labels: &Labels<'_>) -> Markup {
     html! {
-        (query.select("filter", title, &format!("Any {}", title.to_lowercase()), labels.iter().copied()))
+        (query.select("filter", title, &tr!("Any {}", title.to_lowercase()), labels.iter().copied()))
         (query.hidden("show"))
         @for name in OPTIONS { (query.hidden(name)) }
         input type="hidden" name="reuse" value="yes";
@@ -33,7 +34,7 @@ fn filters(query: &ListQuery, title: &str, labels: &Labels<'_>) -> Markup {
 }
 
 fn is_selected(query: &ListQuery, name: &str) -> bool {
-    ["", name].contains(&query.get("filter"))
+    [tr(""), name].contains(&query.get("filter"))
 }
 
 pub(super) fn modules<'a>(
@@ -48,27 +49,29 @@ pub(super) fn modules<'a>(
             let mut columns =
                 vec![status.markup(move |row| state(view, system, of(row), row.difference == "value"))];
             if query.wants_csv() {
-                columns.push(Column::new("", value, move |row: &Row| of(row).value.clone()));
-                columns.push(Column::new("", time, move |row: &Row| view.export_time(of(row).time)));
+                columns.push(Column::new(tr(""), value, move |row: &Row| of(row).value.clone()));
+                columns.push(Column::new(tr(""), time, move |row: &Row| view.export_time(of(row).time)));
             }
             columns
         };
     let mut columns = vec![
-        Column::new("module", "Module", |row: &Row| row.module.clone())
+        Column::new("module", tr("Module"), |row: &Row| row.module.clone())
             .primary()
             .markup(|row| html! { a href={"/modules/" (row.id)} { (row.module) } }),
-        Column::new("agent", "Agent", |row: &Row| row.agent.clone()),
-        Column::new("difference", "Difference", |row: &Row| label(MODULE_DIFFERENCES, &row.difference)).markup(|row| html! {
+        Column::new(tr("agent"), tr("Agent"), |row: &Row| row.agent.clone()),
+        Column::new("difference", tr("Difference"), |row: &Row| label(MODULE_DIFFERENCES, &row.difference)).markup(|row| html! {
             div.comparison-cell {
                 span.phone-label { "Difference" }
                 div { (label(MODULE_DIFFERENCES, &row.difference)) @if !row.error.is_empty() { small { "Elpis: " (row.error) } } }
             }
         }),
     ];
-    columns.extend(side("pandora", ["Pandora FMS", "Pandora FMS value", "Pandora FMS time"], |row| {
-        &row.pandora
-    }));
-    columns.extend(side("elpis", ["Elpis", "Elpis value", "Elpis time"], |row| &row.elpis));
+    columns.extend(side(
+        "pandora",
+        [tr("Pandora FMS"), tr("Pandora FMS value"), tr("Pandora FMS time")],
+        |row| &row.pandora,
+    ));
+    columns.extend(side("elpis", [tr("Elpis"), tr("Elpis value"), tr("Elpis time")], |row| &row.elpis));
     let counts = result.module_counts;
     let empty = html! {
         @if counts.same == 0 { strong { "No module could be compared" } "A module needs current data in both systems." }
@@ -77,7 +80,9 @@ pub(super) fn modules<'a>(
     };
     let rows = result.modules.iter().filter(|row| is_selected(query, &row.difference)).cloned().collect();
     (
-        List::new("module", columns).filters(filters(query, "Difference", MODULE_DIFFERENCES)).empty(empty),
+        List::new("module", columns)
+            .filters(filters(query, tr("Difference"), MODULE_DIFFERENCES))
+            .empty(empty),
         rows,
     )
 }
@@ -85,7 +90,7 @@ pub(super) fn modules<'a>(
 fn state(view: &View, system: &str, state: &ComparedState, is_value_different: bool) -> Markup {
     let status = match state.status.as_str() {
         "stale" => labelled_badge("delayed", "stale"),
-        "disabled" => labelled_badge("held", "disabled"),
+        "disabled" => labelled_badge("held", tr("disabled")),
         status => badge(status),
     };
     html! { div.comparison-cell {
@@ -114,21 +119,21 @@ pub(super) fn alerts<'a>(
         })
     };
     let columns = vec![
-        Column::new("module", "Module", |row: &Row| row.module.clone()).primary().markup(|row| {
+        Column::new("module", tr("Module"), |row: &Row| row.module.clone()).primary().markup(|row| {
             html! {
                 @if row.module_id != 0 { a href={"/modules/" (row.module_id)} { (row.module) } }
                 @else if row.module.is_empty() { "All modules" }
                 @else { (row.module) }
             }
         }),
-        Column::new("agent", "Agent", |row: &Row| row.agent.clone()),
-        Column::new("rule", "Rule", |row: &Row| row.alert.clone())
+        Column::new(tr("agent"), tr("Agent"), |row: &Row| row.agent.clone()),
+        Column::new("rule", tr("Rule"), |row: &Row| row.alert.clone())
             .markup(|row| html! { span.phone-label { "Rule" } (row.alert) }),
-        Column::new("difference", "Difference", |row: &Row| label(ALERT_DIFFERENCES, &row.difference))
+        Column::new("difference", tr("Difference"), |row: &Row| label(ALERT_DIFFERENCES, &row.difference))
             .hide_on_phone(),
-        firings("pandora", "Pandora FMS", |row| row.pandora),
-        firings("elpis", "Elpis", |row| row.elpis),
-        Column::new("time", "Last unmatched", move |row: &Row| view.export_time(row.time))
+        firings("pandora", tr("Pandora FMS"), |row| row.pandora),
+        firings("elpis", tr("Elpis"), |row| row.elpis),
+        Column::new("time", tr("Last unmatched"), move |row: &Row| view.export_time(row.time))
             .rank(|row| row.time)
             .markup(move |row| html! { span.phone-label { "Last" } (view.timestamp(row.time)) }),
     ];
@@ -137,7 +142,10 @@ pub(super) fn alerts<'a>(
         @else { strong { "No alert differs" } "Each fired in both systems at about the same time. Rules on standby count." }
     };
     let rows = result.alerts.iter().filter(|row| is_selected(query, &row.difference)).cloned().collect();
-    (List::new("alert", columns).filters(filters(query, "Difference", ALERT_DIFFERENCES)).empty(empty), rows)
+    (
+        List::new("alert", columns).filters(filters(query, tr("Difference"), ALERT_DIFFERENCES)).empty(empty),
+        rows,
+    )
 }
 
 /// An agent, and why some of its modules were not compared.
@@ -145,11 +153,11 @@ type Gap = (NotComparedAgent, String);
 
 pub(super) fn gaps(query: &ListQuery, result: &ImportComparison) -> (List<'static, Gap>, Vec<Gap>) {
     let columns = vec![
-        Column::new("agent", "Agent", |(row, _): &Gap| row.agent.clone())
+        Column::new(tr("agent"), tr("Agent"), |(row, _): &Gap| row.agent.clone())
             .primary()
             .markup(|(row, _)| html! { a href={"/agents/id:" (row.id)} { (row.agent) } }),
-        Column::new("reason", "Reason", |(_, reason): &Gap| reason.clone()),
-        Column::new("modules", "Modules", |(row, _): &Gap| row.modules.to_string())
+        Column::new("reason", tr("Reason"), |(_, reason): &Gap| reason.clone()),
+        Column::new("modules", tr("Modules"), |(row, _): &Gap| row.modules.to_string())
             .numeric()
             .markup(|(row, _)| html! { span.phone-label { "Modules" } (row.modules) }),
     ];
@@ -159,5 +167,8 @@ pub(super) fn gaps(query: &ListQuery, result: &ImportComparison) -> (List<'stati
         .filter(|group| is_selected(query, &group.reason))
         .flat_map(|group| group.agents.iter().map(|agent| (agent.clone(), group.label.clone())));
     let empty = html! { strong { "Every enabled module was compared" } };
-    (List::new("agent", columns).filters(filters(query, "Reason", &reasons)).empty(empty), rows.collect())
+    (
+        List::new(tr("agent"), columns).filters(filters(query, tr("Reason"), &reasons)).empty(empty),
+        rows.collect(),
+    )
 }

@@ -12,7 +12,8 @@ use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) const PATH: &str = "/import/compare";
@@ -39,8 +40,8 @@ pub(super) async fn show(
     let waiting = enable::waiting(&view.caller.store(&app)?).await?;
     let tolerance = Some(query.get("tolerance")).filter(|text| !text.is_empty()).map(str::parse::<u32>);
     let request = ImportComparisonQuery {
-        from: TimeInput(query.get("from").to_owned()),
-        to: TimeInput(query.get("to").to_owned()),
+        from: TimeInput(query.get(tr("from")).to_owned()),
+        to: TimeInput(query.get(tr("to")).to_owned()),
         tolerance: tolerance.transpose().map_err(|_| service::invalid_tolerance())?,
     };
     let may_reuse =
@@ -108,7 +109,7 @@ impl Page<'_> {
             form.tools.end method="get" action=(PATH) aria-label="Comparison options" {
                 (self.query.hidden("show"))
                 label { "Tolerance" (select("tolerance", &TOLERANCES)) }
-                label { "Alerts" (select("from", &PERIODS)) }
+                label { "Alerts" (select(tr("from"), &PERIODS)) }
                 button.button { "Compare again" }
             }
         }
@@ -134,9 +135,9 @@ impl Page<'_> {
         };
         let mut tabs = Vec::new();
         for (show, label, count) in [
-            ("", "Modules", result.module_counts.different),
-            ("alerts", "Alerts", result.alert_counts.different),
-            ("gaps", "Not compared", result.module_counts.not_compared),
+            (tr(""), tr("Modules"), result.module_counts.different),
+            ("alerts", tr("Alerts"), result.alert_counts.different),
+            ("gaps", tr("Not compared"), result.module_counts.not_compared),
         ] {
             let url = same_result.url_with("show", show);
             tabs.push(html! { a href=(url) aria-current=[(show == query.get("show")).then_some("page")] { (label) " " span.tab-count { (count) } } });
@@ -145,8 +146,8 @@ impl Page<'_> {
         let content = html! {
             @for warning in &result.warnings { p.note { (warning) } }
             div.comparison-summary {
-                (summary("Modules", &html! { "Current status and value" }, result.module_counts, "None enabled"))
-                (summary("Alerts", &period, result.alert_counts, "None fired"))
+                (summary(tr("Modules"), &html! { "Current status and value" }, result.module_counts, tr("None enabled")))
+                (summary(tr("Alerts"), &period, result.alert_counts, tr("None fired")))
             }
             nav.tabs aria-label="Differences" { @for tab in &tabs { (tab) } }
             @if has_reasons { (reasons(result)) }
@@ -168,7 +169,7 @@ fn summary(title: &str, subject: &Markup, counts: ComparedCounts, if_none: &str)
     let parts = [
         ("normal", same, "same"),
         ("critical", different, "different"),
-        ("unknown", not_compared, "not compared"),
+        (tr("unknown"), not_compared, tr("not compared")),
     ];
     // One difference among thousands remains visible.
     let widths = parts.map(|(_, count, _)| if count == 0 { 0 } else { (count * 1000 / total).max(10) });

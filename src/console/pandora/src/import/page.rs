@@ -10,9 +10,10 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::format::{emphasized_badge, format_elapsed, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_pandora_reader::Address;
 use elpis_store::pandora::runs::{CancelImport, ForgetSource};
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
         ImportState::Running => 5,
         _ => 60,
     };
-    Ok(view.render(TITLE, &LiveUpdate::Refresh(seconds), &content(&view, &status, "")))
+    Ok(view.render(TITLE, &LiveUpdate::Refresh(seconds), &content(&view, &status, tr(""))))
 }
 
 fn content(view: &View, status: &ImportStatus, error: &str) -> Markup {
@@ -96,7 +97,7 @@ fn progress(view: &View, status: &ImportStatus) -> Markup {
 }
 
 fn result(view: &View, status: &ImportStatus) -> Markup {
-    let subject = if status.dry_run { "Preview" } else { "Import" };
+    let subject = if status.dry_run { tr("Preview") } else { tr("Import") };
     let (state, verb) = match status.state {
         ImportState::Finished => ("normal", "finished"),
         ImportState::Failed => ("critical", "failed"),
@@ -107,19 +108,23 @@ fn result(view: &View, status: &ImportStatus) -> Markup {
     };
     let (text, buttons) = match (status.state == ImportState::Finished, status.dry_run) {
         (true, true) => (
-            "The preview changed nothing. Review the result below, then import. Checks start paused, and rules in standby.",
-            html! { (button("Import now", false, true)) (button("Preview again", true, false)) },
+            tr(
+                "The preview changed nothing. Review the result below, then import. Checks start paused, and rules in standby.",
+            ),
+            html! { (button(tr("Import now"), false, true)) (button(tr("Preview again"), true, false)) },
         ),
         (true, false) => (
-            "New checks stay paused, and new rules in standby, until you enable them. Import again at any time to fetch what is new.",
-            html! { a.button.main href="/import/compare" { "Compare and enable" } (button("Import again", false, false)) },
+            tr(
+                "New checks stay paused, and new rules in standby, until you enable them. Import again at any time to fetch what is new.",
+            ),
+            html! { a.button.main href="/import/compare" { "Compare and enable" } (button(tr("Import again"), false, false)) },
         ),
         (false, true) => {
-            ("The preview is incomplete, and changed nothing.", button("Preview again", true, true))
+            (tr("The preview is incomplete, and changed nothing."), button(tr("Preview again"), true, true))
         }
         (false, false) => (
-            "The import is incomplete. What it imported is kept, and continuing creates no duplicates.",
-            button("Continue the import", false, true),
+            tr("The import is incomplete. What it imported is kept, and continuing creates no duplicates."),
+            button(tr("Continue the import"), false, true),
         ),
     };
     html! {
@@ -226,5 +231,5 @@ pub(super) async fn forget(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &ForgetSource).await?;
-    Ok(flash::redirect_with_text(&view, PATH, "Disconnected. The stored password was deleted."))
+    Ok(flash::redirect_with_text(&view, PATH, tr("Disconnected. The stored password was deleted.")))
 }

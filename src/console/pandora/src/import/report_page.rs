@@ -10,7 +10,7 @@ use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
-use maud::html;
+use elpis_i18n::{html, tr};
 use std::sync::Arc;
 
 pub(super) async fn show(
@@ -29,8 +29,8 @@ pub(super) async fn show(
     let selected = ImportReportQuery { limit: Some(query.limit()), offset: Some(query.offset()), ..all };
     let (rows, total) = report::page(&store, &selected).await?;
     let filters = html! {
-        (query.select("kind", "Kind", "Any kind", status.counts_by_kind().into_iter().map(|(kind, ..)| (kind, kind))))
-        (query.select("outcome", "Outcome", "Any outcome", OUTCOMES.map(|(name, _)| (name, name))))
+        (query.select("kind", tr("Kind"), tr("Any kind"), status.counts_by_kind().into_iter().map(|(kind, ..)| (kind, kind))))
+        (query.select("outcome", tr("Outcome"), tr("Any outcome"), OUTCOMES.map(|(name, _)| (name, name))))
     };
     let empty = html! { strong { "No report yet" } "A preview or an import lists every object here." };
     let list = List::new("row", columns()).filters(filters).empty(empty);
@@ -44,24 +44,26 @@ pub(super) async fn show(
         }
         section.panel.import-report { (list.render(&view, &query, &ListPage { rows, total })) }
     };
-    Ok(view.render("Import report", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Import report"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn columns<'a>() -> Vec<Column<'a, ImportReportRow>> {
     vec![
-        Column::new("", "Object", |row: &ImportReportRow| row.label.clone()).primary().markup(|row| {
-            html! {
-                @if row.source_id.is_empty() { (number(row.count)) } @else { (row.label) }
-                small { (row.kind) @if row.source_id.parse::<u64>().is_ok() { " " (row.source_id) } }
-            }
-        }),
-        Column::new("", "Outcome", |row: &ImportReportRow| row.outcome.clone()).markup(|row| {
+        Column::new(tr(""), tr("Object"), |row: &ImportReportRow| row.label.clone()).primary().markup(
+            |row| {
+                html! {
+                    @if row.source_id.is_empty() { (number(row.count)) } @else { (row.label) }
+                    small { (row.kind) @if row.source_id.parse::<u64>().is_ok() { " " (row.source_id) } }
+                }
+            },
+        ),
+        Column::new(tr(""), tr("Outcome"), |row: &ImportReportRow| row.outcome.clone()).markup(|row| {
             html! {
                 (badge(&row.outcome))
                 @if !row.is_new && row.outcome != "skipped" { small { "by an earlier run" } }
             }
         }),
-        Column::new("", "Notes", |row: &ImportReportRow| row.notes.join(" "))
+        Column::new(tr(""), tr("Notes"), |row: &ImportReportRow| row.notes.join(" "))
             .class("text")
             .markup(|row| html! { @for note in &row.notes { p { (with_code(note)) } } }),
     ]

@@ -12,10 +12,11 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, url_encode};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Invalid;
 use elpis_pandora_reader::Address;
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -106,33 +107,33 @@ pub(super) async fn submit(
     }
     let is_doubted =
         form.is_checked("same_installation") || invalid.0.iter().any(|one| one.field == "same_installation");
-    form.set("password", "");
-    form.set("history_password", "");
+    form.set("password", tr(""));
+    form.set("history_password", tr(""));
     Ok((error.status, render(&view, &app, &status, &form.with_errors(invalid), is_doubted)).into_response())
 }
 
 fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_doubted: bool) -> Response {
     let password = if status.from.is_empty() {
-        form.field("password", "Password").required().hint("Stored until you disconnect.")
+        form.field("password", tr("Password")).required().hint(tr("Stored until you disconnect."))
     } else {
-        form.field("password", "Password")
-            .hint("Leave empty to keep the stored one, unless you change the connection.")
+        form.field("password", tr("Password"))
+            .hint(tr("Leave empty to keep the stored one, unless you change the connection."))
     };
     let fields = html! {
         div.import-fields {
-            (form.field("host", "Host").placeholder("pandora.example.org").required().text())
-            (form.field("port", "Port").required().number())
-            (form.field("database", "Database").required().text())
-            (form.field("tls", "Encryption").select(TLS_MODES))
-            (form.field("user", "User").required().text())
+            (form.field("host", tr("Host")).placeholder("pandora.example.org").required().text())
+            (form.field("port", tr("Port")).required().number())
+            (form.field("database", tr("Database")).required().text())
+            (form.field("tls", tr("Encryption")).select(TLS_MODES))
+            (form.field("user", tr("User")).required().text())
             (password.secret())
         }
-        @if is_doubted { (form.field("same_installation", "This is the installation of the earlier imports").checkbox()) }
-        (form::advanced("Samples and events", &html! {
-            (form.field("history_days", "Days to import").hint("Leave empty to import what retention keeps. 0 imports none.").number())
-            (form.field("history_from", "History database").placeholder("mysql://USER@HOST:PORT/DATABASE")
-                .hint("Leave empty to use the one configured in Pandora FMS. Enter none to omit it.").text())
-            (form.field("history_password", "Password of the history database").secret())
+        @if is_doubted { (form.field("same_installation", tr("This is the installation of the earlier imports")).checkbox()) }
+        (form::advanced(tr("Samples and events"), &html! {
+            (form.field("history_days", tr("Days to import")).hint(tr("Leave empty to import what retention keeps. 0 imports none.")).number())
+            (form.field("history_from", tr("History database")).placeholder("mysql://USER@HOST:PORT/DATABASE")
+                .hint(tr("Leave empty to use the one configured in Pandora FMS. Enter none to omit it.")).text())
+            (form.field("history_password", tr("Password of the history database")).secret())
         }))
     };
     let body = html! {
@@ -144,7 +145,7 @@ fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_do
                     header { h2 { "Connect to the database" } }
                     form.pad method="post" action="/import/source" {
                         (view.csrf())
-                        (form.with_summary_heading("The preview did not start.", &fields))
+                        (form.with_summary_heading(tr("The preview did not start."), &fields))
                         div.tools {
                             button.button.main disabled[!view.writable] { "Connect and preview" }
                             @if status.id > 0 { a.button href=(PATH) { "Cancel" } }

@@ -3,7 +3,8 @@
 use elpis_api::import::{ImportReason, ImportState, ImportStatus};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::{labelled_badge, url_encode};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// The outcomes, each with the state whose shape and colour it has.
 pub(super) const OUTCOMES: [(&str, &str); 3] =
@@ -12,7 +13,7 @@ const UNFOLDED_REASONS: usize = 5;
 const SEARCHED_CHARS: usize = 100;
 
 pub(super) fn badge(outcome: &str) -> Markup {
-    let state = OUTCOMES.iter().find(|(name, _)| *name == outcome).map_or("unknown", |(_, state)| *state);
+    let state = OUTCOMES.iter().find(|(name, _)| *name == outcome).map_or(tr("unknown"), |(_, state)| *state);
     labelled_badge(state, outcome)
 }
 
@@ -103,7 +104,7 @@ pub(super) fn reasons(status: &ImportStatus) -> Markup {
             }
         } }
     };
-    html! { (panel("skipped", "Skipped")) (panel("different", "Imported with a difference")) }
+    html! { (panel("skipped", tr("Skipped"))) (panel("different", tr("Imported with a difference"))) }
 }
 
 fn reason_list(reasons: &[&ImportReason]) -> Markup {

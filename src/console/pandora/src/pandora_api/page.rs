@@ -11,10 +11,10 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::pandora::api::{API_SETTINGS, ClearUnsupportedCalls, SetApi, UnsupportedCall};
-use maud::html;
 use std::sync::Arc;
 
 const PAGE_PATH: &str = "/settings/pandora-api";
@@ -22,13 +22,13 @@ const TITLE: &str = "Pandora FMS API";
 
 fn list(view: &View) -> List<'_, UnsupportedCall> {
     let columns = vec![
-        Column::new("call", "Call", |row: &UnsupportedCall| row.call.clone()).primary(),
-        Column::new("address", "Address", |row: &UnsupportedCall| row.address.clone()),
-        Column::new("user", "User", |row: &UnsupportedCall| row.user.clone()),
-        Column::new("count", "Requests", |row: &UnsupportedCall| row.count.to_string())
+        Column::new("call", tr("Call"), |row: &UnsupportedCall| row.call.clone()).primary(),
+        Column::new("address", tr("Address"), |row: &UnsupportedCall| row.address.clone()),
+        Column::new("user", tr("User"), |row: &UnsupportedCall| row.user.clone()),
+        Column::new("count", tr("Requests"), |row: &UnsupportedCall| row.count.to_string())
             .numeric()
             .hide_on_phone(),
-        Column::new("last", "Last request", move |row: &UnsupportedCall| view.export_time(row.last_time))
+        Column::new("last", tr("Last request"), move |row: &UnsupportedCall| view.export_time(row.last_time))
             .rank(|row| row.last_time)
             .markup(move |row| view.timestamp(row.last_time)),
     ];
@@ -107,5 +107,5 @@ pub(super) async fn clear(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &ClearUnsupportedCalls).await?;
-    Ok(flash::redirect_with_text(&view, PAGE_PATH, "The list was cleared."))
+    Ok(flash::redirect_with_text(&view, PAGE_PATH, tr("The list was cleared.")))
 }

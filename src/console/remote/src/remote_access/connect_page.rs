@@ -15,12 +15,13 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::parse_u32;
 use elpis_reports::labels::group_label;
 use elpis_store::AgentRow;
 use elpis_store::remote::{RemoteSession, RemoteTarget, SessionFilter};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const RECENT_SESSION_COUNT: u32 = 6;
@@ -79,7 +80,7 @@ impl ConnectTab<'_> {
     }
 
     fn recent_sessions(&self, sessions: &[RemoteSession]) -> Markup {
-        let title = if self.may_manage() { "Recent sessions" } else { "Your recent sessions" };
+        let title = if self.may_manage() { tr("Recent sessions") } else { tr("Your recent sessions") };
         html! {
             section.panel {
                 header {
@@ -135,7 +136,7 @@ async fn render(
             @if may_see_targets { (tab.recent_sessions(&sessions)) }
         }
     };
-    Ok(view.render(&format!("Connect to {}", agent.alias), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("Connect to {}", agent.alias), &LiveUpdate::Refresh(0), &body))
 }
 
 /// Renders the tab with a TeamViewer ID that could not be saved, and the reason.

@@ -5,9 +5,10 @@ use super::{links, test_result};
 use crate::remote_access::teamviewer::TeamViewer;
 use elpis_api::remote_sessions::RemoteTestResult;
 use elpis_console_core::ui::ellipsize;
+use elpis_i18n::{html, tr};
 use elpis_remote_protocol::Protocol;
 use elpis_store::remote::ConnectionMethod;
-use maud::{Markup, html};
+use maud::Markup;
 
 fn method(tab: &ConnectTab, title: &str, advice: &str, content: &Markup) -> Markup {
     let is_suggested =
@@ -60,8 +61,8 @@ fn test_form(tab: &ConnectTab) -> Markup {
     let (form, address) = (&tab.test.form, &tab.row.agent.address);
     let fields = html! {
         div.sentence {
-            (form.field("protocol", "Protocol").inline().select(Protocol::ALL.map(|one| (one.name(), one.label()))))
-            (form.field("port", "Port").inline().placeholder("Port").number())
+            (form.field("protocol", tr("Protocol")).inline().select(Protocol::ALL.map(|one| (one.name(), one.label()))))
+            (form.field("port", tr("Port")).inline().placeholder(tr("Port")).number())
             button.button name="order" value="test" { "Test connection" }
         }
     };
@@ -87,9 +88,9 @@ pub(super) fn render(tab: &ConnectTab, teamviewer: &TeamViewer) -> Markup {
     html! {
         section.panel {
             header { h2 { "Connection methods" } }
-            (method(tab, "Direct", "Use SSH, Telnet or VNC directly if at least one node can reach the device.", &direct(tab)))
-            (method(tab, "Repeater", "Use an UltraVNC repeater if the device is behind NAT or a firewall, and you run a host that both sides can reach.", &repeater(tab)))
-            (method(tab, "Broker", "Use TeamViewer if the device can reach only the internet. Elpis neither audits nor records these sessions.", &teamviewer.render(tab.view, tab.row)))
+            (method(tab, tr("Direct"), tr("Use SSH, Telnet or VNC directly if at least one node can reach the device."), &direct(tab)))
+            (method(tab, tr("Repeater"), tr("Use an UltraVNC repeater if the device is behind NAT or a firewall, and you run a host that both sides can reach."), &repeater(tab)))
+            (method(tab, tr("Broker"), tr("Use TeamViewer if the device can reach only the internet. Elpis neither audits nor records these sessions."), &teamviewer.render(tab.view, tab.row)))
             @if has_address && tab.is_enabled && tab.may_open() && tab.may_manage() { (test_form(tab)) }
         }
     }

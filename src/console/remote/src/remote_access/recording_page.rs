@@ -13,20 +13,21 @@ use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::{format_size, natural_cmp};
 use elpis_monitor::setting::{format_bool, parse_bool};
 use elpis_reports::labels::group_label;
 use elpis_store::remote::{GroupRecording, SetRecording};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn state_label(group: &GroupRecording) -> &'static str {
     match (group.is_enabled, group.is_inherited) {
-        (true, true) => "on, also by a parent group",
-        (true, false) => "on",
-        (false, true) => "on, by a parent group",
-        (false, false) => "off",
+        (true, true) => tr("on, also by a parent group"),
+        (true, false) => tr("on"),
+        (false, true) => tr("on, by a parent group"),
+        (false, false) => tr("off"),
     }
 }
 
@@ -45,8 +46,8 @@ fn switch(view: &View, group: &GroupRecording) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, GroupRecording>> {
     vec![
-        Column::new("name", "Group", |one: &GroupRecording| group_label(&one.name).to_owned()).primary(),
-        Column::new("state", "Recording", |one: &GroupRecording| state_label(one).to_owned()).markup(|one| {
+        Column::new("name", tr("Group"), |one: &GroupRecording| group_label(&one.name).to_owned()).primary(),
+        Column::new("state", tr("Recording"), |one: &GroupRecording| state_label(one).to_owned()).markup(|one| {
             html! { @if one.is_recorded() { (emphasized_badge("normal", state_label(one))) } @else { span.muted { (state_label(one)) } } }
         }),
         Column::actions(|one: &GroupRecording| html! { @if one.is_enabled || !one.is_inherited { (switch(view, one)) } }),
@@ -87,7 +88,7 @@ pub(super) async fn show(
             }
         }
     };
-    Ok(view.render("Session recording", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Session recording"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn submit(
@@ -96,13 +97,13 @@ pub(super) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let form = FormState::new(input);
-    let is_enabled =
-        parse_bool(form.get("enabled")).map_err(|why| ApiError::bad_request(format!("enabled: {why}")))?;
+    let is_enabled = parse_bool(form.get(tr("enabled")))
+        .map_err(|why| ApiError::bad_request(format!("enabled: {why}")))?;
     view.caller.execute(&app, &SetRecording { group: form.get("group").to_owned(), is_enabled }).await?;
     let back = if form.get("back").is_empty() {
         links::RECORDING
     } else {
         safe_redirect_path(Some(form.get("back")))
     };
-    Ok(flash::redirect_with_text(&view, back, "Saved. The change applies to new sessions."))
+    Ok(flash::redirect_with_text(&view, back, tr("Saved. The change applies to new sessions.")))
 }

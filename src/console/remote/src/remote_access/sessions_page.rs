@@ -13,11 +13,12 @@ use elpis_console_core::ui::format::{emphasized_badge, format_elapsed};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::AgentId;
 use elpis_monitor::format::format_size;
 use elpis_remote_protocol::Protocol;
 use elpis_store::remote::{RemoteSession, SessionFilter, SessionState};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 const STATE_FILTERS: [(&str, &str); 3] =
@@ -28,7 +29,7 @@ fn state_badge(session: &RemoteSession, now: i64) -> Markup {
     match state {
         SessionState::Open => emphasized_badge("normal", state.name()),
         SessionState::Connecting | SessionState::Ending => labelled_badge("not_init", state.name()),
-        SessionState::Lost => labelled_badge("unknown", state.name()),
+        SessionState::Lost => labelled_badge(tr("unknown"), state.name()),
         SessionState::Failed => labelled_badge("warning", state.name()),
         SessionState::Ended => html! { span.muted { (state.name()) } },
         SessionState::Cancelled => html! { span.muted { "cancelled before login" } },
@@ -61,15 +62,15 @@ fn actions(view: &View, session: &RemoteSession) -> Markup {
 /// Returns the columns of the page. The store decides their order, so none of them sorts.
 fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
     vec![
-        Column::display_only("ID", |one: &RemoteSession| html! { span.phone-label { "ID" } (one.id) }),
-        Column::display_only("Session", |one: &RemoteSession| {
+        Column::display_only(tr("ID"), |one: &RemoteSession| html! { span.phone-label { "ID" } (one.id) }),
+        Column::display_only(tr("Session"), |one: &RemoteSession| {
             html! {
                 a href=(elpis_console_monitoring::problems::connect::connect_tab(one.agent)) { (ellipsize(&one.agent_name, 80)) }
                 small { (one.protocol.label()) " to " (one.destination) @if !one.gateway_node.is_empty() { ", from " (one.gateway_node) } }
             }
         })
         .primary(),
-        Column::display_only("State", |one: &RemoteSession| {
+        Column::display_only(tr("State"), |one: &RemoteSession| {
             html! {
                 (state_badge(one, view.now))
                 @if one.state(view.now) == SessionState::Lost { small { "its console has stopped reporting" } }
@@ -77,13 +78,13 @@ fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
             }
         })
         .class("reason"),
-        Column::display_only("User", |one: &RemoteSession| html! { (one.user) small { "from " (one.client_address) } })
+        Column::display_only(tr("User"), |one: &RemoteSession| html! { (one.user) small { "from " (one.client_address) } })
             .class("remote-pair"),
-        Column::display_only("Started", |one: &RemoteSession| {
+        Column::display_only(tr("Started"), |one: &RemoteSession| {
             html! { (view.timestamp(one.started_at)) @if one.connected_at.is_some() { small { "for " (duration(one)) } } }
         })
         .class("remote-pair"),
-        Column::display_only("Traffic", |one: &RemoteSession| {
+        Column::display_only(tr("Traffic"), |one: &RemoteSession| {
             html! { @if one.connected_at.is_some() {
                 span.nowrap { (format_size(one.bytes_received as f64)) " received" }
                 small.nowrap { (format_size(one.bytes_sent as f64)) " sent" }
@@ -96,20 +97,22 @@ fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
 
 fn csv_columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
     vec![
-        Column::new("", "ID", |one: &RemoteSession| one.id.to_string()),
-        Column::new("", "State", |one: &RemoteSession| one.state(view.now).name().to_owned()),
-        Column::new("", "User", |one: &RemoteSession| one.user.clone()),
-        Column::new("", "Client address", |one: &RemoteSession| one.client_address.clone()),
-        Column::new("", "Agent", |one: &RemoteSession| one.agent_name.clone()),
-        Column::new("", "Protocol", |one: &RemoteSession| one.protocol.label().to_owned()),
-        Column::new("", "Destination", |one: &RemoteSession| one.destination.clone()),
-        Column::new("", "Node", |one: &RemoteSession| one.gateway_node.clone()),
-        Column::new("", "Started", |one: &RemoteSession| view.export_time(one.started_at)),
-        Column::new("", "Ended", |one: &RemoteSession| view.export_time(one.ended_at.unwrap_or(0))),
-        Column::new("", "End reason", |one: &RemoteSession| one.end_reason.clone()),
-        Column::new("", "Bytes sent", |one: &RemoteSession| one.bytes_sent.to_string()).numeric(),
-        Column::new("", "Bytes received", |one: &RemoteSession| one.bytes_received.to_string()).numeric(),
-        Column::new("", "Recording bytes", |one: &RemoteSession| one.recording_bytes.to_string()).numeric(),
+        Column::new(tr(""), tr("ID"), |one: &RemoteSession| one.id.to_string()),
+        Column::new(tr(""), tr("State"), |one: &RemoteSession| one.state(view.now).name().to_owned()),
+        Column::new(tr(""), tr("User"), |one: &RemoteSession| one.user.clone()),
+        Column::new(tr(""), tr("Client address"), |one: &RemoteSession| one.client_address.clone()),
+        Column::new(tr(""), tr("Agent"), |one: &RemoteSession| one.agent_name.clone()),
+        Column::new(tr(""), tr("Protocol"), |one: &RemoteSession| one.protocol.label().to_owned()),
+        Column::new(tr(""), tr("Destination"), |one: &RemoteSession| one.destination.clone()),
+        Column::new(tr(""), tr("Node"), |one: &RemoteSession| one.gateway_node.clone()),
+        Column::new(tr(""), tr("Started"), |one: &RemoteSession| view.export_time(one.started_at)),
+        Column::new(tr(""), tr("Ended"), |one: &RemoteSession| view.export_time(one.ended_at.unwrap_or(0))),
+        Column::new(tr(""), tr("End reason"), |one: &RemoteSession| one.end_reason.clone()),
+        Column::new(tr(""), tr("Bytes sent"), |one: &RemoteSession| one.bytes_sent.to_string()).numeric(),
+        Column::new(tr(""), tr("Bytes received"), |one: &RemoteSession| one.bytes_received.to_string())
+            .numeric(),
+        Column::new(tr(""), tr("Recording bytes"), |one: &RemoteSession| one.recording_bytes.to_string())
+            .numeric(),
     ]
 }
 
@@ -160,12 +163,13 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let agent =
-        find_optional_agent(&store, Some(query.get("agent")).filter(|key| !key.is_empty()), view.now).await?;
+        find_optional_agent(&store, Some(query.get(tr("agent"))).filter(|key| !key.is_empty()), view.now)
+            .await?;
     let filter = parse_filter(&query, agent.as_ref().map(|row| row.agent.id))?;
     let (rows, total) = service::sessions(&view.caller, &app, filter).await?;
     let page = ListPage { rows, total };
     if query.wants_csv() {
-        return Ok(List::new("remote session", csv_columns(&view)).csv(&page)?);
+        return Ok(List::new(tr("remote session"), csv_columns(&view)).csv(&page)?);
     }
     let is_enabled = store.remote_settings().await?.is_enabled;
     let gateways = match is_enabled && view.may_view_system() {
@@ -173,9 +177,9 @@ pub(super) async fn show(
         false => None,
     };
     let filters = html! {
-        (query.select("protocol", "Protocol", "Any protocol", Protocol::ALL.map(|one| (one.name(), one.label()))))
-        (query.select("state", "State", "Any state", STATE_FILTERS))
-        (query.hidden("agent"))
+        (query.select("protocol", tr("Protocol"), tr("Any protocol"), Protocol::ALL.map(|one| (one.name(), one.label()))))
+        (query.select("state", tr("State"), tr("Any state"), STATE_FILTERS))
+        (query.hidden(tr("agent")))
     };
     let list = List::new("session", columns(&view)).filters(filters).empty(html! {
         strong { "No remote sessions" } "Open one from an agent's Connect tab, or with the Connect button on a problem."
@@ -189,12 +193,12 @@ pub(super) async fn show(
                     @if view.may(&END_SESSION) { "Sessions" } @else { "Your sessions" }
                     @if let Some(row) = &agent { " to " (row.agent.alias) }
                 }
-                @if agent.is_some() { a.end href=(query.url_with("agent", "")) { "Show all agents" } }
+                @if agent.is_some() { a.end href=(query.url_with(tr("agent"), tr(""))) { "Show all agents" } }
             }
             (list.render(&view, &query, &page))
         }
     };
-    Ok(view.render("Remote sessions", &LiveUpdate::Refresh(5), &body))
+    Ok(view.render(tr("Remote sessions"), &LiveUpdate::Refresh(5), &body))
 }
 
 pub(super) async fn confirm_end(
@@ -205,12 +209,12 @@ pub(super) async fn confirm_end(
     let session = view.caller.store(&app)?.remote_session(id).await?;
     let RemoteSession { user, agent_name, protocol, .. } = &session;
     let dialog = DeletionDialog {
-        title: &format!("End the {} session of {user}?", protocol.label()),
-        consequence: &format!(
+        title: &tr!("End the {} session of {user}?", protocol.label()),
+        consequence: &tr!(
             "The connection to {agent_name} will close within a few seconds, which may stop programs that run in it. \
              {user} will see who ended it, and can connect again."
         ),
-        button: "End session",
+        button: tr("End session"),
         action: &format!("{}/{id}/end", links::SESSIONS),
         back: links::SESSIONS,
     };
@@ -224,8 +228,8 @@ pub(super) async fn end(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     let text = match service::end_session(&view.caller, &app, id).await? {
-        true => "The session will end within a few seconds.",
-        false => "The session has already ended, or is ending.",
+        true => tr("The session will end within a few seconds."),
+        false => tr("The session has already ended, or is ending."),
     };
     Ok(flash::redirect_with_text(&view, links::SESSIONS, text))
 }

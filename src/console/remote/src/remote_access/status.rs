@@ -7,9 +7,10 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{count_of, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_store::ScopedStore;
 use elpis_store::remote::GatewayStatus;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Returns the state of the gateway of each current node.
 pub(super) async fn gateways(app: &App, store: &ScopedStore) -> Result<Vec<RemoteGateway>, ApiError> {
@@ -24,14 +25,14 @@ pub(super) async fn gateways(app: &App, store: &ScopedStore) -> Result<Vec<Remot
 
 fn evaluate(node: &str, status: Option<&GatewayStatus>, now: i64) -> RemoteGateway {
     let (state, sessions, message) = match status {
-        None => ("unknown", None, "The node's console has not reported this gateway yet."),
+        None => (tr("unknown"), None, tr("The node's console has not reported this gateway yet.")),
         Some(status) if status.is_stale(now) => (
-            "unknown",
+            tr("unknown"),
             None,
-            "The node's console has stopped reporting this gateway. Check that the node is running.",
+            tr("The node's console has stopped reporting this gateway. Check that the node is running."),
         ),
         Some(status) if !status.error.is_empty() => ("down", None, status.error.as_str()),
-        Some(status) => ("up", Some(status.sessions), ""),
+        Some(status) => ("up", Some(status.sessions), tr("")),
     };
     RemoteGateway {
         node: node.to_owned(),
@@ -46,7 +47,7 @@ pub(super) fn gateway_tiles(view: &View, gateways: &[RemoteGateway]) -> Markup {
     let badge_state = |gateway: &RemoteGateway| match gateway.state.as_str() {
         "up" => "normal",
         "down" => "critical",
-        _ => "unknown",
+        _ => tr("unknown"),
     };
     html! {
         dl.tell.remote-gateways { @for gateway in gateways { div {

@@ -17,13 +17,14 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_remote_protocol::Protocol;
 use elpis_store::AgentRow;
 use elpis_store::remote::{
     ConnectionMethod, DeleteTarget, RemoteTarget, ResetHostKey, SaveTarget, TARGET_SETTINGS,
 };
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -58,11 +59,7 @@ impl Subject {
 
     fn existing(&self) -> Result<&RemoteTarget, ApiError> {
         let text = || {
-            format!(
-                "{} has no {} target; it may have been deleted",
-                self.row.agent.alias,
-                self.protocol.label()
-            )
+            tr!("{} has no {} target; it may have been deleted", self.row.agent.alias, self.protocol.label())
         };
         self.target.as_ref().ok_or_else(|| ApiError::not_found(text()))
     }
@@ -136,30 +133,30 @@ fn address_fields(subject: &Subject, form: &FormState) -> Markup {
     let is_stored = subject.target.as_ref().is_some_and(|target| target.host == host);
     let hint = match (host.is_empty(), !is_stored && host == reported) {
         (true, _) if reported.is_empty() => {
-            "The agent has no address. Enter the device's host name or IP address."
+            tr("The agent has no address. Enter the device's host name or IP address.")
         }
-        (false, true) => {
-            "This is the agent's address, which the agent can change itself. Check it: saving confirms it for sessions."
-        }
-        _ => "The device's host name or IP address.",
+        (false, true) => tr(
+            "This is the agent's address, which the agent can change itself. Check it: saving confirms it for sessions.",
+        ),
+        _ => tr("The device's host name or IP address."),
     };
     let device = html! {
-        div.remote-address { (form.field("host", "Host").hint(hint).text()) (form.field("port", "Port").number()) }
+        div.remote-address { (form.field("host", tr("Host")).hint(hint).text()) (form.field("port", tr("Port")).number()) }
     };
     if subject.protocol != Protocol::Vnc {
         return device;
     }
     let repeater = html! {
         div.remote-address {
-            (form.field("repeater_host", "Repeater host").hint("The repeater's host name or IP address, and its port for viewers.").text())
-            (form.field("repeater_port", "Repeater port").number())
+            (form.field("repeater_host", tr("Repeater host")).hint(tr("The repeater's host name or IP address, and its port for viewers.")).text())
+            (form.field("repeater_port", tr("Repeater port")).number())
         }
     };
     let id = form
-        .field("repeater_id", "Repeater ID")
-        .hint("The number that the VNC server sends to the repeater, such as ID:1234.");
+        .field("repeater_id", tr("Repeater ID"))
+        .hint(tr("The number that the VNC server sends to the repeater, such as ID:1234."));
     html! {
-        (form.field("connection", "Method").radios(CONNECTIONS))
+        (form.field("connection", tr("Method")).radios(CONNECTIONS))
         (shown_when("connection", &["repeater_host", "repeater_id"], &repeater))
         (shown_when("connection", &["direct", "repeater_host"], &device))
         (shown_when("connection", &["repeater_id"], &id.text()))
@@ -180,34 +177,34 @@ async fn render(view: &View, app: &App, subject: &Subject, form: &FormState) -> 
     let is_managed = |owner: u32| view.caller.access().scope(credentials::SET.permission).contains(owner);
     let managed = stored.into_iter().filter(|row| is_managed(row.credential.owner.id));
     let names = managed.map(|row| row.credential.name).collect();
-    let credential_options = options("None: ask when connecting", names, form.get("credential"));
-    let node_options = options("Automatic", app.cluster_nodes().names, form.get("node"));
+    let credential_options = options(tr("None: ask when connecting"), names, form.get("credential"));
+    let node_options = options(tr("Automatic"), app.cluster_nodes().names, form.get("node"));
     let user_hint = match subject.protocol {
-        Protocol::Vnc => {
-            "Leave it empty for a VNC password. With a user name, the server must offer TLS, and can read the password."
-        }
-        _ => {
-            "Optional. Defaults to the credential's user name; without either, the user enters it when connecting."
-        }
+        Protocol::Vnc => tr(
+            "Leave it empty for a VNC password. With a user name, the server must offer TLS, and can read the password.",
+        ),
+        _ => tr(
+            "Optional. Defaults to the credential's user name; without either, the user enters it when connecting.",
+        ),
     };
     let fields = html! {
         (address_fields(subject, form))
         @if subject.protocol == Protocol::Telnet { (telnet_warning()) } @else {
-            (form.field("user", "User name").hint(user_hint).text())
-            (form.field("credential", "Credential")
-                .hint("Everybody who may open sessions to this agent logs in with it, without seeing its secret. Its allowed targets must include the host. Saving with a credential needs the permission to manage it.")
+            (form.field("user", tr("User name")).hint(user_hint).text())
+            (form.field("credential", tr("Credential"))
+                .hint(tr("Everybody who may open sessions to this agent logs in with it, without seeing its secret. Its allowed targets must include the host. Saving with a credential needs the permission to manage it."))
                 .select(credential_options))
             @if view.may(&credentials::ADD) { p.small { a href="/credentials/new" { "Add a credential" } " for a password or private key." } }
         }
         @if subject.protocol == Protocol::Ssh {
-            (form.field("legacy_algorithms", "Legacy algorithms")
-                .hint("Some old devices offer only the weak key exchange diffie-hellman-group1-sha1.")
-                .select([("no", "Refuse"), ("yes", "Allow")]))
+            (form.field("legacy_algorithms", tr("Legacy algorithms"))
+                .hint(tr("Some old devices offer only the weak key exchange diffie-hellman-group1-sha1."))
+                .select([("no", tr("Refuse")), ("yes", tr("Allow"))]))
         }
-        (form.field("node", "Preferred node").hint("This node tries first. If it cannot reach the device, the others try.").select(node_options))
+        (form.field("node", tr("Preferred node")).hint(tr("This node tries first. If it cannot reach the device, the others try.")).select(node_options))
     };
-    let verb = if subject.target.is_some() { "Edit" } else { "Add" };
-    let title = format!("{verb} {} target", subject.protocol.label());
+    let verb = if subject.target.is_some() { tr("Edit") } else { tr("Add") };
+    let title = tr!("{verb} {} target", subject.protocol.label());
     let body = html! {
         (agent_tabs::header(view, &subject.row, "/connect"))
         section.panel.remote-form {
@@ -270,14 +267,15 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let subject = Subject::load(&view, &app, &DELETE_TARGET, &path).await?;
     let target = subject.existing()?;
-    let key = if target.host_key.is_some() { ", and the pinned host key will be forgotten" } else { "" };
+    let key =
+        if target.host_key.is_some() { tr(", and the pinned host key will be forgotten") } else { tr("") };
     let dialog = DeletionDialog {
-        title: &format!("Delete the {} target of {}?", target.protocol.label(), subject.row.agent.alias),
-        consequence: &format!(
+        title: &tr!("Delete the {} target of {}?", target.protocol.label(), subject.row.agent.alias),
+        consequence: &tr!(
             "Open sessions to {} will end{key}. Past sessions and their recordings will remain.",
             target.describe_destination()
         ),
-        button: "Delete target",
+        button: tr("Delete target"),
         action: &format!("{}/delete", subject.path()),
         back: &subject.connect_tab(),
     };
@@ -305,9 +303,9 @@ pub(super) async fn confirm_reset(
     let subject = Subject::load(&view, &app, &RESET_HOST_KEY, &path).await?;
     let target = subject.existing()?;
     let Some(key) = &target.host_key else {
-        return Ok(flash::redirect_with_text(&view, &subject.connect_tab(), "No host key is pinned."));
+        return Ok(flash::redirect_with_text(&view, &subject.connect_tab(), tr("No host key is pinned.")));
     };
-    let title = format!("Reset the {} host key of {}?", target.protocol.label(), subject.row.agent.alias);
+    let title = tr!("Reset the {} host key of {}?", target.protocol.label(), subject.row.agent.alias);
     let body = html! {
         form.panel.sheet method="post" action={(subject.path()) "/reset-key"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
@@ -339,6 +337,6 @@ pub(super) async fn reset(
     view.caller
         .execute(&app, &ResetHostKey { agent: subject.agent_key(), protocol: subject.protocol })
         .await?;
-    let text = "Host key reset. The next session will pin the key that the device presents.";
+    let text = tr("Host key reset. The next session will pin the key that the device presents.");
     Ok(flash::redirect_with_text(&view, &subject.connect_tab(), text))
 }

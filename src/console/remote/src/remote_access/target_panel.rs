@@ -3,9 +3,10 @@
 use super::connect_page::ConnectTab;
 use super::{links, test_result};
 use elpis_console_core::ui::ellipsize;
+use elpis_i18n::{html, tr};
 use elpis_remote_protocol::Protocol;
 use elpis_store::remote::RemoteTarget;
-use maud::{Markup, html};
+use maud::Markup;
 use std::net::IpAddr;
 
 /// How a target's host relates to the address that its agent reports.
@@ -41,11 +42,11 @@ pub(super) fn telnet_warning() -> Markup {
 
 pub(super) fn describe_login(target: &RemoteTarget) -> String {
     match (target.protocol, target.user.as_str(), target.credential.as_str()) {
-        (Protocol::Telnet, ..) => "at the device's prompt".to_owned(),
-        (_, "", "") => "entered when connecting".to_owned(),
-        (_, user, "") => format!("{user}, with a password or key entered when connecting"),
-        (_, "", credential) => format!("with the credential {credential}"),
-        (_, user, credential) => format!("{user}, with the credential {credential}"),
+        (Protocol::Telnet, ..) => tr("at the device's prompt").to_owned(),
+        (_, tr(""), tr("")) => tr("entered when connecting").to_owned(),
+        (_, user, tr("")) => tr!("{user}, with a password or key entered when connecting"),
+        (_, tr(""), credential) => tr!("with the credential {credential}"),
+        (_, user, credential) => tr!("{user}, with the credential {credential}"),
     }
 }
 

@@ -8,23 +8,23 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
+use elpis_i18n::{html, tr};
 use elpis_store::remote::RemoteTarget;
-use maud::html;
 use std::sync::Arc;
 
 fn columns(view: &View, is_enabled: bool) -> Vec<Column<'_, RemoteTarget>> {
     vec![
-        Column::new("agent", "Agent", |one: &RemoteTarget| one.agent_name.clone())
+        Column::new(tr("agent"), tr("Agent"), |one: &RemoteTarget| one.agent_name.clone())
             .primary()
             .markup(|one| html! { a href=(elpis_console_monitoring::problems::connect::connect_tab(one.agent)) { (one.agent_name) } }),
-        Column::new("protocol", "Protocol", |one: &RemoteTarget| one.protocol.label().to_owned()),
-        Column::new("destination", "Destination", RemoteTarget::describe_destination)
+        Column::new("protocol", tr("Protocol"), |one: &RemoteTarget| one.protocol.label().to_owned()),
+        Column::new("destination", tr("Destination"), RemoteTarget::describe_destination)
             .class("reason")
             .markup(|one| html! { span.mono { (one.describe_destination()) } }),
-        Column::new("user", "User name", |one: &RemoteTarget| one.user.clone()).hide_when_narrow(),
-        Column::new("credential", "Credential", |one: &RemoteTarget| one.credential.clone())
+        Column::new("user", tr("User name"), |one: &RemoteTarget| one.user.clone()).hide_when_narrow(),
+        Column::new("credential", tr("Credential"), |one: &RemoteTarget| one.credential.clone())
             .hide_when_narrow(),
-        Column::new("node", "Preferred node", |one: &RemoteTarget| one.node.clone()).hide_when_narrow(),
+        Column::new("node", tr("Preferred node"), |one: &RemoteTarget| one.node.clone()).hide_when_narrow(),
         Column::actions(move |one: &RemoteTarget| {
             html! { @if is_enabled && view.may_in(&OPEN, one.group) {
                 a.button.soft href=(elpis_console_monitoring::problems::connect::new_session(one.agent, one.protocol)) {
@@ -42,7 +42,7 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let is_enabled = view.caller.store(&app)?.remote_settings().await?.is_enabled;
     let targets = service::targets(&view.caller, &app, None).await?;
-    let list = List::new("target", columns(&view, is_enabled)).empty(html! {
+    let list = List::new(tr("target"), columns(&view, is_enabled)).empty(html! {
         strong { "No remote targets" } "A target is a confirmed address for sessions. Add one on an agent's Connect tab."
     });
     let page = list.paginate(&query, targets);
@@ -53,5 +53,5 @@ pub(super) async fn show(
         (status::header(&view, is_enabled))
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Remote targets", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Remote targets"), &LiveUpdate::Refresh(0), &body))
 }

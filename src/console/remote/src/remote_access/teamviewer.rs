@@ -11,12 +11,13 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
 use elpis_console_monitoring::custom_fields::service;
+use elpis_i18n::{html, tr};
 use elpis_monitor::custom_field::{
     CustomFieldType, DisplayedField, FieldDefinition, TEAMVIEWER_FIELD, display, is_same_name,
 };
 use elpis_monitor::{AgentId, SettingValues};
 use elpis_store::{AgentRow, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Fails unless the input is empty or a TeamViewer ID. The form asks for an ID, so this applies even to a field without
@@ -91,7 +92,7 @@ impl TeamViewer {
     }
 
     fn form(&self, view: &View, row: &AgentRow, name: &str) -> Markup {
-        let hint = "The 9 or 10 digits that TeamViewer shows on the device.";
+        let hint = tr("The 9 or 10 digits that TeamViewer shows on the device.");
         let input = self.form.field("value", "TeamViewer ID").hint(hint).text();
         html! {
             // The form is far down the page, where the response would otherwise not show its errors.

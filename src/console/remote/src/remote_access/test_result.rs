@@ -3,7 +3,8 @@
 use elpis_api::remote_sessions::{RemoteAttempt, RemoteTestResult};
 use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::{count_of, ellipsize, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// Maximum length of a server's greeting on the page, in characters.
 const MAX_GREETING_LEN: usize = 200;
@@ -11,10 +12,10 @@ const MAX_GREETING_LEN: usize = 200;
 fn headline(attempts: &[RemoteAttempt]) -> (&'static str, String) {
     let has_gateway = attempts.iter().any(|attempt| attempt.kind != "gateway_unavailable");
     match (attempts.iter().filter(|attempt| attempt.is_success).count(), attempts.len()) {
-        (0, _) if !has_gateway => ("unknown", "No gateway is available".to_owned()),
-        (0, _) => ("critical", "Not reachable".to_owned()),
-        (reached, all) if reached == all => ("normal", "Reachable".to_owned()),
-        (reached, all) => ("warning", format!("Reachable from {reached} of {}", count_of(all, "node"))),
+        (0, _) if !has_gateway => (tr("unknown"), tr("No gateway is available").to_owned()),
+        (0, _) => ("critical", tr("Not reachable").to_owned()),
+        (reached, all) if reached == all => ("normal", tr("Reachable").to_owned()),
+        (reached, all) => ("warning", tr!("Reachable from {reached} of {}", count_of(all, "node"))),
     }
 }
 
@@ -28,7 +29,7 @@ pub(super) fn render(result: &RemoteTestResult) -> Markup {
         div #test-result .remote-test role="status" {
             h4 { "Connection test: " (emphasized_badge(state, &label)) }
             ul { @for (index, attempt) in result.attempts.iter().enumerate() { li {
-                (labelled_badge(if attempt.is_success { "normal" } else { "critical" }, &format!("Node {}", attempt.node)))
+                (labelled_badge(if attempt.is_success { "normal" } else { "critical" }, &tr!("Node {}", attempt.node)))
                 div {
                     @if attempt.is_success {
                         "Reached " span.mono { (attempt.address) } " in " (attempt.elapsed_ms) " ms"

@@ -4,7 +4,8 @@ use super::assets;
 use axum::response::Response;
 use elpis_browser_libraries::LIBRARIES;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 
 /// Renders a page that `script` controls. It has no live updates, which would replace the terminal.
 pub(super) fn render_page(view: &View, title: &str, script: &str, body: &Markup) -> Response {

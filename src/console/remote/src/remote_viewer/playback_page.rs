@@ -9,7 +9,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::View;
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) async fn show(
@@ -21,12 +22,12 @@ pub(super) async fn show(
     let session = view.caller.store(&app)?.remote_session(id).await?;
     view.require_in(&RECORDING, session.group)?;
     if !session.is_recorded {
-        let message = format!(
+        let message = tr!(
             "Remote session {id} was not recorded. Only terminal sessions in groups with recording turned on are."
         );
         return Err(ApiError::not_found(message).into());
     }
-    let title = format!("Recording of {} · {}", session.agent_name, session.protocol.label());
+    let title = tr!("Recording of {} · {}", session.agent_name, session.protocol.label());
     let body = html! {
         div #remote.remote {
             div.head {
@@ -37,7 +38,7 @@ pub(super) async fn show(
                     a.button href="/remote/sessions" { "All sessions" }
                     a #download.button href={"/api/v1/remote/sessions/" (id) "/recording"} download { "Download" }
                     (full_screen_button())
-                    (more_menu(&checkbox("screen-reader", "Screen reader mode", false)))
+                    (more_menu(&checkbox("screen-reader", tr("Screen reader mode"), false)))
                 }
             }
             @if session.ended_at.is_none() {
@@ -63,7 +64,7 @@ fn controls() -> Markup {
                     @for speed in ["0.5", "1", "2", "4", "8", "16"] { option value=(speed) selected[speed == "1"] { (speed) "×" } }
                 }
             }
-            (checkbox("skip-idle", "Skip idle time", true))
+            (checkbox("skip-idle", tr("Skip idle time"), true))
         }
     }
 }

@@ -10,8 +10,9 @@ use elpis_console_core::http::security_headers::AllowDataImages;
 use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_remote_protocol::Protocol;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The value, label and accessible name of the buttons for keys that on-screen keyboards lack.
@@ -73,7 +74,7 @@ pub(super) async fn show(
 fn toolbar(is_vnc: bool) -> Markup {
     let screen = if is_vnc { "desktop" } else { "terminal" };
     let menu = html! {
-        @if is_vnc { (checkbox("scale", "Scale to fit", true)) } @else { (checkbox("screen-reader", "Screen reader mode", false)) }
+        @if is_vnc { (checkbox("scale", tr("Scale to fit"), true)) } @else { (checkbox("screen-reader", tr("Screen reader mode"), false)) }
         hr;
         p #leave-hint { "To move the focus out of the " (screen) ", press " kbd { "Ctrl+Shift+F6" } "." }
         @if !is_vnc {
@@ -83,7 +84,7 @@ fn toolbar(is_vnc: bool) -> Markup {
     html! {
         div.tools.end {
             @if is_vnc {
-                (checkbox("view-only", "View only", false))
+                (checkbox("view-only", tr("View only"), false))
                 button #show-clipboard.button type="button" aria-expanded="false" aria-controls="clipboard" { "Clipboard" }
                 button #ctrl-alt-del.button.sends-input type="button" data-states="connected" hidden { "Ctrl+Alt+Del" }
             } @else {

@@ -12,6 +12,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::url_encode;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::ModuleId;
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::name_list::entry_for;
@@ -19,7 +20,6 @@ use elpis_reports::labels::group_label;
 use elpis_store::ScopedStore;
 use elpis_store::saved_graphs::MAX_MODULES;
 use elpis_store::share_links::SharedObject;
-use maud::html;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub(super) async fn widget_values(store: &ScopedStore, form: &FormState) -> Resu
             "This graph combines different modules of different agents. Save it, and add the saved graph.",
         ));
     }
-    for (key, names) in [("agent", agents), ("module", modules)] {
+    for (key, names) in [(tr("agent"), agents), ("module", modules)] {
         values.insert(key.to_owned(), Vec::from_iter(names).join(", "));
     }
     Ok(values)
@@ -68,20 +68,20 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let options = dashboards.iter().map(|one| {
         let is_shared =
             links.iter().any(|link| link.object == SharedObject::Dashboard(one.id) && link.state.is_usable());
-        let remark = if is_shared { ", visible without a sign-in" } else { "" };
+        let remark = if is_shared { tr(", visible without a sign-in") } else { tr("") };
         (one.id.to_string(), format!("{} ({}{remark})", one.name, group_label(&one.group)))
     });
     let fields = html! {
         @if !has_graph { p { "No graph is selected. Open one, and select Add to dashboard." } }
         @else if dashboards.is_empty() { p { "There is no dashboard that you can change yet." } }
-        @else { (form.field("dashboard", "Dashboard").select(options)) }
+        @else { (form.field("dashboard", tr("Dashboard")).select(options)) }
     };
     let body = html! { form.panel.sheet method="post" action={(PAGE) "/add-graph"} aria-labelledby="sheet-title" {
         header { h1 #sheet-title { "Add to dashboard" } }
         div.pad {
             (view.csrf())
             input type="hidden" name=(key) value=(form.get(key));
-            @if let Some((modules, agents)) = values.get("module").zip(values.get("agent")) { p { strong { (modules) } " on " (agents) } }
+            @if let Some((modules, agents)) = values.get("module").zip(values.get(tr("agent"))) { p { strong { (modules) } " on " (agents) } }
             (form.with_summary(&fields))
             div.tools {
                 @if !dashboards.is_empty() { button.button.main disabled[!view.writable] { "Add graph" } }
@@ -90,7 +90,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
             }
         }
     } };
-    Ok(view.render("Add to dashboard", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Add to dashboard"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(

@@ -9,12 +9,13 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::error_page::without_driver_text;
 use elpis_console_core::ui::layout::View;
 use elpis_console_monitoring::graphs::range::TimeRange;
+use elpis_i18n::{html, tr};
 use elpis_reports::widgets::data::{Content, LoadedWidget};
 use elpis_reports::widgets::definition::Definition;
 use elpis_reports::widgets::variables::{Variable, Variables};
 use elpis_store::ScopedStore;
 use elpis_store::dashboards::{DashboardSummary, Widget};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,12 +65,12 @@ fn edit_links(dashboard: u32, widget: &Widget, title: &str) -> Markup {
         }
     };
     html! { span.widget-links {
-        a href={(path) "/" (widget.id)} title="Edit" data-in-place { (content("Edit", "M2 14l1-4 8-8 3 3-8 8z")) }
+        a href={(path) "/" (widget.id)} title="Edit" data-in-place { (content(tr("Edit"), "M2 14l1-4 8-8 3 3-8 8z")) }
         @if has_settings {
-            a href={(path) "/new?copy=" (widget.id)} title="Duplicate" data-in-place { (content("Duplicate", "M6 6h8v8H6zM2 10V2h8")) }
+            a href={(path) "/new?copy=" (widget.id)} title="Duplicate" data-in-place { (content(tr("Duplicate"), "M6 6h8v8H6zM2 10V2h8")) }
         }
         @if has_settings || widget.is_orphaned {
-            a href={(path) "/" (widget.id) "/delete"} title="Delete" data-dialog { (content("Delete", "M2 4h12M6 4V2h4v2M4 4l1 10h6l1-10")) }
+            a href={(path) "/" (widget.id) "/delete"} title="Delete" data-dialog { (content(tr("Delete"), "M2 4h12M6 4V2h4v2M4 4l1 10h6l1-10")) }
         }
     } }
 }

@@ -13,11 +13,12 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::widgets::variables::Variables;
 use elpis_store::dashboards::{Dashboard, WidgetChange, WidgetInput};
 use elpis_store::share_links::SharedObject;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) fn edit_path(id: u32) -> String {
@@ -52,7 +53,7 @@ pub(super) async fn render_editor(
     panel: &Markup,
 ) -> Result<Response, ErrorPage> {
     let (store, summary) = (view.caller.store(app)?, &dashboard.summary);
-    let (id, title) = (summary.id, format!("Edit {}", summary.name));
+    let (id, title) = (summary.id, tr!("Edit {}", summary.name));
     let board =
         Board::new(view, app, &store, default_range(view, summary), Mode::Edit { dashboard: id, selected });
     let grid = Box::pin(board.render(&dashboard.widgets, &mut Variables::default())).await?;
@@ -103,7 +104,7 @@ pub(super) async fn save_layout(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let id = service::parse_id(&id)?;
-    let layout = parse_layout(input.get("layout").map_or("", String::as_str));
+    let layout = parse_layout(input.get("layout").map_or(tr(""), String::as_str));
     let layout = layout
         .ok_or_else(|| ApiError::bad_request("The layout is invalid. Reload the page and try again."))?;
     let result =

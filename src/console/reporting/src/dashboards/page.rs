@@ -14,13 +14,14 @@ use elpis_console_core::ui::wall::{stale_after_s, stale_banner};
 use elpis_console_core::ui::{ErrorPage, url_encode};
 use elpis_console_monitoring::graphs::picker;
 use elpis_console_monitoring::graphs::range::{RangeQuery, TimeRange};
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::definition::{Definition, Kind, Tiles};
 use elpis_reports::widgets::variables::Variables;
 use elpis_store::dashboards::{DEFAULT_RANGE_S, Dashboard, DashboardSummary, RANGES_S, Widget};
 use elpis_store::share_links::SharedObject;
 use elpis_store::widgets::SourceNames;
-use maud::{Markup, html};
+use maud::Markup;
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
@@ -61,8 +62,8 @@ fn built_in_overview() -> Dashboard {
     let widgets: Vec<Widget> = (1..).zip(layout).map(widget).collect();
     let summary = DashboardSummary {
         id: OVERVIEW_ID,
-        name: "Overview".to_owned(),
-        group: "All your groups (built in)".to_owned(),
+        name: tr("Overview").to_owned(),
+        group: tr("All your groups (built in)").to_owned(),
         range_s: DEFAULT_RANGE_S,
         widget_count: widgets.len(),
         ..DashboardSummary::default()
@@ -82,11 +83,11 @@ fn dashboard_list(view: &View) -> List<'_, DashboardSummary> {
         }
     };
     let columns = vec![
-        Column::new("name", "Dashboard", |one: &DashboardSummary| one.name.clone())
+        Column::new("name", tr("Dashboard"), |one: &DashboardSummary| one.name.clone())
             .markup(|one| html! { a href=(path(one.id)) { (one.name) } })
             .primary(),
-        Column::new("group", "Group", |one: &DashboardSummary| group_label(&one.group).to_owned()),
-        Column::new("widgets", "Widgets", |one: &DashboardSummary| one.widget_count.to_string())
+        Column::new("group", tr("Group"), |one: &DashboardSummary| group_label(&one.group).to_owned()),
+        Column::new("widgets", tr("Widgets"), |one: &DashboardSummary| one.widget_count.to_string())
             .hide_on_phone(),
         Column::actions(actions),
     ];
@@ -118,7 +119,7 @@ pub(super) async fn list(
         } }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Dashboards", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Dashboards"), &LiveUpdate::Refresh(0), &body))
 }
 
 #[derive(Default, Deserialize)]
@@ -134,23 +135,23 @@ pub(super) struct DashboardQuery {
 fn variable_form(variables: &Variables, range: &TimeRange) -> Markup {
     let Variables { agent, group, agents, groups } = variables;
     let form =
-        FormState::new([("agent".to_owned(), agent.clone()), ("group".to_owned(), group.clone())].into());
+        FormState::new([(tr("agent").to_owned(), agent.clone()), ("group".to_owned(), group.clone())].into());
     // A value that is not among the choices must not appear as the first of them.
     let select = |name: &str, label: &str, mut options: Vec<(String, String)>| {
         if options.iter().all(|(value, _)| value != form.get(name)) {
-            options.push((form.get(name).to_owned(), "Not available".to_owned()));
+            options.push((form.get(name).to_owned(), tr("Not available").to_owned()));
         }
         form.field(name, label).select(options)
     };
     let labelled = groups.iter().map(|name| (name.clone(), group_label(name).to_owned()));
-    let group_options = std::iter::once((String::new(), "All".to_owned())).chain(labelled).collect();
+    let group_options = std::iter::once((String::new(), tr("All").to_owned())).chain(labelled).collect();
     html! { @if !agents.is_empty() || !groups.is_empty() { form.filters.dashboard-variables data-submit-on-pick {
         @for (name, value) in range.params() {
             input type="hidden" name=(name) value=(value);
         }
-        @if !groups.is_empty() { (select("group", "Group", group_options)) }
-        @if agents.len() > MAX_LISTED_AGENTS { (form.field("agent", "Agent").picker(Picker::Agent)) }
-        @else if !agents.is_empty() { (select("agent", "Agent", agents.clone())) }
+        @if !groups.is_empty() { (select("group", tr("Group"), group_options)) }
+        @if agents.len() > MAX_LISTED_AGENTS { (form.field(tr("agent"), tr("Agent")).picker(Picker::Agent)) }
+        @else if !agents.is_empty() { (select(tr("agent"), tr("Agent"), agents.clone())) }
         button.button.no-script { "Show" }
     } } }
 }
@@ -166,7 +167,7 @@ async fn render(
     let range = range.resolve(view, summary.range_s.into(), (*RANGES_S.end()).into())?;
     let refresh_s = refresh_s(range.length.and_then(|length| u32::try_from(length).ok()).unwrap_or(u32::MAX));
     let is_full = query.screen == "full";
-    let mut params = vec![("agent", query.agent.clone()), ("group", query.group.clone())];
+    let mut params = vec![(tr("agent"), query.agent.clone()), ("group", query.group.clone())];
     params.retain(|(_, value)| !value.is_empty());
     let url = params.iter().fold(format!("{}?{}", path(summary.id), range.query()), |url, (name, value)| {
         format!("{url}&{name}={}", url_encode(value))

@@ -15,13 +15,13 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_store::CommandResult;
 use elpis_store::dashboards::{
     DEFAULT_RANGE_S, DashboardSummary, DeleteDashboard, SaveDashboard, WidgetChange,
 };
-use maud::html;
 use std::sync::Arc;
 
 /// The parameters that give a new dashboard its first widgets.
@@ -40,14 +40,14 @@ async fn render_settings(
     }
     let inputs = html! {
         @for key in ORIGINS { @if !form.get(key).is_empty() { input type="hidden" name=(key) value=(form.get(key)); } }
-        (form.field("name", "Name").required().text())
-        (form.field("group", "Group").hint("Users who can view this group can open the dashboard, and new widgets show it. Users see only the data of their own groups.")
+        (form.field("name", tr("Name")).required().text())
+        (form.field("group", tr("Group")).hint(tr("Users who can view this group can open the dashboard, and new widgets show it. Users see only the data of their own groups."))
             .select(groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)))))
-        (form.field("range", "Default time range").hint("Applies to graphs and availability. At most 31 days.").duration())
+        (form.field("range", tr("Default time range")).hint(tr("Applies to graphs and availability. At most 31 days.")).duration())
     };
     let (title, back, action) = match dashboard {
-        Some(one) => ("Dashboard settings", edit_path(one.id), format!("{}/settings", path(one.id))),
-        None => ("Add a dashboard", PAGE.to_owned(), format!("{PAGE}/new")),
+        Some(one) => (tr("Dashboard settings"), edit_path(one.id), format!("{}/settings", path(one.id))),
+        None => (tr("Add a dashboard"), PAGE.to_owned(), format!("{PAGE}/new")),
     };
     let body = html! {
         (breadcrumbs(dashboard))
@@ -80,8 +80,8 @@ async fn save(
     };
     let store = view.caller.store(app)?;
     match (dashboard, ORIGINS.map(|key| form.get(key))) {
-        (Some(_), _) | (None, ["", "", ""]) => {}
-        (None, ["", ..]) => {
+        (Some(_), _) | (None, [tr(""), tr(""), tr("")]) => {}
+        (None, [tr(""), ..]) => {
             let widget = service::parse_widget(None, &add_graph::widget_values(&store, form).await?)?;
             command.widgets = Some(WidgetChange::Put(widget, None));
         }
@@ -115,7 +115,7 @@ pub(super) async fn new(
     form.set_duration("range", DEFAULT_RANGE_S);
     if !form.get("copy").is_empty() {
         let original = service::find(&view.caller.store(&app)?, form.get("copy")).await?.summary;
-        form.set("name", format!("Copy of {}", original.name));
+        form.set("name", tr!("Copy of {}", original.name));
         form.set("group", original.group);
         form.set_duration("range", original.range_s);
     }
@@ -160,9 +160,11 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let summary = find_editable(&view, &app, &id).await?.summary;
     let dialog = DeletionDialog {
-        title: &format!("Delete the dashboard {}?", summary.name),
-        consequence: "It is deleted for all users. Modules, their data and saved graphs are not affected.",
-        button: "Delete dashboard",
+        title: &tr!("Delete the dashboard {}?", summary.name),
+        consequence: tr(
+            "It is deleted for all users. Modules, their data and saved graphs are not affected.",
+        ),
+        button: tr("Delete dashboard"),
         action: &format!("{}/delete", path(summary.id)),
         back: &path(summary.id),
     };

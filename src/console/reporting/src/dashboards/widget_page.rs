@@ -18,16 +18,17 @@ use elpis_console_core::ui::error_page::without_driver_text;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, advanced, preview_button, preview_region};
 use elpis_console_core::ui::layout::{View, html_response};
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::widgets::definition::Definition;
 use elpis_reports::widgets::variables::Variables;
 use elpis_store::dashboards::{Dashboard, Widget, WidgetChange};
-use maud::{Markup, html};
+use maud::Markup;
 use serde_json::json;
 use std::sync::Arc;
 
 fn widget_path(dashboard: &Dashboard, widget: Option<&Widget>) -> String {
-    let key = widget.map_or_else(|| "new".to_owned(), |widget| widget.id.to_string());
+    let key = widget.map_or_else(|| tr("new").to_owned(), |widget| widget.id.to_string());
     format!("{}/widgets/{key}", path(dashboard.summary.id))
 }
 
@@ -88,9 +89,9 @@ async fn render(
     form: FormState,
 ) -> Result<Response, ErrorPage> {
     let placement = html! {
-        (form.field("width", "Width").hint("From 2 to 12 of the dashboard's 12 columns.").number())
-        (form.field("height", "Height").hint("From 2 to 12 rows.").number())
-        (form.field("position", "Position").hint("The place in reading order, from 1.").number())
+        (form.field("width", tr("Width")).hint(tr("From 2 to 12 of the dashboard's 12 columns.")).number())
+        (form.field("height", tr("Height")).hint(tr("From 2 to 12 rows.")).number())
+        (form.field("position", tr("Position")).hint(tr("The place in reading order, from 1.")).number())
     };
     let inputs = if is_restricted(widget) {
         html! {
@@ -99,9 +100,9 @@ async fn render(
         }
     } else {
         let fields = Box::pin(widget_form::fields(&view.caller.store(app)?, &form)).await?;
-        html! { (fields) (advanced("Size and position", &placement)) }
+        html! { (fields) (advanced(tr("Size and position"), &placement)) }
     };
-    let title = if widget.is_some() { "Edit widget" } else { "Add a widget" };
+    let title = if widget.is_some() { tr("Edit widget") } else { tr("Add a widget") };
     let preview = if is_restricted(widget) { None } else { Some(preview(view, app, dashboard, &form).await) };
     let panel = html! {
         header { h2 tabindex="-1" { (title) } }
@@ -139,7 +140,9 @@ async fn submit(
     let changed =
         widget.map(version).filter(|current| form.version().is_some_and(|opened| opened != *current));
     if let Some(current) = changed {
-        let text = "Somebody else has changed this widget. Cancel to keep their settings, or save again to replace them.";
+        let text = tr(
+            "Somebody else has changed this widget. Cancel to keep their settings, or save again to replace them.",
+        );
         form.set_version(current);
         let form = form.with_errors(&ApiError::new(StatusCode::CONFLICT, text));
         return Ok((StatusCode::CONFLICT, Box::pin(render(view, app, dashboard, widget, form)).await?)
@@ -235,9 +238,11 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let dashboard = find_editable(&view, &app, &id).await?;
     let dialog = DeletionDialog {
-        title: "Delete this widget?",
-        consequence: "It is removed from the dashboard for all users. Modules and their data are not affected.",
-        button: "Delete widget",
+        title: tr("Delete this widget?"),
+        consequence: tr(
+            "It is removed from the dashboard for all users. Modules and their data are not affected.",
+        ),
+        button: tr("Delete widget"),
         action: &format!(
             "{}/delete",
             widget_path(&dashboard, Some(service::find_widget(&dashboard, &widget)?))

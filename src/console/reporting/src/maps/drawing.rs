@@ -5,9 +5,10 @@ use super::status::{MapStatus, Statuses};
 use super::{page_url, service};
 use elpis_console_core::ui::format::status_shape;
 use elpis_console_core::ui::{ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::maps::{Item, ItemKind, Map};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::BTreeMap;
 
 /// Returns the outline of an icon, in a square of 24 units.
@@ -65,9 +66,9 @@ pub(super) fn legend(statuses: impl Iterator<Item = MapStatus>) -> Markup {
 /// Returns the text that identifies an item.
 pub(super) fn caption(item: &Item) -> String {
     match item.kind {
-        ItemKind::Line => format!("Line {}", item.id),
+        ItemKind::Line => tr!("Line {}", item.id),
         _ if !item.label.is_empty() => item.label.clone(),
-        _ if item.is_missing() => format!("Deleted {}", item.kind.name()),
+        _ if item.is_missing() => tr!("Deleted {}", item.kind.name()),
         ItemKind::Group => group_label(&item.names.group).to_owned(),
         _ => service::object_name(item),
     }
@@ -117,7 +118,7 @@ fn handle(map: &Map, item: &Item, suffix: &str, content: &Markup) -> Markup {
 /// Returns the text that identifies a line.
 pub(super) fn line_caption(map: &Map, line: &Item) -> String {
     match [line.position, line.end].map(|point| map.icon_at(point).map(caption)) {
-        [Some(from), Some(to)] => format!("Link from {from} to {to}"),
+        [Some(from), Some(to)] => tr!("Link from {from} to {to}"),
         _ => caption(line),
     }
 }
@@ -168,13 +169,13 @@ fn render_items(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
             line class={"map-line " (statuses.of_item(line).map_or("plain", MapStatus::name))} data-line=(line.id) x1=(line.position.0) y1=(line.position.1) x2=(line.end.0) y2=(line.end.1) {}
         }
         @for line in lines.iter().filter(|_| is_editor) {
-            (handle(map, line, "", &grip(line, "Start")))
-            (handle(map, line, "2", &grip(line, "End")))
+            (handle(map, line, tr(""), &grip(line, tr("Start"))))
+            (handle(map, line, "2", &grip(line, tr("End"))))
         }
         @for line in &lines { (line_label(map, line, statuses, is_editor)) }
         @for item in others {
             @let content = item_content(item, statuses);
-            @if is_editor { (handle(map, item, "", &html! { (content) @if item.kind.is_icon() { (connector()) } })) }
+            @if is_editor { (handle(map, item, tr(""), &html! { (content) @if item.kind.is_icon() { (connector()) } })) }
             @else if let Some(url) = object_url(item) { a href=(url) transform=(translate(item.position)) { (content) } }
             @else { g transform=(translate(item.position)) { (content) } }
         }

@@ -13,11 +13,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::flash;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::maps::{Item, ItemEdit, ItemKind, Map, SaveMap};
 use elpis_store::share_links::SharedObject;
 use elpis_store::widgets::ModuleNames;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn editor_url(id: u32) -> String {
@@ -74,7 +75,7 @@ async fn render(view: &View, app: &App, id: u32, item: Option<u32>, form: Option
             item_panel(view, &map, item, &names, &form.unwrap_or_else(|| item_form::of_item(item)))
         }
     };
-    let title = format!("Edit {}", map.name);
+    let title = tr!("Edit {}", map.name);
     let notice = editor_notice(view, app, SharedObject::Map(id)).await?;
     let body = html! {
         (breadcrumbs(Some(&map)))

@@ -3,6 +3,7 @@
 use super::{drawing, links, service};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::name_list;
 use elpis_monitor::format::natural_cmp;
@@ -11,7 +12,7 @@ use elpis_reports::labels::group_label;
 use elpis_store::maps::{ICONS, Item, ItemKind, Map};
 use elpis_store::widgets::{MAX_NAMES_CHARS, ModuleNames};
 use elpis_store::{AgentSummary, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 
 const TYPES: [(&str, &str); 7] = [
     ("agent", "Agents"),
@@ -26,7 +27,7 @@ const TYPES: [(&str, &str); 7] = [
 /// Returns the fields that apply to an item of this type, other than its object.
 fn fields_of(kind: &str) -> &'static [&'static str] {
     match kind {
-        "link" => &["from"],
+        "link" => &[tr("from")],
         "line" => &["x", "y", "x2", "y2"],
         "label" => &["label", "x", "y"],
         _ => &["label", "icon", "x", "y"],
@@ -38,11 +39,12 @@ fn values_of(form: &FormState, keys: &[&str]) -> SettingValues {
 }
 
 fn label_field(form: &FormState) -> Markup {
-    form.field("label", "Label").hint("An item without a label shows the name of its object.").text()
+    form.field("label", tr("Label")).hint(tr("An item without a label shows the name of its object.")).text()
 }
 
 fn icon_field(form: &FormState) -> Markup {
-    form.field("icon", "Icon").select([("", "Default")].into_iter().chain(ICONS.map(|icon| (icon, icon))))
+    form.field("icon", tr("Icon"))
+        .select([(tr(""), tr("Default"))].into_iter().chain(ICONS.map(|icon| (icon, icon))))
 }
 
 fn position_fields(form: &FormState) -> Markup {
@@ -51,7 +53,7 @@ fn position_fields(form: &FormState) -> Markup {
 
 fn end_fields(form: &FormState) -> Markup {
     html! { div.map-point {
-        (form.field("x2", "End X").default("300").number()) (form.field("y2", "End Y").default("200").number())
+        (form.field("x2", tr("End X")).default("300").number()) (form.field("y2", tr("End Y")).default("200").number())
     } }
 }
 
@@ -65,15 +67,15 @@ pub(super) fn add_fields(form: &FormState, map: &Map, maps: &[Map]) -> Markup {
     let others =
         others.map(|map| (format!("id:{}", map.id), format!("{} ({})", map.name, group_label(&map.group))));
     html! {
-        (form.field("type", "Type").select(TYPES))
-        (shown_when("type", &["agent"], &form.field("agent", "Agents").selector(Picker::Agent)))
-        (shown_when("type", &["link"], &html! { (form.field("from", "From").select(icons.clone())) (form.field("to", "To").select(icons)) }))
-        (shown_when("type", &["module"], &form.field("module", "Module").hint("Search by name, or enter a module ID.").picker(Picker::Module)))
-        (shown_when("type", &["group"], &form.field("group", "Group").picker(Picker::Group)))
-        (shown_when("type", &["map"], &form.field("map", "Map").select(others)))
-        (shown_when("type", &["agent", "module", "group", "map", "label"], &label_field(form)))
-        (shown_when("type", &["agent", "module", "group", "map"], &icon_field(form)))
-        (shown_when("type", &["agent", "module", "group", "map", "label", "line"], &advanced("Position", &html! {
+        (form.field("type", tr("Type")).select(TYPES))
+        (shown_when("type", &[tr("agent")], &form.field(tr("agent"), tr("Agents")).selector(Picker::Agent)))
+        (shown_when("type", &["link"], &html! { (form.field(tr("from"), tr("From")).select(icons.clone())) (form.field(tr("to"), tr("To")).select(icons)) }))
+        (shown_when("type", &["module"], &form.field("module", tr("Module")).hint(tr("Search by name, or enter a module ID.")).picker(Picker::Module)))
+        (shown_when("type", &["group"], &form.field("group", tr("Group")).picker(Picker::Group)))
+        (shown_when("type", &["map"], &form.field("map", tr("Map")).select(others)))
+        (shown_when("type", &[tr("agent"), "module", "group", "map", "label"], &label_field(form)))
+        (shown_when("type", &[tr("agent"), "module", "group", "map"], &icon_field(form)))
+        (shown_when("type", &[tr("agent"), "module", "group", "map", "label", "line"], &advanced(tr("Position"), &html! {
             (position_fields(form)) (shown_when("type", &["line"], &end_fields(form)))
         })))
     }
@@ -86,15 +88,16 @@ pub(super) fn edit_fields(form: &FormState, map: &Map, item: &Item, names: &Modu
     let mut choices = links::choices(map, item, names);
     let current = item.object.to_string();
     if item.has_object() && choices.iter().all(|(id, _)| *id != current) {
-        let name = if item.is_missing() { "Deleted module".to_owned() } else { service::object_name(item) };
+        let name =
+            if item.is_missing() { tr("Deleted module").to_owned() } else { service::object_name(item) };
         choices.insert(0, (current, name));
     }
-    choices.insert(0, ("0".to_owned(), "Nothing".to_owned()));
-    choices.push(("other".to_owned(), "Another module…".to_owned()));
+    choices.insert(0, ("0".to_owned(), tr("Nothing").to_owned()));
+    choices.push(("other".to_owned(), tr("Another module…").to_owned()));
     html! {
-        (form.field("shows", "Shows").hint("An interface gives the link its status and traffic; a module its status and value.").select(choices))
-        (shown_when("shows", &["other"], &form.field("module", "Module").picker(Picker::Module)))
-        (advanced("Position", &html! { (position_fields(form)) (end_fields(form)) }))
+        (form.field("shows", tr("Shows")).hint(tr("An interface gives the link its status and traffic; a module its status and value.")).select(choices))
+        (shown_when("shows", &["other"], &form.field("module", tr("Module")).picker(Picker::Module)))
+        (advanced(tr("Position"), &html! { (position_fields(form)) (end_fields(form)) }))
     }
 }
 
@@ -117,7 +120,7 @@ pub(super) fn read_changes(form: &FormState, item: &Item) -> SettingValues {
     let mut values = values_of(form, fields_of(item.kind.name()));
     let module = match form.get("shows") {
         shows if shows.is_empty() || shows.parse() == Ok(item.object) => return values,
-        "0" => "",
+        "0" => tr(""),
         "other" => form.get("module"),
         id => id,
     };
@@ -161,7 +164,7 @@ pub(super) async fn read_new_items(
     }
     let required = match kind {
         "line" => "x2",
-        "link" => "to",
+        "link" => tr("to"),
         kind => kind,
     };
     if form.get(required).is_empty() {
@@ -171,7 +174,7 @@ pub(super) async fn read_new_items(
     if kind != "agent" {
         return Ok(vec![values]);
     }
-    let agents = select_agents(form.get("agent"), store.agent_summaries(None, now).await?, map);
+    let agents = select_agents(form.get(tr("agent")), store.agent_summaries(None, now).await?, map);
     let agents = agents.map_err(|why| ApiError::bad_request(format!("agent: {why}")))?;
     if let Some(key) =
         ["label", "x", "y"].into_iter().find(|key| agents.len() > 1 && !form.get(key).is_empty())
@@ -179,6 +182,6 @@ pub(super) async fn read_new_items(
         return Err(ApiError::bad_request(format!("{key}: leave this empty to add several agents")));
     }
     let item =
-        |id: u32| values.clone().into_iter().chain([("agent".to_owned(), format!("id:{id}"))]).collect();
+        |id: u32| values.clone().into_iter().chain([(tr("agent").to_owned(), format!("id:{id}"))]).collect();
     Ok(agents.into_iter().map(item).collect())
 }

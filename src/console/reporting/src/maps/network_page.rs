@@ -10,7 +10,8 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{count_of, ellipsize};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ fn cell(position: Point, content: &Content) -> Markup {
             (branch_url(node), "group", (node.worst, node.agent.name.clone(), detail))
         }
         Content::More { parent, agents, worst } => {
-            (branch_url(parent), "group", (worst, format!("{agents} more"), worst.label().to_owned()))
+            (branch_url(parent), "group", (worst, tr!("{agents} more"), worst.label().to_owned()))
         }
     };
     let symbol = Symbol { icon, status, name: &name, detail: &detail, max_chars: MAX_CHARS };
@@ -109,7 +110,7 @@ pub(super) async fn show(
                 }
             }
         }
-        (live_panel("Network map", &summary, &content))
+        (live_panel(tr("Network map"), &summary, &content))
     };
-    Ok(view.render("Network map", &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(tr("Network map"), &LiveUpdate::Refresh(REFRESH_S), &body))
 }

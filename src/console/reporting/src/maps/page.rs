@@ -12,11 +12,12 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::wall::stale_after_s;
 use elpis_console_core::ui::{ErrorPage, badge, count_of};
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::ScopedStore;
 use elpis_store::maps::Map;
 use elpis_store::share_links::SharedObject;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The list reads the items of all maps, so it is updated less often than a map.
@@ -46,7 +47,7 @@ pub(super) fn live_panel(title: &str, legend: &Markup, content: &Markup) -> Mark
 
 fn describe_hidden_items(map: &Map) -> Option<String> {
     let count = map.hidden_count();
-    (count > 0).then(|| format!("Not shown: {} in groups that you cannot view", count_of(count, "item")))
+    (count > 0).then(|| tr!("Not shown: {} in groups that you cannot view", count_of(count, "item")))
 }
 
 pub(super) fn hidden_items_note(map: &Map) -> Markup {
@@ -55,13 +56,13 @@ pub(super) fn hidden_items_note(map: &Map) -> Markup {
 
 fn map_list<'a>(view: &View, statuses: &'a Statuses) -> List<'a, Map> {
     let columns = vec![
-        Column::new("name", "Map", |map: &Map| map.name.clone())
+        Column::new("name", tr("Map"), |map: &Map| map.name.clone())
             .markup(|map| html! { a href=(page_url(map.id)) { (map.name) } })
             .primary(),
-        Column::new("status", "Status", move |map: &Map| statuses.of_map(map).label().to_owned())
+        Column::new("status", tr("Status"), move |map: &Map| statuses.of_map(map).label().to_owned())
             .markup(move |map| badge(statuses.of_map(map).name()))
             .rank(move |map| statuses.of_map(map) as i64),
-        Column::new("group", "Group", |map: &Map| group_label(&map.group).to_owned()),
+        Column::new("group", tr("Group"), |map: &Map| group_label(&map.group).to_owned()),
     ];
     List::new("map", columns).empty(html! {
         strong { "No custom maps" }
@@ -91,7 +92,7 @@ pub(super) async fn list(view: View, State(app): State<Arc<App>>, query: ListQue
         @if is_migrated { section.panel.stacked-list { (list.render(&view, &query, &page)) } }
         @else { p.note { (service::NOT_MIGRATED) } }
     };
-    Ok(view.render("Maps", &LiveUpdate::Refresh(LIST_REFRESH_S), &body))
+    Ok(view.render(tr("Maps"), &LiveUpdate::Refresh(LIST_REFRESH_S), &body))
 }
 
 fn legend(map: &Map, statuses: &Statuses) -> Markup {

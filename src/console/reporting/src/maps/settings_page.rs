@@ -14,20 +14,23 @@ use elpis_console_core::ui::flash;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::upload::read_file;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_store::maps::{DEFAULT_SIZE, Image, MAX_IMAGE_BYTES, Map, MapKey, SaveMap};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn background_panel(view: &View, map: &Map, form: &FormState) -> Markup {
     let action = format!("{}/background", page_url(map.id));
-    let hint = "A PNG or JPEG image of up to 2 MiB. It is scaled to fit the map. Everyone who can open the map sees it.";
+    let hint = tr(
+        "A PNG or JPEG image of up to 2 MiB. It is scaled to fit the map. Everyone who can open the map sees it.",
+    );
     html! { section.panel {
         header { h2 { "Background image" } }
         form.pad method="post" action=(action) enctype="multipart/form-data" {
             (view.csrf())
-            (form.with_summary(&form.field("file", "Image file").hint(hint).required().typed("file")))
+            (form.with_summary(&form.field("file", tr("Image file")).hint(hint).required().typed("file")))
             div.tools { button.button disabled[!view.writable] { "Upload" } }
         }
         @if !map.background.is_empty() { form.pad method="post" action={(action) "/delete"} {
@@ -66,15 +69,15 @@ async fn render(
         form.set("group", default_group(&store, &groups, view.now).await?);
     }
     let fields = html! {
-        (form.field("name", "Name").required().text())
-        (form.field("group", "Group").hint("Users who can view this group can open the map. They see only the items of their own groups.")
+        (form.field("name", tr("Name")).required().text())
+        (form.field("group", tr("Group")).hint(tr("Users who can view this group can open the map. They see only the items of their own groups."))
             .select(groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)))))
-        div.map-point { (form.field("width", "Width").number()) (form.field("height", "Height").number()) }
+        div.map-point { (form.field("width", tr("Width")).number()) (form.field("height", tr("Height")).number()) }
         p.muted.small { "The map is scaled to fit the screen. An icon is 52 units wide, so a larger map has smaller icons." }
     };
     let (title, back, action) = match id {
-        Some(id) => ("Map settings", page_url(id), format!("{}/settings", page_url(id))),
-        None => ("Add a map", PAGE.to_owned(), format!("{PAGE}/new")),
+        Some(id) => (tr("Map settings"), page_url(id), format!("{}/settings", page_url(id))),
+        None => (tr("Add a map"), PAGE.to_owned(), format!("{PAGE}/new")),
     };
     let body = html! {
         (breadcrumbs(map.as_ref()))
@@ -176,9 +179,9 @@ pub(super) async fn confirm_deletion(
     let map = service::find(&view.caller.store(&app)?, id).await?;
     view.require_in(&super::DELETE, map.group_id)?;
     let dialog = DeletionDialog {
-        title: &format!("Delete the map {}?", map.name),
-        consequence: "It is deleted for all users. The objects that it shows are not affected.",
-        button: "Delete map",
+        title: &tr!("Delete the map {}?", map.name),
+        consequence: tr("It is deleted for all users. The objects that it shows are not affected."),
+        button: tr("Delete map"),
         action: &format!("{}/delete", page_url(id)),
         back: &page_url(id),
     };

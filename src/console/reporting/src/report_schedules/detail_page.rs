@@ -12,7 +12,8 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 5;
@@ -110,7 +111,7 @@ pub(super) async fn send(
     Ok(flash::redirect_with_text(
         &view,
         &page_url(id),
-        "The report was requested. The history shows its status.",
+        tr("The report was requested. The history shows its status."),
     ))
 }
 
@@ -134,9 +135,11 @@ pub(super) async fn confirm_deletion(
     let schedule = service::read(&app, &view.caller, &id).await?.0.schedule;
     let url = page_url(schedule.id);
     let dialog = DeletionDialog {
-        title: &format!("Delete the schedule {}?", schedule.name),
-        consequence: "Its history is deleted, and no further emails will be sent. The report itself remains.",
-        button: "Delete schedule",
+        title: &tr!("Delete the schedule {}?", schedule.name),
+        consequence: tr(
+            "Its history is deleted, and no further emails will be sent. The report itself remains.",
+        ),
+        button: tr("Delete schedule"),
         action: &format!("{url}/delete"),
         back: &url,
     };

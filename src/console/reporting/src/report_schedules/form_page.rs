@@ -12,10 +12,10 @@ use elpis_console_core::ui::form::{FormState, Picker, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::time::zone_options;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::report_schedules::FORMATS;
 use elpis_store::report_schedules::calendar::WEEKDAYS;
-use maud::html;
 use std::sync::Arc;
 
 const FREQUENCIES: [(&str, &str); 3] = [
@@ -31,35 +31,36 @@ async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Re
         .map(|(key, name)| {
             (
                 key.to_string(),
-                if key.is_module_average() { format!("{name} (average of all modules)") } else { name },
+                if key.is_module_average() { tr!("{name} (average of all modules)") } else { name },
             )
         })
         .collect();
     let selected = form.get("report");
     if !selected.is_empty() && reports.iter().all(|(key, _)| key != selected) {
-        reports.push((selected.to_owned(), "Deleted or hidden report".to_owned()));
+        reports.push((selected.to_owned(), tr("Deleted or hidden report").to_owned()));
     }
-    let zones = zone_options(form.get("timezone"), "").into_iter().filter(|(name, _)| !name.is_empty());
-    let recipients_hint = "Up to 50 email addresses, separated by commas. They receive everything in the report that the \
-        owner may view.";
+    let zones = zone_options(form.get("timezone"), tr("")).into_iter().filter(|(name, _)| !name.is_empty());
+    let recipients_hint =
+        tr("Up to 50 email addresses, separated by commas. They receive everything in the report that the \
+        owner may view.");
     let inputs = html! {
-        (form.field("name", "Name").required().text())
-        (form.field("report", "Report").select(reports))
-        (form.field("format", "Format").select(FORMATS.map(|format| (format, format.to_uppercase()))))
-        (form.field("recipients", "Recipients").hint(recipients_hint).required().text())
-        (form.field("frequency", "Frequency").select(FREQUENCIES))
-        (shown_when("frequency", &["weekly"], &form.field("weekday", "Weekday").hint("For weekly reports.").select(WEEKDAYS.map(|day| (day, day)))))
-        (shown_when("frequency", &["monthly"], &form.field("day", "Day of the month").default("1").hint("For monthly reports. A shorter month uses its last day.").number()))
-        (form.field("time", "Time").default("08:00").required().typed("time"))
-        (form.field("timezone", "Time zone").hint("Applies to the time and to the report's period.").select(zones))
+        (form.field("name", tr("Name")).required().text())
+        (form.field("report", tr("Report")).select(reports))
+        (form.field("format", tr("Format")).select(FORMATS.map(|format| (format, format.to_uppercase()))))
+        (form.field("recipients", tr("Recipients")).hint(recipients_hint).required().text())
+        (form.field("frequency", tr("Frequency")).select(FREQUENCIES))
+        (shown_when("frequency", &["weekly"], &form.field("weekday", tr("Weekday")).hint(tr("For weekly reports.")).select(WEEKDAYS.map(|day| (day, day)))))
+        (shown_when("frequency", &["monthly"], &form.field("day", tr("Day of the month")).default("1").hint(tr("For monthly reports. A shorter month uses its last day.")).number()))
+        (form.field("time", tr("Time")).default("08:00").required().typed("time"))
+        (form.field("timezone", tr("Time zone")).hint(tr("Applies to the time and to the report's period.")).select(zones))
         @if view.caller.schedule_requester().manages_all() {
-            (form.field("owner", "Owner").hint("The report is generated with this user's permissions.").picker(Picker::User))
+            (form.field("owner", tr("Owner")).hint(tr("The report is generated with this user's permissions.")).picker(Picker::User))
         }
-        (form.field("enabled", "Enabled").default("yes").checkbox())
+        (form.field(tr("enabled"), tr("Enabled")).default("yes").checkbox())
     };
     let (title, action, back) = match id {
-        Some(id) => ("Edit schedule", format!("{}/edit", page_url(id)), page_url(id)),
-        None => ("Add a schedule", format!("{PAGE}/new"), PAGE.to_owned()),
+        Some(id) => (tr("Edit schedule"), format!("{}/edit", page_url(id)), page_url(id)),
+        None => (tr("Add a schedule"), format!("{PAGE}/new"), PAGE.to_owned()),
     };
     let body = html! {
         (breadcrumbs())

@@ -9,7 +9,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 15;
@@ -45,33 +46,33 @@ pub(super) async fn smtp_warning(view: &View, app: &App) -> Result<Markup, Error
 }
 
 pub(super) fn owner_label(schedule: &ReportSchedule) -> String {
-    format!("{}{}", schedule.owner, if schedule.owner_deleted { " (deleted)" } else { "" })
+    format!("{}{}", schedule.owner, if schedule.owner_deleted { " (deleted)" } else { tr("") })
 }
 
 fn list(view: &View) -> List<'_, ReportSchedule> {
     let next_run = |row: &ReportSchedule| row.next_run_at.unwrap_or(0);
     let columns = vec![
-        Column::new("id", "ID", |row: &ReportSchedule| row.id.to_string())
+        Column::new("id", tr("ID"), |row: &ReportSchedule| row.id.to_string())
             .rank(|row| row.id.into())
             .class("muted")
             .hide_on_phone(),
-        Column::new("name", "Name", |row: &ReportSchedule| row.name.clone())
+        Column::new("name", tr("Name"), |row: &ReportSchedule| row.name.clone())
             .primary()
             .class("reason")
             .markup(|row| html! { a href=(page_url(row.id)) { (row.name) } }),
-        Column::new("status", "Status", |row: &ReportSchedule| row.status.clone())
+        Column::new("status", tr("Status"), |row: &ReportSchedule| row.status.clone())
             .markup(|row| html! { (status_badge(&row.status)) @if row.limited { " " (status_badge("limited")) } }),
-        Column::new("report", "Report", |row: &ReportSchedule| row.report_name.clone().unwrap_or_default())
+        Column::new("report", tr("Report"), |row: &ReportSchedule| row.report_name.clone().unwrap_or_default())
             .class("reason")
             .markup(report_link),
-        Column::new("when", "When", |row: &ReportSchedule| row.when.clone()),
-        Column::new("next", "Next run", move |row: &ReportSchedule| view.export_time(next_run(row)))
+        Column::new("when", tr("When"), |row: &ReportSchedule| row.when.clone()),
+        Column::new("next", tr("Next run"), move |row: &ReportSchedule| view.export_time(next_run(row)))
             .rank(next_run)
             .markup(|row| html! { @if let Some(at) = row.next_run_at { span.phone-label { "Next" } (view.timestamp(at)) } }),
-        Column::new("recipients", "Recipients", |row: &ReportSchedule| row.recipients.join(", "))
+        Column::new("recipients", tr("Recipients"), |row: &ReportSchedule| row.recipients.join(", "))
             .class("reason")
             .hide_when_narrow(),
-        Column::new("owner", "Owner", owner_label).hide_on_phone(),
+        Column::new("owner", tr("Owner"), owner_label).hide_on_phone(),
     ];
     List::new("schedule", columns).empty(
         html! { strong { "No schedules" } "A schedule sends a report by email every day, week or month." },
@@ -97,5 +98,5 @@ pub(super) async fn show(
         (warning)
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Report schedules", &LiveUpdate::Refresh(REFRESH_S), &body))
+    Ok(view.render(tr("Report schedules"), &LiveUpdate::Refresh(REFRESH_S), &body))
 }

@@ -16,10 +16,11 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
 use elpis_console_monitoring::availability::form::period_options;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_store::reports::{DEFAULT_PERIOD, DeleteReport, Report, ReportSummary, SaveReport};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) fn edit_path(id: u32) -> String {
@@ -60,7 +61,7 @@ pub(super) async fn builder(
         }
         Err(error) => Err(error),
     };
-    let (url, title) = (path(report.summary.id), format!("Edit {}", report.summary.name));
+    let (url, title) = (path(report.summary.id), tr!("Edit {}", report.summary.name));
     let body = html! {
         (breadcrumbs(Some(&report.summary)))
         div.head.report-head {
@@ -89,25 +90,31 @@ async fn render_settings(
     groups.retain(|group| view.may_in(&super::ADD, group.id));
     let is_copy = !form.get("copy").is_empty();
     let effect = if is_copy {
-        "Copied items without a group are limited to it, except saved graphs. Choose Ungrouped to copy them unchanged."
+        tr(
+            "Copied items without a group are limited to it, except saved graphs. Choose Ungrouped to copy them unchanged.",
+        )
     } else {
-        "It does not limit the data: each item has its own group, for which this one is preselected (except Ungrouped)."
+        tr(
+            "It does not limit the data: each item has its own group, for which this one is preselected (except Ungrouped).",
+        )
     };
-    let group_hint = format!(
+    let group_hint = tr!(
         "Users who can view this group can open the report, and see only the data of their own groups. {effect}"
     );
     let inputs = html! {
-        (form.field("name", "Name").required().text())
-        (form.field("description", "Description").hint("Optional. Appears below the title.").text())
-        (form.field("group", "Group").hint(&group_hint)
+        (form.field("name", tr("Name")).required().text())
+        (form.field("description", tr("Description")).hint(tr("Optional. Appears below the title.")).text())
+        (form.field("group", tr("Group")).hint(&group_hint)
             .select(groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)))))
-        (form.field("period", "Default period").hint("Readers can choose another period.").select(period_options(form.get("period"))))
+        (form.field("period", tr("Default period")).hint(tr("Readers can choose another period.")).select(period_options(form.get("period"))))
     };
     let (title, back, action) = match report {
-        Some(one) => ("Report settings", edit_path(one.id), format!("{}/settings", path(one.id))),
-        None => {
-            (if is_copy { "Copy a report" } else { "Add a report" }, PAGE.to_owned(), format!("{PAGE}/new"))
-        }
+        Some(one) => (tr("Report settings"), edit_path(one.id), format!("{}/settings", path(one.id))),
+        None => (
+            if is_copy { tr("Copy a report") } else { tr("Add a report") },
+            PAGE.to_owned(),
+            format!("{PAGE}/new"),
+        ),
     };
     let body = html! {
         (breadcrumbs(report))
@@ -133,7 +140,7 @@ async fn to_command(
     form: &FormState,
 ) -> Result<SaveReport, ApiError> {
     let items = match (id, form.get("copy")) {
-        (Some(_), _) | (_, "") => None,
+        (Some(_), _) | (_, tr("")) => None,
         (None, key) => {
             let (entry, saved) = service::open(&view.caller.store(app)?, key).await?;
             let original = service::built_in(entry.reference, Measure::Uptime).unwrap_or(saved);
@@ -181,7 +188,7 @@ pub(super) async fn new(
     if !query.get("copy").is_empty() {
         let original = service::resolve(&view.caller.store(&app)?, query.get("copy")).await?.for_console();
         form = to_form(&original.summary);
-        form.set("name", format!("Copy of {}", ellipsize(&original.summary.name, 90)));
+        form.set("name", tr!("Copy of {}", ellipsize(&original.summary.name, 90)));
         if original.is_built_in() {
             form.set("group", service::DEFAULT_GROUP);
         }
@@ -225,9 +232,11 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let summary = find_editable(&view, &app, &key).await?.summary;
     let dialog = DeletionDialog {
-        title: &format!("Delete the report {}?", summary.name),
-        consequence: "It is deleted for all users, and can no longer be sent by email. Modules and their data are not affected.",
-        button: "Delete report",
+        title: &tr!("Delete the report {}?", summary.name),
+        consequence: tr(
+            "It is deleted for all users, and can no longer be sent by email. Modules and their data are not affected.",
+        ),
+        button: tr("Delete report"),
         action: &format!("{}/delete", path(summary.id)),
         back: &path(summary.id),
     };

@@ -7,8 +7,9 @@ use elpis_console_core::ui::{assets, labelled_badge};
 use elpis_console_monitoring::graphs::chart::{Chart, Size};
 use elpis_console_monitoring::graphs::export::swatch;
 use elpis_console_monitoring::graphs::range::TimeRange;
+use elpis_i18n::{html, tr};
 use elpis_pdf::{Align, Axis, Block, LineChart, Metric, Table, Timeline, Tone};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Markup, PreEscaped};
 
 /// A longer text may wrap within its cell.
 const MAX_UNWRAPPED_CHARS: usize = 24;
@@ -20,7 +21,7 @@ fn style(tone: Tone) -> (&'static str, u8) {
         Tone::Warning => ("warning", 80),
         Tone::Bad => ("critical", 100),
         Tone::Info => ("held", 10),
-        Tone::Muted | Tone::Plain => ("unknown", 30),
+        Tone::Muted | Tone::Plain => (tr("unknown"), 30),
     }
 }
 

@@ -16,18 +16,19 @@ use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_console_monitoring::availability::form::{combination_field, rule_fields};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::dashboards::{Widget, WidgetChange};
 use elpis_store::reports::Report;
 use elpis_store::{EVENT_KINDS, EVENT_SEVERITIES};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn item_path(report: &Report, item: Option<&Widget>) -> String {
     format!(
         "{}/items/{}",
         path(report.summary.id),
-        item.map_or_else(|| "new".to_owned(), |item| item.id.to_string())
+        item.map_or_else(|| tr("new").to_owned(), |item| item.id.to_string())
     )
 }
 
@@ -39,40 +40,49 @@ fn for_setting(key: &str, field: &Markup) -> Markup {
 
 fn fields(form: &FormState, source: &Markup) -> Markup {
     let any_or = |names: &[(&'static str, &str)]| {
-        std::iter::once(("", "all")).chain(names.iter().map(|(name, _)| (*name, *name))).collect::<Vec<_>>()
+        std::iter::once((tr(""), tr("all")))
+            .chain(names.iter().map(|(name, _)| (*name, *name)))
+            .collect::<Vec<_>>()
     };
     let types = TYPES.iter().map(|one| match one.name {
-        "uptime" => (one.name, "Availability of hosts, URLs and services"),
-        "sla" => (one.name, "Combined availability of modules"),
+        "uptime" => (one.name, tr("Availability of hosts, URLs and services")),
+        "sla" => (one.name, tr("Combined availability of modules")),
         _ => (one.name, one.label),
     });
-    let statistics = [("average", "Average"), ("max", "Maximum"), ("min", "Minimum"), ("sum", "Sum")];
-    let limit_hint = "Optional, up to 5,000. The default is 10 for a top list, 100 for events and notifications, and otherwise 1,000.";
+    let statistics = [
+        ("average", tr("Average")),
+        (tr("max"), tr("Maximum")),
+        (tr("min"), tr("Minimum")),
+        ("sum", tr("Sum")),
+    ];
+    let limit_hint = tr(
+        "Optional, up to 5,000. The default is 10 for a top list, 100 for events and notifications, and otherwise 1,000.",
+    );
     html! {
-        (form.field("type", "Type").select(types))
-        (form.field("title", "Title").hint("Optional. The default describes what the item shows.").text())
+        (form.field("type", tr("Type")).select(types))
+        (form.field("title", tr("Title")).hint(tr("Optional. The default describes what the item shows.")).text())
         (source)
-        (for_setting("status_page", &form.field("status_page", "Status page")
-            .hint("Optional: the name in its address. Its components are the rows, instead of agents and modules.").text()))
+        (for_setting("status_page", &form.field("status_page", tr("Status page"))
+            .hint(tr("Optional: the name in its address. Its components are the rows, instead of agents and modules.")).text()))
         (for_setting("combination", &combination_field(form)))
-        (for_setting("target", &html! {
-            (form.field("target", "Target in percent").placeholder("99.9").hint("Optional.").text())
+        (for_setting(tr("target"), &html! {
+            (form.field(tr("target"), tr("Target in percent")).placeholder("99.9").hint(tr("Optional.")).text())
             (rule_fields(form))
         }))
         (for_setting("rank", &html! {
-            (form.field("rank", "Show").select([("highest", "Highest values"), ("lowest", "Lowest values")]))
-            (form.field("statistic", "Rank by").hint("Over the whole period.").select(statistics))
+            (form.field("rank", tr("Show")).select([("highest", tr("Highest values")), ("lowest", tr("Lowest values"))]))
+            (form.field("statistic", tr("Rank by")).hint(tr("Over the whole period.")).select(statistics))
         }))
-        (for_setting("sum", &form.field("sum", "Show a sum for")
-            .hint("Choose all modules if their values are counts per interval, such as orders.")
-            .select([("counters", "Counters (incremental modules)"), ("all", "All modules")])))
+        (for_setting("sum", &form.field("sum", tr("Show a sum for"))
+            .hint(tr("Choose all modules if their values are counts per interval, such as orders."))
+            .select([("counters", tr("Counters (incremental modules)")), (tr("all"), tr("All modules"))])))
         (for_setting("severity", &html! {
-            (form.field("severity", "Severity").select(any_or(&EVENT_SEVERITIES)))
-            (form.field("category", "Category").select(any_or(&EVENT_KINDS)))
+            (form.field("severity", tr("Severity")).select(any_or(&EVENT_SEVERITIES)))
+            (form.field("category", tr("Category")).select(any_or(&EVENT_KINDS)))
         }))
-        (for_setting("section", &form.field("section", "Inventory section").hint("Optional, such as Software. Lists its items instead of the agents.").text()))
-        (for_setting("limit", &form.field("limit", "Maximum rows").hint(limit_hint).number()))
-        (for_setting("text", &form.field("text", "Text").hint("Shown as plain text.").multiline()))
+        (for_setting("section", &form.field("section", tr("Inventory section")).hint(tr("Optional, such as Software. Lists its items instead of the agents.")).text()))
+        (for_setting("limit", &form.field("limit", tr("Maximum rows")).hint(limit_hint).number()))
+        (for_setting("text", &form.field("text", tr("Text")).hint(tr("Shown as plain text.")).multiline()))
     }
 }
 
@@ -86,13 +96,13 @@ async fn render(
     let inputs = if item.is_some_and(|item| service::settings(item).is_none()) {
         html! {
             p.note.info { "You can only move this item. It refers to groups that you cannot view, or needs a newer version of Elpis." }
-            (form.field("position", "Position").number())
+            (form.field("position", tr("Position")).number())
         }
     } else {
         let source = Box::pin(source_fields(&view.caller.store(app)?, &form, for_setting)).await?;
         fields(&form, &source)
     };
-    let title = if item.is_some() { "Edit item" } else { "Add an item" };
+    let title = if item.is_some() { tr("Edit item") } else { tr("Add an item") };
     let body = html! {
         (breadcrumbs(Some(&report.summary)))
         div.head { h1 { (title) } }
@@ -193,9 +203,11 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let report = find_editable(&view, &app, &key).await?;
     let dialog = DeletionDialog {
-        title: "Delete this item?",
-        consequence: "It is removed from the report for all users. Modules and their data are not affected.",
-        button: "Delete item",
+        title: tr("Delete this item?"),
+        consequence: tr(
+            "It is removed from the report for all users. Modules and their data are not affected.",
+        ),
+        button: tr("Delete item"),
         action: &format!("{}/delete", item_path(&report, Some(service::find_item(&report, &item)?))),
         back: &edit_path(report.summary.id),
     };

@@ -21,10 +21,11 @@ use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_monitoring::availability::form::{
     CUSTOM_PERIOD, encode, measure_field, period_field, period_label, time_fields,
 };
+use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::ScopedStore;
 use elpis_store::reports::{Report, ReportSummary};
-use maud::{Markup, html};
+use maud::Markup;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -54,19 +55,19 @@ fn report_list(view: &View) -> List<'_, Entry> {
     let actions = move |entry: &Entry| {
         html! {
             (edit_links(view, entry))
-            a.button href={(path(entry.reference)) "/download/pdf" (if entry.is_built_in() { "?measure=uptime" } else { "" })} { "PDF" span.vh { " of " (entry.summary.name) } }
+            a.button href={(path(entry.reference)) "/download/pdf" (if entry.is_built_in() { "?measure=uptime" } else { tr("") })} { "PDF" span.vh { " of " (entry.summary.name) } }
         }
     };
     let group = |entry: &Entry| match entry.is_built_in() {
-        true => "All your groups (built in)".to_owned(),
+        true => tr("All your groups (built in)").to_owned(),
         false => group_label(&entry.summary.group).to_owned(),
     };
     let columns = vec![
-        Column::new("name", "Report", |entry: &Entry| entry.summary.name.clone())
+        Column::new("name", tr("Report"), |entry: &Entry| entry.summary.name.clone())
             .markup(|entry| html! { a href=(path(entry.reference)) { (entry.summary.name) } small { (entry.summary.description) } })
             .primary(),
-        Column::new("group", "Group", group),
-        Column::new("period", "Default period", |entry: &Entry| period_label(&entry.summary.period)).hide_on_phone(),
+        Column::new("group", tr("Group"), group),
+        Column::new("period", tr("Default period"), |entry: &Entry| period_label(&entry.summary.period)).hide_on_phone(),
         Column::actions(actions),
     ];
     List::new("report", columns)
@@ -91,7 +92,7 @@ pub(super) async fn list(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Reports", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Reports"), &LiveUpdate::Refresh(0), &body))
 }
 
 fn to_query(form: &FormState) -> ReportQuery {
@@ -101,8 +102,8 @@ fn to_query(form: &FormState) -> ReportQuery {
     let time = |name: &str| value(name).filter(|_| is_custom).map(TimeInput);
     ReportQuery {
         period: value("period").filter(|_| !is_custom),
-        from: time("from"),
-        to: time("to"),
+        from: time(tr("from")),
+        to: time(tr("to")),
         timezone: value("timezone"),
         measure: value("measure"),
     }
@@ -132,11 +133,11 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let (entry, report) = service::open(&store, &key).await?;
-    let names = ["period", "from", "to", "timezone", "measure"]
+    let names = ["period", tr("from"), tr("to"), "timezone", "measure"]
         .into_iter()
         .filter(|name| !input.get(name).is_empty());
     let mut form = FormState::new(names.map(|name| (name.to_owned(), input.get(name).to_owned())).collect());
-    let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
+    let has_times = !form.get(tr("from")).is_empty() || !form.get(tr("to")).is_empty();
     // A bookmark with a period but no measure has the same result as the API and the download.
     let measure = if form.values().is_empty() { "uptime" } else { "modules" };
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { &report.summary.period });

@@ -11,6 +11,7 @@ use elpis_console_core::ui::report_table::{
 use elpis_console_core::ui::{count_of, ellipsize};
 use elpis_console_monitoring::availability::statistics::coverage;
 use elpis_console_monitoring::notifications::page::STATE_FILTERS;
+use elpis_i18n::tr;
 use elpis_monitor::format::{format_number, format_quantity};
 use elpis_monitor::{AgentId, ValueKind};
 use elpis_reports::labels::group_label;
@@ -28,9 +29,9 @@ const INVENTORY_COLUMNS: [&str; 5] = ["Item", "Value 2", "Value 3", "Value 4", "
 type ModuleStatistics = (ModuleRow, Statistics);
 
 fn statistic_columns(shown: &[Statistic]) -> Vec<ReportColumn> {
-    let mut columns = vec![column("Agent"), column("Module")];
-    columns.extend(shown.iter().map(|statistic| numeric(statistic.label(), "")));
-    columns.extend([numeric("Coverage", "%"), export_only(column("Unit"))]);
+    let mut columns = vec![column(tr("Agent")), column(tr("Module"))];
+    columns.extend(shown.iter().map(|statistic| numeric(statistic.label(), tr(""))));
+    columns.extend([numeric(tr("Coverage"), "%"), export_only(column(tr("Unit")))]);
     columns
 }
 
@@ -68,7 +69,7 @@ pub(super) fn statistics(
     shown.extend(has_sums.then_some(Statistic::Sum));
     let rows =
         modules.iter().map(|module| statistic_cells(module, &shown, is_summed(&module.0), period)).collect();
-    table(statistic_columns(&shown), rows, total as u64, "first modules by agent and name", "")
+    table(statistic_columns(&shown), rows, total as u64, tr("first modules by agent and name"), tr(""))
 }
 
 pub(super) fn top(
@@ -82,10 +83,10 @@ pub(super) fn top(
         modules.iter().filter_map(|module| Some((statistic.of(&module.1)?, module))).collect();
     if ranked.len() < modules.len() {
         let unranked = count_of(modules.len() - ranked.len(), "module");
-        notes.push(format!("Not ranked: {unranked} without a value for this period."));
+        notes.push(tr!("Not ranked: {unranked} without a value for this period."));
     }
     if ranked.windows(2).any(|pair| pair[0].1.0.module.unit != pair[1].1.0.module.unit) {
-        notes.push("The modules have different units.".to_owned());
+        notes.push(tr("The modules have different units.").to_owned());
     }
     ranked.sort_by(|a, b| if rank == Rank::Highest { b.0.total_cmp(&a.0) } else { a.0.total_cmp(&b.0) });
     let mut shown = vec![statistic];
@@ -95,18 +96,24 @@ pub(super) fn top(
     let rows = (1..).zip(ranked.iter().take(limit)).map(|(position, (_, module))| {
         [vec![count(Some(position))], statistic_cells(module, &shown, true, period)].concat()
     });
-    let columns = [vec![numeric("Rank", "")], statistic_columns(&shown)].concat();
-    let selection = if rank == Rank::Highest { "highest values" } else { "lowest values" };
-    table(columns, rows.collect(), ranked.len() as u64, selection, "No module has a value for this period.")
+    let columns = [vec![numeric(tr("Rank"), tr(""))], statistic_columns(&shown)].concat();
+    let selection = if rank == Rank::Highest { tr("highest values") } else { tr("lowest values") };
+    table(
+        columns,
+        rows.collect(),
+        ranked.len() as u64,
+        selection,
+        tr("No module has a value for this period."),
+    )
 }
 
 pub(super) fn describe_event_filter(severity: Option<&str>, category: Option<&str>) -> String {
     match (severity, category) {
         (None, None) => String::new(),
-        (Some(severity), None) => format!("Only events with the severity “{severity}”."),
-        (None, Some(category)) => format!("Only events in the category “{category}”."),
+        (Some(severity), None) => tr!("Only events with the severity “{severity}”."),
+        (None, Some(category)) => tr!("Only events in the category “{category}”."),
         (Some(severity), Some(category)) => {
-            format!("Only events with the severity “{severity}” in the category “{category}”.")
+            tr!("Only events with the severity “{severity}” in the category “{category}”.")
         }
     }
 }
@@ -134,18 +141,18 @@ pub(super) fn events(
         ]
     };
     let columns = vec![
-        column("Time"),
-        column("Severity"),
-        column("Agent"),
-        export_only(column("Module")),
-        export_only(column("Event")),
-        column("Description"),
+        column(tr("Time")),
+        column(tr("Severity")),
+        column(tr("Agent")),
+        export_only(column(tr("Module"))),
+        export_only(column(tr("Event"))),
+        column(tr("Description")),
     ];
     let rows = events.iter().take(limit).map(row).collect();
     let mut table =
-        table(columns, rows, total.unwrap_or(u64::MAX), "latest events", "No events in this period.");
+        table(columns, rows, total.unwrap_or(u64::MAX), tr("latest events"), tr("No events in this period."));
     if total.is_none() {
-        table.note = format!("Showing only the latest {limit}. The others could not be counted.");
+        table.note = tr!("Showing only the latest {limit}. The others could not be counted.");
     }
     ReportSection { tables: vec![table], ..ReportSection::default() }
 }
@@ -153,7 +160,7 @@ pub(super) fn events(
 pub(super) fn notifications(found: &PeriodNotifications, zone: &TimeZone) -> ReportSection {
     let delivery = |state: &str| {
         let label =
-            STATE_FILTERS.iter().find(|(name, _)| *name == state).map_or("Sending", |(_, label)| label);
+            STATE_FILTERS.iter().find(|(name, _)| *name == state).map_or(tr("Sending"), |(_, label)| label);
         match state {
             "failed" => status("critical", label),
             "held" => status("warning", label),
@@ -178,22 +185,25 @@ pub(super) fn notifications(found: &PeriodNotifications, zone: &TimeZone) -> Rep
             delivery(&row.state),
         ]
     });
-    let columns = ["Time", "Status", "Agent", "Module", "Rule", "Channel", "Delivery"].map(column).into();
+    let columns =
+        [tr("Time"), tr("Status"), tr("Agent"), tr("Module"), tr("Rule"), tr("Channel"), tr("Delivery")]
+            .map(column)
+            .into();
     let (total, in_state) =
         (found.counts.values().sum(), |state| found.counts.get(state).copied().unwrap_or(0));
     let counts = [
-        ("Notifications", total),
-        ("Sent", in_state("sent")),
-        ("Failed or need review", in_state("failed") + in_state("held")),
+        (tr("Notifications"), total),
+        (tr("Sent"), in_state("sent")),
+        (tr("Failed or need review"), in_state("failed") + in_state("held")),
     ];
     ReportSection {
-        metrics: counts.map(|(label, number)| metric(label, Some(""), count(Some(number)))).into(),
+        metrics: counts.map(|(label, number)| metric(label, Some(tr("")), count(Some(number)))).into(),
         tables: vec![table(
             columns,
             rows.collect(),
             total,
-            "latest notifications",
-            "No notifications in this period.",
+            tr("latest notifications"),
+            tr("No notifications in this period."),
         )],
         ..ReportSection::default()
     }
@@ -207,10 +217,10 @@ pub(super) fn agents(
     is_monitoring: bool,
 ) -> ReportTable {
     let row = |AgentRow { agent, group, counts, severity, .. }: &AgentRow| {
-        let system = systems.iter().find(|(id, _)| *id == agent.os).map_or("", |(_, name)| name.as_str());
+        let system = systems.iter().find(|(id, _)| *id == agent.os).map_or(tr(""), |(_, name)| name.as_str());
         let state = match severity.as_str() {
-            _ if agent.disabled => status("held", "disabled"),
-            "normal" if !is_monitoring => status("unknown", "unknown"),
+            _ if agent.disabled => status("held", tr("disabled")),
+            "normal" if !is_monitoring => status(tr("unknown"), tr("unknown")),
             state => status(state, state_label(state)),
         };
         vec![
@@ -225,30 +235,31 @@ pub(super) fn agents(
             text(&agent.custom_id),
         ]
     };
-    let mut columns = Vec::from(["Agent", "Address", "Group", "Operating system"].map(column));
-    columns.extend([numeric("Modules", ""), column("Status")]);
-    columns.extend(["Name", "Agent version", "Custom ID"].map(|name| export_only(column(name))));
+    let mut columns =
+        Vec::from([tr("Agent"), tr("Address"), tr("Group"), tr("Operating system")].map(column));
+    columns.extend([numeric(tr("Modules"), tr("")), column(tr("Status"))]);
+    columns.extend([tr("Name"), tr("Agent version"), tr("Custom ID")].map(|name| export_only(column(name))));
     let rows = agents.iter().copied().take(limit).map(row).collect();
-    table(columns, rows, agents.len() as u64, "first agents by alias", "No agent matches.")
+    table(columns, rows, agents.len() as u64, tr("first agents by alias"), tr("No agent matches."))
 }
 
 pub(super) fn inventory_items(found: &InventoryLines, agents: &HashMap<AgentId, AgentRow>) -> ReportTable {
     let widths = found.lines.iter().map(|(_, line)| line.splitn(INVENTORY_COLUMNS.len(), ';').count());
     let width = widths.max().unwrap_or(1);
     let row = |(agent, line): &(AgentId, String)| {
-        let mut cells = vec![text(agents.get(agent).map_or("", |row| row.agent.alias.as_str()))];
+        let mut cells = vec![text(agents.get(agent).map_or(tr(""), |row| row.agent.alias.as_str()))];
         cells.extend(line.splitn(width, ';').map(|value| text(ellipsize(value, MAX_TEXT_CHARS))));
         cells.resize(width + 1, ReportValue::default());
         cells
     };
     let columns =
-        std::iter::once("Agent").chain(INVENTORY_COLUMNS.into_iter().take(width)).map(column).collect();
+        std::iter::once(tr("Agent")).chain(INVENTORY_COLUMNS.into_iter().take(width)).map(column).collect();
     let rows = found.lines.iter().map(row).collect();
     table(
         columns,
         rows,
         found.total,
-        "first items by agent",
-        "None of the agents has this inventory section.",
+        tr("first items by agent"),
+        tr("None of the agents has this inventory section."),
     )
 }

@@ -16,10 +16,11 @@ use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_re
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{GroupId, SettingValues};
 use elpis_reports::labels::group_label;
 use elpis_store::share_links::SharedObject;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 type PageResult = Result<Response, ErrorPage>;
@@ -48,8 +49,8 @@ pub(crate) async fn editor_notice(view: &View, app: &App, object: SharedObject) 
     let links = service::list(&view.caller, app).await?;
     let count = links.iter().filter(|link| link.object == object && link.state.is_usable()).count();
     let change = match object {
-        SharedObject::Dashboard(_) => "add a widget, or change what one shows or the time range",
-        SharedObject::Map(_) => "add a nested map",
+        SharedObject::Dashboard(_) => tr("add a widget, or change what one shows or the time range"),
+        SharedObject::Map(_) => tr("add a nested map"),
     };
     let is_shared = |id: u32| {
         links.iter().any(|link| link.object == SharedObject::Dashboard(id) && link.state.is_usable())
@@ -133,17 +134,20 @@ async fn render(
     form.set_default("user", view.caller.name());
     let may_choose_user = service::may_choose_user(&view.caller);
     let exposure = Box::pin(exposure(view, app, object, &form)).await;
-    let own_group = format!("Only the {}'s group and its subgroups", object.kind());
-    let all_groups =
-        if may_choose_user { "All groups that the user can view" } else { "All groups that you can view" };
+    let own_group = tr!("Only the {}'s group and its subgroups", object.kind());
+    let all_groups = if may_choose_user {
+        tr("All groups that the user can view")
+    } else {
+        tr("All groups that you can view")
+    };
     let fields = html! {
-        (form.field("label", "Label").hint("What the link is for, such as Lobby screen. Visitors do not see it.").required().text())
+        (form.field("label", tr("Label")).hint(tr("What the link is for, such as Lobby screen. Visitors do not see it.")).required().text())
         @if may_choose_user {
-            (form.field("user", "User").hint("The link shows only this user's groups, and ends when the user is deleted.").picker(Picker::User))
+            (form.field("user", tr("User")).hint(tr("The link shows only this user's groups, and ends when the user is deleted.")).picker(Picker::User))
         }
-        (form.field("groups", "Groups").default("own").radios([("own", own_group.as_str()), ("all", all_groups)]))
+        (form.field("groups", tr("Groups")).default("own").radios([("own", own_group.as_str()), (tr("all"), all_groups)]))
         (exposure)
-        (form.field("expires", "Expires").default(DEFAULT_LIFETIME).select(LIFETIMES))
+        (form.field("expires", tr("Expires")).default(DEFAULT_LIFETIME).select(LIFETIMES))
     };
     let body = html! {
         (heading(object, &name))
@@ -167,7 +171,7 @@ async fn render(
             @if has_links { section.panel.stacked-list { header { h2 { "Existing links" } } (list.render(view, query, &page)) } }
         }
     };
-    Ok(view.render(&format!("Share {name}"), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("Share {name}"), &LiveUpdate::Refresh(0), &body))
 }
 
 async fn submit(
@@ -211,7 +215,7 @@ async fn submit(
             }
         } }
     };
-    Ok(view.render(&format!("Share {name}"), &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(&tr!("Share {name}"), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show_for_dashboard(

@@ -11,8 +11,9 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_store::share_links::{LinkState, ShareLink, not_found};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 fn state_label(link: &ShareLink) -> String {
@@ -31,34 +32,36 @@ fn state_cell(link: &ShareLink) -> Markup {
 
 /// Returns the list of links. `has_objects` adds the column that names each link's dashboard or map.
 pub(super) fn link_list(view: &View, has_objects: bool) -> List<'_, ShareLink> {
-    let object = Column::new("object", "Shows", |link: &ShareLink| link.object_name.clone()).class("text").markup(|link| {
+    let object = Column::new("object", tr("Shows"), |link: &ShareLink| link.object_name.clone()).class("text").markup(|link| {
         html! {
             @if link.object_name.is_empty() { span.muted { "deleted " (link.object.kind()) } }
             @else { a href=(service::object_path(link.object)) { (link.object_name) } " " span.muted { (link.object.kind()) } }
         }
     });
     let mut columns = vec![
-        Column::new("label", "Link", |link: &ShareLink| link.label.clone()).primary(),
-        Column::new("state", "State", state_label).markup(state_cell),
-        Column::new("user", "User", |link: &ShareLink| link.user.clone()).markup(|link| {
+        Column::new("label", tr("Link"), |link: &ShareLink| link.label.clone()).primary(),
+        Column::new("state", tr("State"), state_label).markup(state_cell),
+        Column::new("user", tr("User"), |link: &ShareLink| link.user.clone()).markup(|link| {
             html! {
                 span.phone-label { "User " } (link.user)
                 @if link.created_by != link.user { span.under-line { "created by " (link.created_by) } }
             }
         }),
-        Column::new("expires", "Expires", |link: &ShareLink| view.export_time(link.expires.unwrap_or(0)))
+        Column::new("expires", tr("Expires"), |link: &ShareLink| view.export_time(link.expires.unwrap_or(0)))
             .rank(|link| link.expires.unwrap_or(i64::MAX))
             .markup(
                 |link| html! { span.phone-label { "Expires " } (view.timestamp(link.expires.unwrap_or(0))) },
             ),
-        Column::new("used", "Last used", |link: &ShareLink| view.export_time(link.last_used.unwrap_or(0)))
-            .rank(|link| link.last_used.unwrap_or(0))
-            .markup(|link| {
-                html! {
-                    span.phone-label { "Last used " } (view.timestamp(link.last_used.unwrap_or(0)))
-                    @if link.last_used.is_some() { " from " (link.last_address) }
-                }
-            }),
+        Column::new("used", tr("Last used"), |link: &ShareLink| {
+            view.export_time(link.last_used.unwrap_or(0))
+        })
+        .rank(|link| link.last_used.unwrap_or(0))
+        .markup(|link| {
+            html! {
+                span.phone-label { "Last used " } (view.timestamp(link.last_used.unwrap_or(0)))
+                @if link.last_used.is_some() { " from " (link.last_address) }
+            }
+        }),
         Column::actions(|link: &ShareLink| {
             html! { a.button href={(PAGE) "/" (link.id) "/revoke"} data-dialog { "Revoke…" span.vh { " " (link.label) } } }
         }),
@@ -86,7 +89,7 @@ pub(super) async fn show(
         div.head { h1 { "Share links" } span.sub { "dashboards and maps that are visible without a sign-in" } }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Share links", &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr("Share links"), &LiveUpdate::Refresh(0), &body))
 }
 
 async fn find(view: &View, app: &App, id: u32) -> Result<ShareLink, ApiError> {
@@ -101,12 +104,12 @@ pub(super) async fn confirm_revocation(
 ) -> Result<Response, ErrorPage> {
     let link = find(&view, &app, id).await?;
     let dialog = DeletionDialog {
-        title: &format!("Revoke the link {}?", link.label),
-        consequence: &format!(
+        title: &tr!("Revoke the link {}?", link.label),
+        consequence: &tr!(
             "Screens that use it stop showing the {} at their next update. This cannot be undone.",
             link.object.kind()
         ),
-        button: "Revoke link",
+        button: tr("Revoke link"),
         action: &format!("{PAGE}/{id}/revoke"),
         back: PAGE,
     };
@@ -120,5 +123,5 @@ pub(super) async fn revoke(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     service::revoke(&view.caller, &app, id).await?;
-    Ok(flash::redirect_with_text(&view, PAGE, "The link was revoked."))
+    Ok(flash::redirect_with_text(&view, PAGE, tr("The link was revoked.")))
 }

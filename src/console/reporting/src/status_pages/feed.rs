@@ -3,7 +3,8 @@
 use super::public_page::{capitalize, rfc3339};
 use super::public_path;
 use super::snapshot::{Page, States};
-use maud::{Markup, PreEscaped, html};
+use elpis_i18n::html;
+use maud::{Markup, PreEscaped};
 
 /// Links are relative, because a page can be reached under several host names.
 pub(super) fn render(page: &Page, states: &States) -> Markup {

@@ -10,9 +10,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, advanced};
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::{ErrorPage, View, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::status_pages::{Component, MAX_NAME_CHARS, PAGE_SETTINGS, SaveStatusPage, StatusPage};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 type PageResult = Result<Response, ErrorPage>;
@@ -95,10 +96,10 @@ async fn render(
     suggested.retain(|one| rows.iter().all(|row| row.source != one.source));
     rows.extend(suggested.iter().map(Row::from));
     let (title, button, back) = match stored {
-        Some(page) => (format!("Edit {}", page.title), "Save", console_path(&page.name, "manage")),
-        None => ("Add status page".to_owned(), "Publish", PAGE.to_owned()),
+        Some(page) => (tr!("Edit {}", page.title), tr("Save"), console_path(&page.name, "manage")),
+        None => (tr("Add status page").to_owned(), tr("Publish"), PAGE.to_owned()),
     };
-    let page = stored.cloned().unwrap_or_else(|| StatusPage::new("Service status"));
+    let page = stored.cloned().unwrap_or_else(|| StatusPage::new(tr("Service status")));
     let has_listener = page.is_on_listener || view.caller.access().scope(ManageSecurity).is_all();
     let settings = |names: &[&str]| {
         html! {
@@ -108,10 +109,10 @@ async fn render(
     let fields = html! {
         (settings(&["title"]))
         @if stored.is_none() {
-            (form.field("name", "Name").hint("The page is published at /status/NAME. By default, the name is derived from the title.").text())
+            (form.field("name", tr("Name")).hint(tr("The page is published at /status/NAME. By default, the name is derived from the title.")).text())
         }
         (component_fields(form, &rows, chosen))
-        (advanced("More settings", &html! { (settings(&["description", "group", "downtimes"])) @if has_listener { (settings(&["listener"])) } }))
+        (advanced(tr("More settings"), &html! { (settings(&["description", "group", "downtimes"])) @if has_listener { (settings(&["listener"])) } }))
     };
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href=(PAGE) { "Status pages" } }
@@ -132,7 +133,7 @@ fn command(form: &FormState, stored: Option<&StatusPage>, rows: &[Row]) -> Resul
     }
     let name = match (stored, form.get("name")) {
         (Some(page), _) => page.name.clone(),
-        (None, "") => name_from(form.get("title")),
+        (None, tr("")) => name_from(form.get("title")),
         (None, name) => name.to_owned(),
     };
     let mut values = form.values().clone();
@@ -158,7 +159,7 @@ async fn save(view: &View, app: &App, stored: Option<&StatusPage>, form: FormSta
         publisher::execute(&view.caller, app, command.into()).await.map(|_| back)
     };
     match saved.await {
-        Ok(back) => Ok(flash::redirect_with_text(view, &back, "The page is published.")),
+        Ok(back) => Ok(flash::redirect_with_text(view, &back, tr("The page is published."))),
         Err(error) => {
             Ok((error.status, render(view, app, &form.with_errors(&error), stored, rows).await?)
                 .into_response())

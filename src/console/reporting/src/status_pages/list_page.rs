@@ -10,8 +10,9 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_store::status_pages::{DeleteStatusPage, StatusPage};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 pub(super) fn banner_badge(app: &App, page: &StatusPage) -> Markup {
@@ -21,14 +22,16 @@ pub(super) fn banner_badge(app: &App, page: &StatusPage) -> Markup {
 
 fn columns(app: &App) -> Vec<Column<'_, StatusPage>> {
     vec![
-        Column::new("title", "Title", |page: &StatusPage| page.title.clone())
+        Column::new("title", tr("Title"), |page: &StatusPage| page.title.clone())
             .markup(|page| html! { a href=(console_path(&page.name, "manage")) { (page.title) } })
             .primary(),
-        Column::new("status", "Status", |page: &StatusPage| publisher::banner(app, &page.name).1.to_owned())
-            .markup(|page| banner_badge(app, page)),
-        Column::new("address", "Public address", |page: &StatusPage| public_path(&page.name))
+        Column::new("status", tr("Status"), |page: &StatusPage| {
+            publisher::banner(app, &page.name).1.to_owned()
+        })
+        .markup(|page| banner_badge(app, page)),
+        Column::new("address", tr("Public address"), |page: &StatusPage| public_path(&page.name))
             .markup(|page| html! { a href=(public_path(&page.name)) { (public_path(&page.name)) } }),
-        Column::new("", "Components", |page: &StatusPage| page.components.len().to_string())
+        Column::new(tr(""), tr("Components"), |page: &StatusPage| page.components.len().to_string())
             .numeric()
             .hide_on_phone(),
     ]
@@ -56,7 +59,7 @@ pub(super) async fn show(
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
-    Ok(view.render("Status pages", &LiveUpdate::Refresh(10), &body))
+    Ok(view.render(tr("Status pages"), &LiveUpdate::Refresh(10), &body))
 }
 
 pub(super) async fn confirm_deletion(
@@ -67,9 +70,11 @@ pub(super) async fn confirm_deletion(
     let page = view.caller.store(&app)?.status_page(&name).await?;
     view.require_in(&DELETE, page.group_id)?;
     let dialog = DeletionDialog {
-        title: &format!("Delete the status page {}?", page.title),
-        consequence: "Its address, its feed and the reports about it stop working. Its incident updates are deleted.",
-        button: "Delete status page",
+        title: &tr!("Delete the status page {}?", page.title),
+        consequence: tr(
+            "Its address, its feed and the reports about it stop working. Its incident updates are deleted.",
+        ),
+        button: tr("Delete status page"),
         action: &console_path(&page.name, "delete"),
         back: &console_path(&page.name, "manage"),
     };

@@ -15,13 +15,14 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, error_banner};
 use elpis_console_core::ui::upload::read_file;
 use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::maps::Image;
 use elpis_store::status_pages::{
     INCIDENT_STATES, IncidentUpdate, MAX_LOGO_BYTES, PostUpdate, RetractUpdate, SetLogo, StatusPage,
     UPDATE_SETTINGS,
 };
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 type PageResult = Result<Response, ErrorPage>;
@@ -53,12 +54,12 @@ fn update_form(view: &View, page: &StatusPage, updates: &[IncidentUpdate], form:
         .find(Incident::is_open)
         .map(|one| one.latest.clone())
         .unwrap_or_default();
-    let hint = "Updates with the same title form one incident, until it is resolved.";
+    let hint = tr("Updates with the same title form one incident, until it is resolved.");
     html! { form.pad method="post" action=(console_path(&page.name, "manage")) {
         (form.with_summary(&html! {
-            (form.field("title", "Incident").hint(hint).default(&open.title).required().text())
-            (form.field("state", "State").default(&open.state).select(INCIDENT_STATES.iter().map(|state| (*state, capitalize(state)))))
-            (form.field("text", "Message").hint("Everybody who opens the page or its feed can read this.").multiline())
+            (form.field("title", tr("Incident")).hint(hint).default(&open.title).required().text())
+            (form.field("state", tr("State")).default(&open.state).select(INCIDENT_STATES.iter().map(|state| (*state, capitalize(state)))))
+            (form.field("text", tr("Message")).hint(tr("Everybody who opens the page or its feed can read this.")).multiline())
         }))
         (view.csrf())
         div.tools { button.button.main disabled[!view.writable] { "Post update" } }
@@ -155,7 +156,7 @@ fn done(view: &View, name: &str, text: &str) -> Response {
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>, Path(name): Path<String>) -> PageResult {
-    render(&view, &app, &name, &FormState::default(), "").await
+    render(&view, &app, &name, &FormState::default(), tr("")).await
 }
 
 pub(super) async fn post_update(
@@ -166,10 +167,10 @@ pub(super) async fn post_update(
 ) -> PageResult {
     input.retain(|name, _| UPDATE_SETTINGS.iter().any(|setting| setting.name == name));
     match publisher::execute(&view.caller, &app, PostUpdate(name.clone(), input.clone()).into()).await {
-        Ok(_) => Ok(done(&view, &name, "The update is published.")),
+        Ok(_) => Ok(done(&view, &name, tr("The update is published."))),
         Err(error) => {
             let form = FormState::new(input).with_errors(&error);
-            Ok((error.status, render(&view, &app, &name, &form, "").await?).into_response())
+            Ok((error.status, render(&view, &app, &name, &form, tr("")).await?).into_response())
         }
     }
 }
@@ -181,7 +182,7 @@ pub(super) async fn retract(
     _: CsrfForm<EmptyForm>,
 ) -> PageResult {
     publisher::delete(&view.caller, &app, RetractUpdate(name.clone(), id).into()).await?;
-    Ok(done(&view, &name, "The update is retracted."))
+    Ok(done(&view, &name, tr("The update is retracted.")))
 }
 
 async fn upload(view: &View, app: &App, name: &str, form: Multipart) -> Result<(), ApiError> {
@@ -198,7 +199,7 @@ pub(super) async fn set_logo(
     form: Multipart,
 ) -> PageResult {
     match upload(&view, &app, &name, form).await {
-        Ok(()) => Ok(done(&view, &name, "The logo is published.")),
+        Ok(()) => Ok(done(&view, &name, tr("The logo is published."))),
         Err(error) if error.status == StatusCode::FORBIDDEN => Err(error.into()),
         Err(error) => {
             Ok((error.status, render(&view, &app, &name, &FormState::default(), &error.message).await?)
@@ -214,5 +215,5 @@ pub(super) async fn remove_logo(
     _: CsrfForm<EmptyForm>,
 ) -> PageResult {
     publisher::execute(&view.caller, &app, SetLogo(name.clone(), None).into()).await?;
-    Ok(done(&view, &name, "The logo is removed."))
+    Ok(done(&view, &name, tr("The logo is removed.")))
 }

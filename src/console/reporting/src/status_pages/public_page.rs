@@ -3,11 +3,12 @@
 use super::public_path;
 use super::snapshot::{DAYS, Day, Incident, Level, Page, STALE_BANNER, Source, States, incidents};
 use elpis_api::availability::format_percent;
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_span;
 use elpis_monitor::time::zone_name;
 use elpis_reports::labels::format_in_zone;
 use jiff::tz::TimeZone;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Markup};
 use std::collections::BTreeMap;
 
 /// Maximum number of downtimes, and of past incidents.
@@ -107,29 +108,29 @@ pub(super) fn render(page: &Page, states: &States, is_stale: bool) -> Markup {
 
 fn legend() -> Markup {
     let entries = [
-        (Level::Operational, "Up"),
-        (Level::Degraded, "Briefly down"),
-        (Level::Outage, "Down"),
-        (Level::Maintenance, "Maintenance"),
-        (Level::Unknown, "Incomplete data"),
+        (Level::Operational, tr("Up")),
+        (Level::Degraded, tr("Briefly down")),
+        (Level::Outage, tr("Down")),
+        (Level::Maintenance, tr("Maintenance")),
+        (Level::Unknown, tr("Incomplete data")),
     ];
     html! { ul.sp-legend aria-hidden="true" { @for (level, label) in entries { li data-level=(level.state()) { (label) } } li { "Not monitored" } } }
 }
 
 fn uptime(day: Day) -> Option<String> {
-    day.totals().availability().map(|percent| format!("{} uptime", format_percent(Some(percent.to_f64()))))
+    day.totals().availability().map(|percent| tr!("{} uptime", format_percent(Some(percent.to_f64()))))
 }
 
 fn describe(day: Day) -> String {
     let totals = day.totals();
     let times =
-        [(totals.down_s, "down"), (totals.downtime_s, "maintenance"), (totals.unknown_s, "without data")];
+        [(totals.down_s, "down"), (totals.downtime_s, "maintenance"), (totals.unknown_s, tr("without data"))];
     let times = times
         .into_iter()
         .filter(|(seconds, _)| *seconds > 0)
         .map(|(seconds, what)| format!("{} {what}", format_span(seconds)));
     let parts: Vec<String> = uptime(day).into_iter().chain(times).collect();
-    if parts.is_empty() { "no data".to_owned() } else { parts.join(", ") }
+    if parts.is_empty() { tr("no data").to_owned() } else { parts.join(", ") }
 }
 
 fn component(name: &str, source: &Source, days: &[(i64, String)], is_stale: bool) -> Markup {
@@ -156,13 +157,13 @@ fn component(name: &str, source: &Source, days: &[(i64, String)], is_stale: bool
         div.sp-row.sp-axis {
             span { (DAYS) " days ago" }
             b {
-                (uptime(total).unwrap_or_else(|| "No data".to_owned()))
+                (uptime(total).unwrap_or_else(|| tr("No data").to_owned()))
                 @if let Some(index) = first_day.filter(|_| uptime(total).is_some()) { " since " (days[index].1) }
                 @if total.has_gaps() && total.totals().availability().is_some() {
                     ", " (format_span(total.totals().unknown_s)) " without data"
                 }
             }
-            span { (days.last().filter(|_| is_stale).map_or("Today", |(_, date)| date.as_str())) }
+            span { (days.last().filter(|_| is_stale).map_or(tr("Today"), |(_, date)| date.as_str())) }
         }
     } }
 }

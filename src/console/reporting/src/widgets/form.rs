@@ -3,11 +3,12 @@
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::selector_count;
 use elpis_console_core::ui::form::{FormState, Picker, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::definition::{TYPES, find_type};
 use elpis_store::{Group, ScopedStore};
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 
 /// Removes the settings that the selected type does not have, because a browser also submits hidden fields.
@@ -75,14 +76,14 @@ pub(crate) async fn source_fields(
     let groups =
         groups.iter().map(|group| (group.name.clone(), group_label(&group.name).to_owned())).collect();
     let graphs = references(&saved.iter().map(|one| (one.id, &one.name, &one.group)).collect::<Vec<_>>());
-    let graphs = options("None: use the modules above", graphs, form.get("graph"));
+    let graphs = options(tr("None: use the modules above"), graphs, form.get("graph"));
     Ok(html! {
-        (for_setting("group", &form.field("group", "Group").hint("Includes its subgroups.").select(options("All groups", groups, form.get("group")))))
-        (for_setting("agent", &form.field("agent", "Agents").placeholder("All agents").selector(Picker::Agent)))
-        (for_setting("module", &form.field("module", "Modules").selector(Picker::ModuleName)))
-        (selector_count("agent", "module", "group"))
+        (for_setting("group", &form.field("group", tr("Group")).hint(tr("Includes its subgroups.")).select(options(tr("All groups"), groups, form.get("group")))))
+        (for_setting(tr("agent"), &form.field(tr("agent"), tr("Agents")).placeholder(tr("All agents")).selector(Picker::Agent)))
+        (for_setting("module", &form.field("module", tr("Modules")).selector(Picker::ModuleName)))
+        (selector_count(tr("agent"), "module", "group"))
         @if !saved.is_empty() || !form.get("graph").is_empty() {
-            (for_setting("graph", &form.field("graph", "Saved graph").select(graphs)))
+            (for_setting("graph", &form.field("graph", tr("Saved graph")).select(graphs)))
         }
     })
 }
@@ -92,26 +93,26 @@ pub(crate) async fn fields(store: &ScopedStore, form: &FormState) -> Result<Mark
     let maps = store.map_headers().await?;
     let maps = references(&maps.iter().map(|one| (one.id, &one.name, &one.group)).collect::<Vec<_>>());
     let variables = [
-        ("", "None: show all matches"),
-        ("agent", "The viewer chooses an agent"),
-        ("group", "The viewer chooses a group"),
+        (tr(""), tr("None: show all matches")),
+        (tr("agent"), tr("The viewer chooses an agent")),
+        ("group", tr("The viewer chooses a group")),
     ];
-    let tiles = [("agents", "Agents"), ("groups", "Groups"), ("modules", "Modules")];
-    let ranks = [("highest", "Highest current values"), ("lowest", "Lowest current values")];
+    let tiles = [(tr("agents"), tr("Agents")), ("groups", tr("Groups")), ("modules", tr("Modules"))];
+    let ranks = [("highest", tr("Highest current values")), ("lowest", tr("Lowest current values"))];
     Ok(html! {
-        (for_setting("tiles", &form.field("tiles", "Tiles").select(tiles)))
+        (for_setting("tiles", &form.field("tiles", tr("Tiles")).select(tiles)))
         (source)
-        (for_setting("variable", &form.field("variable", "Variable").select(variables)))
-        (for_setting("map", &form.field("map", "Map").select(options("Choose a map", maps, form.get("map")))))
-        (for_setting("min", &form.field("min", "Start of the scale").placeholder("0").text()))
-        (for_setting("max", &form.field("max", "End of the scale").placeholder("100").text()))
-        (for_setting("rank", &form.field("rank", "Show").select(ranks)))
-        (for_setting("limit", &form.field("limit", "Number of rows").placeholder("10").number()))
-        (for_setting("target", &form.field("target", "Target in percent").placeholder("99.9").hint("Optional. Scheduled downtime is excluded.").text()))
-        (for_setting("text", &form.field("text", "Text").hint("Shown as plain text.").multiline()))
+        (for_setting("variable", &form.field("variable", tr("Variable")).select(variables)))
+        (for_setting("map", &form.field("map", tr("Map")).select(options(tr("Choose a map"), maps, form.get("map")))))
+        (for_setting(tr("min"), &form.field(tr("min"), tr("Start of the scale")).placeholder("0").text()))
+        (for_setting(tr("max"), &form.field(tr("max"), tr("End of the scale")).placeholder("100").text()))
+        (for_setting("rank", &form.field("rank", tr("Show")).select(ranks)))
+        (for_setting("limit", &form.field("limit", tr("Number of rows")).placeholder("10").number()))
+        (for_setting(tr("target"), &form.field(tr("target"), tr("Target in percent")).placeholder("99.9").hint(tr("Optional. Scheduled downtime is excluded.")).text()))
+        (for_setting("text", &form.field("text", tr("Text")).hint(tr("Shown as plain text.")).multiline()))
         div.editor-row {
-            (form.field("title", "Title").placeholder("Automatic").text())
-            (form.field("type", "Type").select(TYPES.iter().map(|one| (one.name, one.label))))
+            (form.field("title", tr("Title")).placeholder(tr("Automatic")).text())
+            (form.field("type", tr("Type")).select(TYPES.iter().map(|one| (one.name, one.label))))
         }
     })
 }

@@ -6,6 +6,7 @@ use elpis_console_core::ui::format::{emphasized_badge, format_elapsed, state_lab
 use elpis_console_core::ui::{badge, count_of, labelled_badge};
 use elpis_console_monitoring::graphs::chart::{Chart, Size};
 use elpis_console_monitoring::graphs::range::TimeRange;
+use elpis_i18n::{html, tr};
 use elpis_monitor::StatusCounts;
 use elpis_monitor::time::format_duration;
 use elpis_reports::availability::summary::AvailabilitySummary;
@@ -13,7 +14,7 @@ use elpis_reports::labels::module_label;
 use elpis_reports::widgets::data::{Content, DELAYED, LoadedWidget, ProblemRow, Reading, Tile};
 use elpis_reports::widgets::uptime::UptimeRow;
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 use std::collections::HashMap;
 
 /// A longer value is shown in a smaller font.
@@ -33,7 +34,7 @@ pub(crate) struct RenderContext<'a> {
 
 impl RenderContext<'_> {
     fn state(&self, stored: &'static str) -> &'static str {
-        if matches!(stored, "normal" | DELAYED) && !self.is_monitoring { "unknown" } else { stored }
+        if matches!(stored, "normal" | DELAYED) && !self.is_monitoring { tr("unknown") } else { stored }
     }
 }
 
@@ -52,7 +53,7 @@ pub(crate) fn render(
         Ok(Content::Map(id)) => maps
             .get(id)
             .cloned()
-            .unwrap_or_else(|| no_data("The map was deleted, or is in a group that you cannot view.")),
+            .unwrap_or_else(|| no_data(tr("The map was deleted, or is in a group that you cannot view."))),
         Ok(Content::Uptime { rows, target }) => uptime(rows, *target, context),
         Ok(Content::Services(tiles)) => services(tiles, context),
         Ok(Content::Value(reading)) => value(reading, context),
@@ -71,7 +72,7 @@ pub(crate) fn render(
 }
 
 fn no_data(why: &str) -> Markup {
-    html! { div.widget-message { (labelled_badge("unknown", "No data")) p { (why) } } }
+    html! { div.widget-message { (labelled_badge(tr("unknown"), tr("No data"))) p { (why) } } }
 }
 
 fn services(tiles: &[Tile], context: &RenderContext<'_>) -> Markup {
@@ -101,7 +102,7 @@ fn gauge(reading: &Reading, min: f64, max: f64, context: &RenderContext<'_>) -> 
     let percent = reading.number.map(|number| ((number - min) / (max - min) * 100.0).clamp(0.0, 100.0));
     html! { div class={"widget-metric " (context.state(reading.state))} {
         a.widget-gauge href={"/modules/" (reading.module)} {
-            svg viewBox="0 0 200 120" role="img" aria-label={(reading.text) " on a scale from " (format!("{min} to {max}"))} {
+            svg viewBox="0 0 200 120" role="img" aria-label={(reading.text) " on a scale from " (tr!("{min} to {max}"))} {
                 path.track d=(GAUGE_ARC) {}
                 @if let Some(percent) = percent { path.level d=(GAUGE_ARC) pathLength="100" stroke-dasharray={(format!("{percent:.1}")) " 200"} {} }
                 text.reading.long[reading.text.chars().count() > 7].outdated[!reading.is_current] x="100" y="96" { (reading.text) }
@@ -131,14 +132,14 @@ fn summary(counts: &StatusCounts, context: &RenderContext<'_>) -> Markup {
     let states = [
         ("critical", counts.critical),
         ("warning", counts.warning),
-        ("unknown", counts.unknown + unconfirmed),
+        (tr("unknown"), counts.unknown + unconfirmed),
         ("not_init", counts.not_init),
         ("normal", normal),
     ];
     let share = |count: i64| count.max(0) as f64 / counts.total().max(1) as f64 * 100.0;
     html! { div.widget-summary {
         dl { @for (state, count) in states { @if count > 0 || state != "not_init" {
-            div class=(if count > 0 { state } else { "none" }) { dt { (badge(state)) } dd { (count) } }
+            div class=(if count > 0 { state } else { tr("none") }) { dt { (badge(state)) } dd { (count) } }
         } } }
         svg.share viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" {
             @for (index, (state, count)) in states.into_iter().enumerate() {
@@ -158,9 +159,9 @@ fn problems(rows: &[ProblemRow], context: &RenderContext<'_>) -> Markup {
                 small { (format_elapsed(context.now, row.since)) }
             } } }
         } @else if context.is_monitoring {
-            div.widget-message { (emphasized_badge("normal", "No active problems")) }
+            div.widget-message { (emphasized_badge("normal", tr("No active problems"))) }
         } @else {
-            div.widget-message { (labelled_badge("unknown", "Current problems are unknown")) }
+            div.widget-message { (labelled_badge(tr("unknown"), tr("Current problems are unknown"))) }
         }
     }
 }
@@ -207,7 +208,7 @@ fn uptime(rows: &[UptimeRow], target: Option<f64>, context: &RenderContext<'_>) 
         @if target.is_some() { @match row.is_met {
             Some(false) => (labelled_badge("critical", "missed")),
             Some(true) if context.is_monitoring => (labelled_badge("normal", "met")),
-            _ => (badge("unknown")),
+            _ => (badge(tr("unknown"))),
         } }
     } } } }
 }
@@ -219,16 +220,14 @@ fn sla(
     context: &RenderContext<'_>,
 ) -> Markup {
     let (state, verdict) = match (summary.availability, target) {
-        (None, _) => ("unknown", "no data".to_owned()),
-        (Some(percent), Some(target)) if percent < target => {
-            ("critical", format!("below the {target}% target"))
-        }
+        (None, _) => (tr("unknown"), tr("no data").to_owned()),
+        (Some(percent), Some(target)) if percent < target => ("critical", tr!("below the {target}% target")),
         _ if summary.is_low_coverage || target.is_some_and(|target| summary.is_inconclusive(target)) => {
-            ("unknown", "too little data".to_owned())
+            (tr("unknown"), tr("too little data").to_owned())
         }
-        _ if !context.is_monitoring => ("unknown", "may be out of date".to_owned()),
-        (_, Some(target)) => ("normal", format!("meets the {target}% target")),
-        (_, None) => ("", String::new()),
+        _ if !context.is_monitoring => (tr("unknown"), tr("may be out of date").to_owned()),
+        (_, Some(target)) => ("normal", tr!("meets the {target}% target")),
+        (_, None) => (tr(""), String::new()),
     };
     let range = format_duration(u32::try_from(range_s).unwrap_or(u32::MAX));
     html! { div class={"widget-metric widget-sla " (state)} {

@@ -16,9 +16,10 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::compat::current_name;
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// Maximum size of a file, in bytes.
@@ -41,13 +42,13 @@ pub(crate) async fn download(
     let text = service::to_yaml(&service::export(&caller, &app, query).await?).map_err(ApiError::internal)?;
     let headers = [
         (CONTENT_TYPE, "application/yaml; charset=utf-8"),
-        (CONTENT_DISPOSITION, "attachment; filename=\"elpis.yaml\""),
+        (CONTENT_DISPOSITION, tr("attachment; filename=\"elpis.yaml\"")),
     ];
     Ok((headers, text).into_response())
 }
 
 fn text(form: &FormState) -> &str {
-    form.values().get("text").map_or("", String::as_str)
+    form.values().get("text").map_or(tr(""), String::as_str)
 }
 
 fn fingerprint(form: &FormState) -> String {
@@ -73,8 +74,7 @@ pub(crate) async fn submit(
     let form = FormState::new(input);
     // Browsers send each line break as CR LF.
     if text(&form).len() - text(&form).matches("\r\n").count() > MAX_FILE_BYTES {
-        let why =
-            format!("the file is larger than {} MiB; split it into several files", MAX_FILE_BYTES >> 20);
+        let why = tr!("the file is larger than {} MiB; split it into several files", MAX_FILE_BYTES >> 20);
         let page = render(&view, &FormState::default().with_errors(why), None);
         return (StatusCode::PAYLOAD_TOO_LARGE, page).into_response();
     }
@@ -82,8 +82,7 @@ pub(crate) async fn submit(
     let is_confirmed = form.get(ACTION_FIELD) == "apply" && form.get("previewed") == fingerprint(&form);
     match apply(&view, &app, text(&form), !is_confirmed).await {
         Ok(result) if is_confirmed => {
-            let text =
-                format!("Configuration applied: {} changed.", count_of(result.changes.changed, "object"));
+            let text = tr!("Configuration applied: {} changed.", count_of(result.changes.changed, "object"));
             flash::redirect_with_text(&view, "/settings/config", &text)
         }
         Ok(preview) => render(&view, &form, Some(&preview)),
@@ -118,7 +117,7 @@ fn render(view: &View, form: &FormState, preview: Option<&ChangesWithNotice>) ->
             }
         } }
     };
-    view.render("Configuration file", &LiveUpdate::Refresh(0), &body)
+    view.render(tr("Configuration file"), &LiveUpdate::Refresh(0), &body)
 }
 
 fn fields(form: &FormState) -> Markup {
@@ -153,9 +152,9 @@ fn changes(preview: &ChangesWithNotice) -> Markup {
 
 fn change(object: &ChangedObject) -> Markup {
     let verb = match object.action.as_str() {
-        "added" => "Add",
-        "deleted" => "Remove",
-        _ => "Change",
+        "added" => tr("Add"),
+        "deleted" => tr("Remove"),
+        _ => tr("Change"),
     };
     // The audit log uses the released name of the kind.
     let kind = if object.kind == "way" { "channel" } else { &object.kind };

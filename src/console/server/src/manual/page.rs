@@ -9,7 +9,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{html_document, html_response, theme};
 use elpis_console_core::ui::{ErrorPage, assets, manual, outage};
-use maud::{Markup, PreEscaped, html};
+use elpis_i18n::{html, tr};
+use maud::{Markup, PreEscaped};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ pub(super) async fn index(
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
     let search: String =
-        query.get("q").map_or("", |text| text.trim()).chars().take(MAX_SEARCH_CHARS).collect();
+        query.get("q").map_or(tr(""), |text| text.trim()).chars().take(MAX_SEARCH_CHARS).collect();
     if search.is_empty() {
         return render(&app, INDEX, &headers).await;
     }
@@ -38,7 +39,7 @@ pub(super) async fn index(
             a href=(passage.url) { (passage.title) @if passage.heading != passage.title { ": " (passage.heading) } }
         } } } }
     } };
-    Ok(layout(&app, "Search results", &search, &content, &headers).await)
+    Ok(layout(&app, tr("Search results"), &search, &content, &headers).await)
 }
 
 pub(super) async fn show(
@@ -70,8 +71,8 @@ async fn render(app: &App, name: &str, headers: &HeaderMap) -> Result<Response, 
             @for (_, anchor, text) in sections { a href={"#" (anchor)} { (text) } }
         } }
     };
-    let title = page.headings.first().map_or("Manual", |(_, _, text)| text);
-    Ok(layout(app, title, "", &content, headers).await)
+    let title = page.headings.first().map_or(tr("Manual"), |(_, _, text)| text);
+    Ok(layout(app, title, tr(""), &content, headers).await)
 }
 
 async fn layout(app: &App, title: &str, search: &str, content: &Markup, headers: &HeaderMap) -> Response {

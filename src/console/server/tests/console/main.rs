@@ -48,6 +48,7 @@ mod history;
 mod incidents;
 mod input_limits;
 mod jobs;
+mod languages;
 mod leaks;
 mod lookup;
 mod machine;

@@ -1,7 +1,8 @@
 //! A form field and its input types.
 
 use super::FormState;
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// Maximum length of a text input, in characters.
 const MAX_TEXT_LEN: u32 = 16_000;
@@ -48,9 +49,9 @@ impl<'a> Field<'a> {
             form,
             name,
             label,
-            hint: "",
+            hint: tr(""),
             placeholder: None,
-            default: "",
+            default: tr(""),
             is_required: false,
             is_inline: false,
         }
@@ -183,7 +184,7 @@ impl<'a> Field<'a> {
 
     pub(super) fn input(&self, input_type: &str, picker: Option<Picker>) -> Markup {
         let picker = picker.map(|picker| serde_json::json!(picker));
-        let autocomplete = if input_type == "password" { "new-password" } else { "off" };
+        let autocomplete = if input_type == "password" { "new-password" } else { tr("off") };
         html! {
             input id=(self.id()) type=(input_type) name=(self.name) value=(self.value()) placeholder=[self.placeholder]
                 maxlength=(MAX_TEXT_LEN) autocomplete=(autocomplete) spellcheck="false" required[self.is_required]

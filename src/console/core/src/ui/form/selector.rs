@@ -1,7 +1,8 @@
 //! The fields that select agents and modules by names, patterns and tags, and the live count of what they match.
 
 use super::{Field, Picker};
-use maud::{Markup, html};
+use elpis_i18n::html;
+use maud::Markup;
 
 /// Explains the lists that [`Field::selector`] accepts.
 pub const SELECTOR_HINT: &str =

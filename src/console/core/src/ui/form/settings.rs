@@ -1,9 +1,10 @@
 //! Form fields that are generated from [`Setting`] definitions.
 
 use super::{Field, FormState, Picker};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Name prefix of the hidden field that holds a setting's value at the time the page was rendered.
 pub(crate) const ORIGINAL_PREFIX: &str = "was.";
@@ -42,8 +43,8 @@ impl FormState {
     /// Empties the secret fields of a rejected form, so that they are not sent back, and asks for them again.
     pub fn discard_secrets(&mut self, names: &[&str]) {
         for name in names {
-            if !["", SECRET_PLACEHOLDER].contains(&self.get(name)) {
-                self.set(name, "");
+            if ![tr(""), SECRET_PLACEHOLDER].contains(&self.get(name)) {
+                self.set(name, tr(""));
                 if self.error_at(name).is_none() {
                     self.add_error(name, SECRET_DISCARDED);
                 }
@@ -84,7 +85,7 @@ pub fn default_input<T>(setting: &Setting<T>, field: Field<'_>) -> Markup {
         (FieldType::Secret, _) => field.secret(),
         (FieldType::Sensitive | FieldType::Url(_), _) => field.text(),
         (FieldType::Text, "group") => field.picker(Picker::Group),
-        (FieldType::Text, "agent") => field.picker(Picker::Agent),
+        (FieldType::Text, tr("agent")) => field.picker(Picker::Agent),
         (FieldType::Text, "module") => field.picker(Picker::ModuleName),
         (FieldType::Text | FieldType::Duration | FieldType::Time | FieldType::Range, _) => field.text(),
     }

@@ -2,12 +2,13 @@
 //! method of [`Field`] that renders it, and methods of [`FormState`] that set and read its value.
 
 use super::{Field, FormState, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::{
     Direction, Unit, format_duration, parse_duration_in, parse_recurrence, parse_time,
 };
 use elpis_reports::labels::format_in_zone;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use maud::{Markup, html};
+use maud::Markup;
 use std::ops::RangeInclusive;
 
 const DURATION_UNITS: [(&str, &str); 4] =
@@ -38,7 +39,7 @@ impl Field<'_> {
     /// Renders a number and a unit. The unit defaults to minutes.
     pub fn duration(self) -> Markup {
         let unit_name = part(self.name, "unit");
-        let unit = Some(self.form.get(&unit_name)).filter(|unit| !unit.is_empty()).unwrap_or("min");
+        let unit = Some(self.form.get(&unit_name)).filter(|unit| !unit.is_empty()).unwrap_or(tr("min"));
         self.wrap(&html! { span.joined {
             (self.number_input())
             select name=(unit_name) aria-label={(self.label) ": unit"} {
@@ -68,14 +69,14 @@ impl Field<'_> {
         let (form, name) = (self.form, self.name);
         let [day, time, pattern] = ["day", "time", "pattern"].map(|input| part(name, input));
         let days_of_month = (1..=31).map(|day| (day.to_string(), day.to_string()));
-        let days_of_month = days_of_month.chain([("last".to_owned(), "Last day".to_owned())]);
+        let days_of_month = days_of_month.chain([("last".to_owned(), tr("Last day").to_owned())]);
         html! {
             (self.select(FREQUENCIES))
             (shown_when(name, &["weekly"], &html! { fieldset.field { legend { "Days of the week" } (weekday_checkboxes(form, name)) } }))
-            (shown_when(name, &["monthly"], &form.field(&day, "Day of the month").select(days_of_month)))
-            (shown_when(name, &["daily", "weekly", "monthly"], &form.field(&time, "Time of day").default("02:00").typed("time")))
-            (shown_when(name, &["custom"], &form.field(&pattern, "Cron pattern").placeholder("0 2 * * 6")
-                .hint("Minute, hour, day of the month, month and day of the week.").text()))
+            (shown_when(name, &["monthly"], &form.field(&day, tr("Day of the month")).select(days_of_month)))
+            (shown_when(name, &["daily", "weekly", "monthly"], &form.field(&time, tr("Time of day")).default("02:00").typed("time")))
+            (shown_when(name, &[tr("custom")], &form.field(&pattern, tr("Cron pattern")).placeholder("0 2 * * 6")
+                .hint(tr("Minute, hour, day of the month, month and day of the week.")).text()))
         }
     }
 }
@@ -154,7 +155,7 @@ impl FormState {
     /// Sets a recurrence field from a stored cron pattern. A pattern that the inputs cannot express is shown as it is.
     pub fn set_recurrence(&mut self, name: &str, pattern: &str) {
         let simple = self.set_simple_recurrence(name, pattern);
-        self.set(name, simple.unwrap_or(if pattern.is_empty() { "" } else { "custom" }));
+        self.set(name, simple.unwrap_or(if pattern.is_empty() { tr("") } else { tr("custom") }));
         if simple.is_none() {
             self.set(&part(name, "pattern"), pattern);
         }
@@ -190,7 +191,7 @@ impl FormState {
         let parsed = match self.get(name) {
             "" => Ok(String::new()),
             "daily" | "weekly" | "monthly" if time.is_empty() => Err("enter the time of day".to_owned()),
-            "daily" => parse_recurrence(&format!("daily {time}")),
+            "daily" => parse_recurrence(&tr!("daily {time}")),
             "weekly" => match self.weekdays_text(name).as_str() {
                 "" => Err("select at least one day of the week".to_owned()),
                 days => parse_recurrence(&format!("{days} {time}")),

@@ -3,7 +3,8 @@
 use super::ListQuery;
 use crate::http::csv;
 use crate::ui::ellipsize;
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 /// Maximum length of the text in a cell without custom markup, in characters.
 const MAX_CELL_LEN: usize = 200;
@@ -44,13 +45,13 @@ impl<'a, T> Column<'a, T> {
 
     /// Creates the column for each row's buttons.
     pub fn actions(buttons: impl Fn(&T) -> Markup + Send + Sync + 'a) -> Column<'a, T> {
-        Column { is_label_hidden: true, ..Column::blank("Actions") }
+        Column { is_label_hidden: true, ..Column::blank(tr("Actions")) }
             .markup(move |row| html! { div.acts { (buttons(row)) } })
     }
 
     fn blank(label: &'static str) -> Column<'a, T> {
         Column {
-            key: "",
+            key: tr(""),
             label,
             text: None,
             markup: None,
@@ -141,7 +142,7 @@ impl<'a, T> Column<'a, T> {
     pub(super) fn header(&self, query: &ListQuery) -> Markup {
         let direction =
             self.is_sorted_by(query).then(|| if query.is_descending() { "descending" } else { "ascending" });
-        let next_sort = format!("{}{}", if direction == Some("ascending") { "-" } else { "" }, self.key);
+        let next_sort = format!("{}{}", if direction == Some("ascending") { "-" } else { tr("") }, self.key);
         html! {
             th class=[self.class_list()] aria-sort=[direction] {
                 @if self.key.is_empty() { span.vh[self.is_label_hidden] { (self.label) } }

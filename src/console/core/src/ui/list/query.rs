@@ -5,8 +5,9 @@ use crate::ui::{ErrorPage, url_encode};
 use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
-use maud::{Markup, html};
+use maud::Markup;
 
 const PAGE_SIZE: u32 = 50;
 const MAX_PAGE: u32 = 1_000_000;
@@ -64,7 +65,7 @@ impl ListQuery {
 
     /// Returns a parameter; empty if it is not set.
     pub fn get(&self, name: &str) -> &str {
-        self.params.get(name).map_or("", |value| value.trim())
+        self.params.get(name).map_or(tr(""), |value| value.trim())
     }
 
     pub fn search(&self) -> &str {

@@ -3,7 +3,8 @@
 use super::{Entry, Link, SECTIONS, Section, locate};
 use crate::ui::assets;
 use crate::ui::layout::{View, cluster_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 
 const MENU_ICON: &str = "M2 4h12M2 8h12M2 12h12";
 const LINKS_ICON: &str = "M6.5 3.5h-4v10h10v-4M9.5 2H14v4.5M14 2 7.5 8.5";
@@ -14,7 +15,7 @@ fn icon(path: &str) -> Markup {
 
 impl View {
     pub(in crate::ui) fn top_bar(&self) -> Markup {
-        let name = self.cluster.as_ref().map_or("", |status| status.cluster.as_str());
+        let name = self.cluster.as_ref().map_or(tr(""), |status| status.cluster.as_str());
         let may_navigate = !self.person.is_restricted();
         html! {
             header.bar { div {
@@ -45,8 +46,8 @@ impl View {
                     p #appearance { "Appearance" }
                     form.spans method="post" action="/theme" role="group" aria-labelledby="appearance" {
                         input type="hidden" name="back" value=(self.url);
-                        @for (to, label) in [("", "System"), ("light", "Light"), ("dark", "Dark")] {
-                            button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or("") == to { "true" } else { "false" }) { (label) }
+                        @for (to, label) in [(tr(""), tr("System")), ("light", tr("Light")), ("dark", tr("Dark"))] {
+                            button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or(tr("")) == to { "true" } else { "false" }) { (label) }
                         }
                     }
                     hr;
@@ -72,7 +73,7 @@ impl View {
             nav #sidebar.collapsed[self.sidebar_has("collapsed") == Some(true)] popover aria-label="Main" {
                 @for section in SECTIONS { (self.sidebar_section(section, current)) }
                 @if !self.menu_links.is_empty() {
-                    @let is_open = self.sidebar_has("Links").unwrap_or(false);
+                    @let is_open = self.sidebar_has(tr("Links")).unwrap_or(false);
                     details.links-menu data-section="Links" data-stays-open[is_open] open[is_open] {
                         summary { (icon(LINKS_ICON)) "Links" }
                         @for link in self.menu_links.iter() { a href=(link.url) target="_blank" rel="noopener noreferrer" { (link.name) } }

@@ -4,9 +4,10 @@ use super::kind::{HttpService, Kind, ROTATION, TELEGRAM_API};
 use super::target::{CUSTOM_ENDPOINT, is_snmp_v3, stored_url};
 use crate::alerts::editor::secret_field;
 use elpis_console_core::ui::form::{FormState, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_monitor::channel::redact_target;
 use elpis_store::NotificationChannel;
-use maud::{Markup, html};
+use maud::Markup;
 
 const AUTH_PROTOCOLS: [(&str, &str); 6] = [
     ("sha256", "SHA-256"),
@@ -34,26 +35,26 @@ impl TargetFields<'_> {
         let form = self.form;
         html! { @match (kind.id, &kind.http) {
             (_, Some(http)) => (self.http(http)),
-            ("command", _) => (self.command("Separated by spaces; quote an argument that contains one. Macros such as _agent_, _module_ and _data_ are replaced.")),
+            ("command", _) => (self.command(tr("Separated by spaces; quote an argument that contains one. Macros such as _agent_, _module_ and _data_ are replaced."))),
             ("sms", _) => {
-                (form.field("numbers", "Phone numbers").placeholder("+491701234567").hint("Up to 10, separated by commas.").text())
-                (form.field("gateway", "Gateway").radios([("http", "HTTP gateway"), ("command", "Command")]))
+                (form.field("numbers", tr("Phone numbers")).placeholder("+491701234567").hint(tr("Up to 10, separated by commas.")).text())
+                (form.field("gateway", tr("Gateway")).radios([("http", tr("HTTP gateway")), ("command", tr("Command"))]))
                 (shown_when("gateway", &["http"], &html! {
-                    (self.url("Gateway URL", "Your provider's URL, with _number_ and _text_ in place of the phone number and the text."))
-                    (secret_field(form, ("secret", "Access token", "Optional."), self.has_key(), true))
+                    (self.url(tr("Gateway URL"), tr("Your provider's URL, with _number_ and _text_ in place of the phone number and the text.")))
+                    (secret_field(form, ("secret", tr("Access token"), tr("Optional.")), self.has_key(), true))
                 }))
-                (shown_when("gateway", &["command"], &self.command("Optional. By default, the command gets the phone number and the text.")))
+                (shown_when("gateway", &["command"], &self.command(tr("Optional. By default, the command gets the phone number and the text."))))
             }
             ("syslog", _) => {
-                (form.field("protocol", "Transport").select([("syslog", "UDP"), ("syslog+tcp", "TCP"), ("syslog+tls", "TLS")]))
-                (self.host_and_port("Optional. The default is 514, or 6514 with TLS."))
+                (form.field("protocol", tr("Transport")).select([("syslog", "UDP"), ("syslog+tcp", "TCP"), ("syslog+tls", tr("TLS"))]))
+                (self.host_and_port(tr("Optional. The default is 514, or 6514 with TLS.")))
             }
             (ROTATION, _) => { @if let Some(channel) = self.stored {
                 p { a href=(super::edit_url(channel)) { "Edit the members and the schedule" } }
             } }
             ("snmp", _) => (self.snmp()),
             _ => {
-                (form.field("addresses", "Email addresses").placeholder("kim@example.org").hint("Separate several with commas.").text())
+                (form.field("addresses", tr("Email addresses")).placeholder("kim@example.org").hint(tr("Separate several with commas.")).text())
                 @if !self.has_smtp_server { p.note { "No SMTP server is set, so emails cannot be sent yet. "
                     @if self.may_set_delivery { "Set one in the " a href="/settings/delivery" { "delivery settings" } "." } @else { "Ask an administrator to set one." } } }
             }
@@ -68,7 +69,7 @@ impl TargetFields<'_> {
         let stored = stored_url(self.stored);
         let hint = stored
             .as_ref()
-            .map_or_else(|| hint.to_owned(), |url| format!("{hint} Currently {}", redact_target(url)));
+            .map_or_else(|| hint.to_owned(), |url| tr!("{hint} Currently {}", redact_target(url)));
         secret_field(self.form, ("url", label, &hint), stored.is_some(), false)
     }
 
@@ -77,11 +78,11 @@ impl TargetFields<'_> {
         let has_token = stored_url(self.stored).is_some_and(|url| url.starts_with(TELEGRAM_API));
         html! {
             @if http.endpoints.is_empty() { (self.url("URL", http.url_hint)) } @else {
-                (form.field("endpoint", "Server").select(http.endpoints.iter().copied().chain([(CUSTOM_ENDPOINT, "Custom URL")])))
-                (shown_when("endpoint", &[CUSTOM_ENDPOINT], &self.url("Custom URL", http.url_hint)))
+                (form.field("endpoint", tr("Server")).select(http.endpoints.iter().copied().chain([(CUSTOM_ENDPOINT, tr("Custom URL"))])))
+                (shown_when("endpoint", &[CUSTOM_ENDPOINT], &self.url(tr("Custom URL"), http.url_hint)))
             }
             @if http.endpoints.iter().any(|(url, _)| *url == TELEGRAM_API) {
-                (shown_when("endpoint", &[TELEGRAM_API], &secret_field(form, ("token", "Bot token", "The token that BotFather gave you."), has_token, false)))
+                (shown_when("endpoint", &[TELEGRAM_API], &secret_field(form, ("token", tr("Bot token"), tr("The token that BotFather gave you.")), has_token, false)))
             }
             @if let Some(key) = &http.key { (secret_field(form, ("secret", key.label, key.hint), self.has_key(), !key.is_required)) }
         }
@@ -89,40 +90,40 @@ impl TargetFields<'_> {
 
     fn command(&self, arguments_hint: &str) -> Markup {
         let (form, current) = (self.form, self.form.get("command"));
-        let field = form.field("command", "Command");
+        let field = form.field("command", tr("Command"));
         html! {
             @match &self.commands {
                 Ok(names) if !names.is_empty() => {
                     @let missing = Some(current).filter(|name| !name.is_empty() && names.iter().all(|other| other != name));
                     @let options = names.iter().map(String::as_str).chain(missing).map(|name| (name, name));
-                    (field.hint("Upload others on the Commands tab of the alert settings.").select(std::iter::once(("", "Choose a command")).chain(options)))
+                    (field.hint(tr("Upload others on the Commands tab of the alert settings.")).select(std::iter::once((tr(""), tr("Choose a command"))).chain(options)))
                 }
-                Ok(_) => (field.hint("There are no commands yet. Enter a name, and upload the program on the Commands tab of the alert settings.").text()),
-                Err(why) => (field.hint(&format!("Cannot list the commands: {why}")).text()),
+                Ok(_) => (field.hint(tr("There are no commands yet. Enter a name, and upload the program on the Commands tab of the alert settings.")).text()),
+                Err(why) => (field.hint(&tr!("Cannot list the commands: {why}")).text()),
             }
-            (form.field("arguments", "Arguments").hint(arguments_hint).text())
+            (form.field("arguments", tr("Arguments")).hint(arguments_hint).text())
         }
     }
 
     fn host_and_port(&self, port_hint: &str) -> Markup {
         html! {
-            (self.form.field("host", "Host").hint("A host name or an IP address.").text())
-            (self.form.field("port", "Port").hint(port_hint).number())
+            (self.form.field("host", tr("Host")).hint(tr("A host name or an IP address.")).text())
+            (self.form.field("port", tr("Port")).hint(port_hint).number())
         }
     }
 
     fn snmp(&self) -> Markup {
         let (form, is_v3) = (self.form, self.stored.is_some_and(is_snmp_v3));
         html! {
-            (self.host_and_port("Optional. The default is 162."))
-            (form.field("version", "Version").radios([("2c", "SNMPv2c"), ("3", "SNMPv3")]))
-            (shown_when("version", &["2c"], &secret_field(form, ("community", "Community", "Optional. The default is public."), self.has_key() && !is_v3, true)))
+            (self.host_and_port(tr("Optional. The default is 162.")))
+            (form.field("version", tr("Version")).radios([("2c", "SNMPv2c"), ("3", "SNMPv3")]))
+            (shown_when("version", &["2c"], &secret_field(form, ("community", tr("Community"), tr("Optional. The default is public.")), self.has_key() && !is_v3, true)))
             (shown_when("version", &["3"], &html! {
-                (form.field("user", "User").text())
-                (form.field("auth", "Authentication protocol").select(AUTH_PROTOCOLS))
-                (secret_field(form, ("secret", "Authentication password", "At least 8 characters."), is_v3, false))
-                (form.field("privacy", "Privacy protocol").select(PRIVACY_PROTOCOLS))
-                (secret_field(form, ("privacy_password", "Privacy password", "If you enter only the authentication password, it is used for both."), is_v3, false))
+                (form.field("user", tr("User")).text())
+                (form.field("auth", tr("Authentication protocol")).select(AUTH_PROTOCOLS))
+                (secret_field(form, ("secret", tr("Authentication password"), tr("At least 8 characters.")), is_v3, false))
+                (form.field("privacy", tr("Privacy protocol")).select(PRIVACY_PROTOCOLS))
+                (secret_field(form, ("privacy_password", tr("Privacy password"), tr("If you enter only the authentication password, it is used for both.")), is_v3, false))
             }))
         }
     }

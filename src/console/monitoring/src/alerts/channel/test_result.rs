@@ -5,8 +5,9 @@ use elpis_console_core::ui::count_of;
 use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_store::NotificationRow;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// Seconds after which a test that has not been attempted indicates a fault.
 const EXPECTED_WAIT_S: i64 = 30;
@@ -35,15 +36,15 @@ pub(super) fn panel(view: &View, channel: &str, test: Option<&NotificationRow>) 
 fn result(view: &View, test: &NotificationRow) -> Markup {
     let queued = test.queued_ms.div_euclid(1000);
     let (state, label) = match test.state.as_str() {
-        "sent" => ("normal", "Delivered".to_owned()),
-        "failed" => ("critical", "Failed".to_owned()),
-        "held" => ("warning", "May have been delivered".to_owned()),
-        "dropped" => ("not_init", "Cancelled".to_owned()),
+        "sent" => ("normal", tr("Delivered").to_owned()),
+        "failed" => ("critical", tr("Failed").to_owned()),
+        "held" => ("warning", tr("May have been delivered").to_owned()),
+        "dropped" => ("not_init", tr("Cancelled").to_owned()),
         _ if test.attempts > 0 && !test.result.is_empty() => {
-            ("critical", format!("{} failed; retrying", count_of(test.attempts, "attempt")))
+            ("critical", tr!("{} failed; retrying", count_of(test.attempts, "attempt")))
         }
-        _ if view.now - queued > EXPECTED_WAIT_S => ("warning", "Not sent yet".to_owned()),
-        _ => ("not_init", "Sending…".to_owned()),
+        _ if view.now - queued > EXPECTED_WAIT_S => ("warning", tr("Not sent yet").to_owned()),
+        _ => ("not_init", tr("Sending…").to_owned()),
     };
     html! {
         p { (emphasized_badge(state, &label)) }

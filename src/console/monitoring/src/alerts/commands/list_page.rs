@@ -15,7 +15,8 @@ use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
-use maud::{Markup, html};
+use elpis_i18n::{html, tr};
+use maud::Markup;
 use std::sync::Arc;
 
 const CHANNEL_FORM: &str = "/settings/channel";
@@ -38,7 +39,7 @@ pub(super) fn channel_links(caller: &Caller, command: &AlertCommand) -> Markup {
 fn status_badge(command: &AlertCommand) -> Markup {
     let state = match command.status.as_str() {
         "ready" => "normal",
-        "distributing" => "unknown",
+        "distributing" => tr("unknown"),
         _ if command.channels.is_empty() => "warning",
         _ => "critical",
     };
@@ -60,12 +61,12 @@ fn actions(view: &View, command: &AlertCommand) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, AlertCommand>> {
     vec![
-        Column::new("status", "Status", |one: &AlertCommand| one.status.clone()).markup(status_badge),
-        Column::new("name", "Command", |one: &AlertCommand| one.name.clone()).primary().markup(|one| html! {
+        Column::new("status", tr("Status"), |one: &AlertCommand| one.status.clone()).markup(status_badge),
+        Column::new("name", tr("Command"), |one: &AlertCommand| one.name.clone()).primary().markup(|one| html! {
             (one.name)
             @for text in [&one.description, &one.error] { @if !text.is_empty() { span.under-line { (text) } } }
         }),
-        Column::new("origin", "Origin", |one: &AlertCommand| one.origin.clone()).markup(move |one| html! {
+        Column::new("origin", tr("Origin"), |one: &AlertCommand| one.origin.clone()).markup(move |one| html! {
             @if one.origin == "installed" {
                 "Installed by root on " (one.node)
                 @if one.size.is_some() { span.under-line { "runs instead of the uploaded file" } }
@@ -73,7 +74,7 @@ fn columns(view: &View) -> Vec<Column<'_, AlertCommand>> {
                 "Uploaded by " (one.uploader) span.under-line { (view.timestamp(at)) }
             }
         }),
-        Column::new("channels", "Used by", |one: &AlertCommand| one.channels.join(", "))
+        Column::new("channels", tr("Used by"), |one: &AlertCommand| one.channels.join(", "))
             .class("reason")
             .markup(move |one| html! { span.phone-label { "Used by " } (channel_links(&view.caller, one)) }),
         Column::actions(move |one: &AlertCommand| actions(view, one)),
@@ -112,10 +113,10 @@ pub(super) async fn confirm_deletion(
     let command = service::find(&view.caller, &app, &name).await?;
     let (title, consequence, button) = if command.channels.is_empty() {
         let text = html! { "No channel uses it. Its uploaded file will be deleted from all nodes." };
-        (format!("Delete the command {name}?"), text, "Delete command")
+        (tr!("Delete the command {name}?"), text, tr("Delete command"))
     } else {
         let text = html! { "To delete it, first change or delete these channels: " (channel_links(&view.caller, &command)) "." };
-        (format!("The command {name} is in use"), text, "")
+        (tr!("The command {name} is in use"), text, tr(""))
     };
     let dialog = DeletionDialog {
         title: &title,

@@ -12,10 +12,11 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::channel::Mailbox;
 use elpis_store::{DELIVERY_SETTINGS, TestChannels};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The name of the email channel that the setup creates.
@@ -25,12 +26,12 @@ const CHANNEL: &str = "Mail";
 pub(crate) fn panel(view: &View, form: &FormState, has_smtp_server: bool) -> Markup {
     let fields = html! {
         (view.csrf())
-        (form.field("mail", "Email address").placeholder("you@example.org").required()
-            .hint("You will be notified when a module is critical or stops reporting, and when it recovers.").text())
+        (form.field("mail", tr("Email address")).placeholder("you@example.org").required()
+            .hint(tr("You will be notified when a module is critical or stops reporting, and when it recovers.")).text())
         @if !has_smtp_server {
             (smtp::server_fields(form, 0))
-            (form.field("relay_user", "SMTP user").hint("Leave the user and the password empty if the server needs no authentication.").text())
-            (form.field("relay_password", "SMTP password").secret())
+            (form.field("relay_user", tr("SMTP user")).hint(tr("Leave the user and the password empty if the server needs no authentication.")).text())
+            (form.field("relay_password", tr("SMTP password")).secret())
         }
         div.tools {
             button.button.main disabled[!view.writable] { "Enable email alerts" }
@@ -57,7 +58,7 @@ pub(crate) async fn submit(
     if !mail.is_empty() {
         form.check("mail", Mailbox::parse_list(&mail));
         if channels.iter().any(|channel| is_same_name(&channel.name, CHANNEL)) {
-            let text = format!(
+            let text = tr!(
                 "Notifications are already set up. To change the recipients, edit the channel {CHANNEL}."
             );
             return Err(ApiError::new(StatusCode::CONFLICT, text).into());

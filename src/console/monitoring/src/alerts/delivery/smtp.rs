@@ -2,9 +2,10 @@
 
 use crate::alerts::editor::authority;
 use elpis_console_core::ui::form::{FormState, advanced};
+use elpis_i18n::{html, tr};
 use elpis_monitor::alert::{Encryption, SmtpRelay};
 use elpis_monitor::setting::{format_bool, parse_u32};
-use maud::{Markup, html};
+use maud::Markup;
 
 const MAX_SERVERS: usize = 10;
 /// The URL scheme of each kind of encryption, with its label.
@@ -52,22 +53,22 @@ fn read_server(form: &mut FormState, index: usize) -> Option<String> {
     if !port.is_empty() {
         form.check(&input(index, "port"), parse_u32(&port, 1, 65_535))?;
     }
-    let options = if form.is_checked(&input(index, "anonymous")) { "?auth=none" } else { "" };
+    let options = if form.is_checked(&input(index, "anonymous")) { "?auth=none" } else { tr("") };
     let url = format!("{scheme}://{}{options}", authority(&host, &port));
     let is_valid = SmtpRelay::parse_list(&url).is_ok_and(|servers| servers.len() == 1);
-    let error = || "enter one host name or IP address, such as mail.example.org".to_owned();
+    let error = || tr("enter one host name or IP address, such as mail.example.org").to_owned();
     form.check(&input(index, "host"), is_valid.then_some(url).ok_or_else(error))
 }
 
 /// Renders the inputs of one server.
 pub(super) fn server_fields(form: &FormState, index: usize) -> Markup {
     let label =
-        |name: &str| if index == 0 { name.to_owned() } else { format!("{name} of backup server {index}") };
-    let host_label = if index == 0 { "SMTP server".to_owned() } else { format!("Backup server {index}") };
+        |name: &str| if index == 0 { name.to_owned() } else { tr!("{name} of backup server {index}") };
+    let host_label = if index == 0 { tr("SMTP server").to_owned() } else { tr!("Backup server {index}") };
     html! { div.smtp-server {
         (form.field(&input(index, "host"), &host_label).placeholder("mail.example.org").text())
-        (form.field(&input(index, "scheme"), &label("Encryption")).select(SCHEMES))
-        (form.field(&input(index, "port"), &label("Port")).placeholder("default").number())
+        (form.field(&input(index, "scheme"), &label(tr("Encryption"))).select(SCHEMES))
+        (form.field(&input(index, "port"), &label(tr("Port"))).placeholder("default").number())
     } }
 }
 
@@ -80,14 +81,14 @@ pub(super) fn fields(form: &FormState) -> Markup {
         html! {
             (server_fields(form, index))
             @if index > 0 || used > 1 || form.is_checked(&input(0, "anonymous")) {
-                (form.field(&input(index, "anonymous"), "Use this server without authentication").checkbox())
+                (form.field(&input(index, "anonymous"), tr("Use this server without authentication")).checkbox())
             }
         }
     };
     html! {
         @for index in 0..used { (server(index)) }
         @if used > 1 { p.muted.small { "If a server fails, the next one is tried. To remove a server, clear its name." } }
-        @if used < MAX_SERVERS { (advanced("Add a backup server", &server(used))) }
+        @if used < MAX_SERVERS { (advanced(tr("Add a backup server"), &server(used))) }
     }
 }
 

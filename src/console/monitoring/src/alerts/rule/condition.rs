@@ -1,8 +1,9 @@
 //! The inputs of a rule's condition: a drop-down list, and the operands of the selected entry.
 
 use elpis_console_core::ui::form::{FormState, shown_when};
+use elpis_i18n::{html, tr};
 use elpis_monitor::alert::{Aggregate, Comparison, Condition, PeriodStart};
-use maud::{Markup, html};
+use maud::Markup;
 
 /// The entries of the list. Except for the last two, each value is the keyword of a condition.
 const KINDS: [(&str, &str); 19] = [
@@ -54,9 +55,9 @@ pub(super) fn set(form: &mut FormState, condition: &Condition) {
     match condition {
         Condition::Complex { of, since, is, value } => {
             let function = match of {
-                Aggregate::Avg => "avg",
-                Aggregate::Min => "min",
-                Aggregate::Max => "max",
+                Aggregate::Avg => tr("avg"),
+                Aggregate::Min => tr("min"),
+                Aggregate::Max => tr("max"),
                 Aggregate::Sum => "sum",
             };
             let period = match since {
@@ -64,15 +65,15 @@ pub(super) fn set(form: &mut FormState, condition: &Condition) {
                     form.set_duration("when.length", *seconds);
                     "last"
                 }
-                PeriodStart::Today => "today",
-                PeriodStart::ThisWeek => "this week",
-                PeriodStart::ThisMonth => "this month",
+                PeriodStart::Today => tr("today"),
+                PeriodStart::ThisWeek => tr("this week"),
+                PeriodStart::ThisMonth => tr("this month"),
             };
             let comparison = match is {
                 Comparison::Greater => "above",
-                Comparison::GreaterOrEqual => "at least",
+                Comparison::GreaterOrEqual => tr("at least"),
                 Comparison::Lower => "below",
-                Comparison::LessOrEqual => "at most",
+                Comparison::LessOrEqual => tr("at most"),
                 Comparison::Equal => "equals",
             };
             form.set("when", if value.is_some() { AGGREGATE } else { BASELINE });
@@ -105,16 +106,16 @@ pub(super) fn set(form: &mut FormState, condition: &Condition) {
 pub(super) fn read(form: &mut FormState) -> String {
     let kind = form.get("when").to_owned();
     let period = match form.get("when.period") {
-        "last" => format!("last {}", form.duration_text("when.length")),
+        "last" => tr!("last {}", form.duration_text("when.length")),
         calendar => calendar.to_owned(),
     };
-    let statistic = format!("{} of {period}", form.get("when.function"));
+    let statistic = tr!("{} of {period}", form.get("when.function"));
     let mut number = |name: &str| {
         let value = form.get(name).to_owned();
-        let error = match Condition::parse(&format!("above {value}")) {
+        let error = match Condition::parse(&tr!("above {value}")) {
             Ok(Condition::Max { .. }) => return value,
             Err(why) if !value.is_empty() => why,
-            _ => "enter a number".to_owned(),
+            _ => tr("enter a number").to_owned(),
         };
         form.add_error(name, &error);
         // The error is at the operand; a valid stand-in avoids a second one at the list.
@@ -140,10 +141,10 @@ fn read_text(form: &mut FormState, kind: &str) -> String {
     // After "is" or "matches", a leading "not" would invert the condition.
     let is_negation = text.to_lowercase().starts_with("not ");
     let error = match kind {
-        _ if text.is_empty() => "enter a value",
-        "matches" if is_negation => return format!("matches ({text})"),
-        "is" if is_negation => {
-            "to compare with a text that begins with \"not\", choose \"matches the pattern\""
+        _ if text.is_empty() => tr("enter a value"),
+        "matches" if is_negation => return tr!("matches ({text})"),
+        tr("is") if is_negation => {
+            tr("to compare with a text that begins with \"not\", choose \"matches the pattern\"")
         }
         _ => return format!("{kind} {text}"),
     };
@@ -159,20 +160,20 @@ pub(super) fn fields(form: &FormState) -> Markup {
     let unknown = Some((current, current))
         .filter(|_| !current.is_empty() && KINDS.iter().all(|(kind, _)| *kind != current));
     html! {
-        (field("when", "Condition").select(KINDS.into_iter().chain(unknown)))
-        (shown_when("when", &[BASELINE], &html! { "the value" (field("when.relation", "Comparison with the statistic").select(COMPARISONS)) }))
+        (field("when", tr("Condition")).select(KINDS.into_iter().chain(unknown)))
+        (shown_when("when", &[BASELINE], &html! { "the value" (field("when.relation", tr("Comparison with the statistic")).select(COMPARISONS)) }))
         (shown_when("when", &[AGGREGATE, BASELINE], &html! {
-            "its" (field("when.function", "Statistic").select(FUNCTIONS))
-            (field("when.period", "Period").select(PERIODS))
-            (shown_when("when.period", &["last"], &field("when.length", "Length of the period").duration()))
+            "its" (field("when.function", tr("Statistic")).select(FUNCTIONS))
+            (field("when.period", tr("Period")).select(PERIODS))
+            (shown_when("when.period", &["last"], &field("when.length", tr("Length of the period")).duration()))
         }))
-        (shown_when("when", &[AGGREGATE], &field("when.comparison", "Comparison").select(COMPARISONS)))
-        (shown_when("when", &[WITH_NUMBER, &[AGGREGATE]].concat(), &html! { span.operand { (field("when.number", "Threshold").placeholder("number").text()) } }))
+        (shown_when("when", &[AGGREGATE], &field("when.comparison", tr("Comparison")).select(COMPARISONS)))
+        (shown_when("when", &[WITH_NUMBER, &[AGGREGATE]].concat(), &html! { span.operand { (field("when.number", tr("Threshold")).placeholder("number").text()) } }))
         (shown_when("when", WITH_RANGE, &html! {
-            span.operand { (field("when.min", "Lower bound").placeholder("from").text()) } "–"
-            span.operand { (field("when.max", "Upper bound").placeholder("to").text()) }
+            span.operand { (field("when.min", tr("Lower bound")).placeholder(tr("from")).text()) } "–"
+            span.operand { (field("when.max", tr("Upper bound")).placeholder(tr("to")).text()) }
         }))
-        (shown_when("when", WITH_TEXT, &field("when.text", "Value or regular expression").placeholder("value or pattern").text()))
+        (shown_when("when", WITH_TEXT, &field("when.text", tr("Value or regular expression")).placeholder(tr("value or pattern")).text()))
     }
 }
 

@@ -4,12 +4,13 @@ use crate::alerts::service::{coverage_counts, is_same_name, on_call, rule_covera
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, preview_region};
 use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_monitor::alert::{RuleChannel, SpecialDay, Window, seconds_until_open};
 use elpis_monitor::channel::Target;
 use elpis_monitor::time::{Direction, format_duration, offset_at, parse_time};
 use elpis_store::{NotificationChannel, RuleSettings, ScopeCoverage, ScopedStore};
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::Markup;
 
 /// How far ahead to look for the start of a rule's active hours.
 const MAX_WAIT_DAYS: i64 = 31;
@@ -44,10 +45,10 @@ fn first_active_time(window: &Window, calendar: &[SpecialDay], start: i64, zone:
 impl Preview {
     pub(super) async fn load(store: &ScopedStore, draft: &RuleSettings) -> Result<Preview, ApiError> {
         let scope = &draft.rule.scope;
-        let values = [("modules", &scope.modules), ("agents", &scope.agents), ("group", &draft.group)];
+        let values = [("modules", &scope.modules), (tr("agents"), &scope.agents), ("group", &draft.group)];
         let values = values.map(|(name, value)| (name.to_owned(), value.clone())).into();
         Ok(Preview {
-            coverage: rule_coverage(store, "", &values).await?,
+            coverage: rule_coverage(store, tr(""), &values).await?,
             channels: store.channels().await?,
             zone: store.time_zone().await?,
             calendar: store.holidays().await?,
@@ -66,12 +67,12 @@ impl Preview {
         let due = fired_at + i64::from(if step.after_s > 0 { step.after_s } else { group_wait_s });
         let mut notes = Vec::new();
         if step.after_s > 0 {
-            notes.push(format!("if still unacknowledged after {}", format_duration(step.after_s)));
+            notes.push(tr!("if still unacknowledged after {}", format_duration(step.after_s)));
         }
         let mut wait_for_hours = |channel: &NotificationChannel, at: i64| {
             let wait_s = seconds_until_open(&channel.hours, at, &self.zone);
             if wait_s > 0 {
-                notes.push(format!("delayed: {} is active {}", channel.name, channel.hours));
+                notes.push(tr!("delayed: {} is active {}", channel.name, channel.hours));
             }
             at + wait_s
         };
@@ -80,15 +81,15 @@ impl Preview {
         let member = on_call(&self.channels, channel, at, &self.zone).map(|(member, _)| member);
         if let Some(member) = member {
             at = wait_for_hours(member, at);
-            notes.push(format!("on call for {}", channel.name));
+            notes.push(tr!("on call for {}", channel.name));
         }
         let recipient = member.unwrap_or(channel);
         let obstacle = match target(recipient) {
-            _ if channel.disabled => Some("the channel is disabled"),
+            _ if channel.disabled => Some(tr("the channel is disabled")),
             _ if recipient.is_target_hidden() => None,
-            Ok(Target::Rotation(_)) => Some("nobody is on call"),
-            Ok(Target::Email(_)) if !self.has_smtp_server => Some("no SMTP server is set"),
-            Err(_) => Some("the channel's settings are invalid"),
+            Ok(Target::Rotation(_)) => Some(tr("nobody is on call")),
+            Ok(Target::Email(_)) if !self.has_smtp_server => Some(tr("no SMTP server is set")),
+            Err(_) => Some(tr("the channel's settings are invalid")),
             Ok(_) => None,
         };
         Some(Delivery { at, recipient: recipient.name.clone(), notes, obstacle })
@@ -110,7 +111,7 @@ impl Preview {
             section.panel {
                 header { h2 { "Who would be notified?" } }
                 div.pad {
-                    (form.field("preview_at", "If the condition were met at").default(&now).date_time())
+                    (form.field("preview_at", tr("If the condition were met at")).default(&now).date_time())
                     (preview_region("recipients", &timeline))
                     p.muted.small { "This preview sends nothing. It ignores downtimes and other rules." }
                 }

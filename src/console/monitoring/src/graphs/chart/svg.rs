@@ -3,7 +3,8 @@
 
 use super::plot::{Area, Axis, Plot};
 use elpis_console_core::ui::assets;
-use maud::{Markup, PreEscaped, html};
+use elpis_i18n::html;
+use maud::{Markup, PreEscaped};
 
 /// Minimum width of a period that has a label, in percent.
 const MIN_LABELLED_WIDTH: f64 = 20.0;

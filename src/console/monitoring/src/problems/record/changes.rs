@@ -5,6 +5,7 @@ use elpis_access::Permission;
 use elpis_api::problems::records::{ModuleDeviation, ModuleText, ProblemStep, RelatedChanges};
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::tr;
 use elpis_monitor::ModuleId;
 use elpis_store::problem_records::ProblemRecord;
 use elpis_store::{AuditFilter, ModuleRow, ScopedStore};
@@ -59,19 +60,21 @@ async fn compare(
         return Ok(changes);
     }
     if rows.len() < modules.len() {
-        changes.warnings.push(format!("Only the agent's first {MAX_COMPARED} modules were compared."));
+        changes.warnings.push(tr!("Only the agent's first {MAX_COMPARED} modules were compared."));
     }
     let period = deviation::period(began, until);
     let scan = store.scan_period(&rows, vec![Profile::new(period.clone()); rows.len()], period);
     let Ok(scanned) = tokio::time::timeout(SCAN_TIMEOUT, scan).await else {
         changes
             .warnings
-            .push("Reading the samples took too long, so no module was compared. Try again.".to_owned());
+            .push(tr("Reading the samples took too long, so no module was compared. Try again.").to_owned());
         return Ok(changes);
     };
     let (scanned, history_unavailable) = scanned?;
     if history_unavailable {
-        changes.warnings.push("The history database is unreachable, so samples may be missing.".to_owned());
+        changes
+            .warnings
+            .push(tr("The history database is unreachable, so samples may be missing.").to_owned());
     }
     let complete = rows.iter().zip(scanned).filter(|(_, one)| !one.truncated);
     let compared: Vec<_> = complete
@@ -85,7 +88,7 @@ async fn compare(
             module: module.name.clone(),
             usual: one.usual,
             peak: one.peak,
-            summary: format!("{peak}, usually {usual}"),
+            summary: tr!("{peak}, usually {usual}"),
         });
     }
     Ok(changes)
@@ -139,7 +142,7 @@ async fn configuration(
         at: one.timestamp,
         kind: "configuration".to_owned(),
         text: one.summary,
-        detail: format!("by {}", one.user),
+        detail: tr!("by {}", one.user),
     });
     Ok(steps.collect())
 }

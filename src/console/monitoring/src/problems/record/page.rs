@@ -15,10 +15,11 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, count_of, ellipsize, labelled_badge};
+use elpis_i18n::{html, tr};
 use elpis_monitor::format::group_label;
 use elpis_store::problem_records::{ProblemRecord, RecordKey};
 use elpis_store::{ModuleRow, Problem};
-use maud::{Markup, html};
+use maud::Markup;
 use std::sync::Arc;
 
 /// The number of deviating modules that get a graph.
@@ -108,7 +109,7 @@ fn heading(view: &View, record: &ProblemRecord, description: &Description, open:
         div.problem-meta {
             @if record.ended.is_none() { (labelled_badge(open.map_or(record.status_name(), Problem::status_name), "open")) }
             @else if record.resolution.is_empty() { (labelled_badge("normal", "resolved")) }
-            @else { (labelled_badge("unknown", "closed")) }
+            @else { (labelled_badge(tr("unknown"), "closed")) }
             span { (period(view, record)) }
             @if record.ended.is_some() && !record.owner.is_empty() { span { "Owner: " (record.owner) } }
             span.muted { (group_label(&record.group)) }

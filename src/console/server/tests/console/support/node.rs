@@ -88,6 +88,7 @@ impl World {
 
     async fn start_with(admin_password_is_chosen: bool) -> World {
         elpis_console_assets::install_from("../../..".as_ref()).unwrap();
+        elpis_i18n::install(elpis_console_assets::files());
         let db = TestDb::fresh().await.unwrap();
         let dir = tempfile::tempdir().unwrap();
         let endpoint = db.endpoint_for(DbRole::Console);

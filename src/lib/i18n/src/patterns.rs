@@ -1,0 +1,221 @@
+//! Translates finished English text by matching it against the messages that it may have been formatted from.
+//!
+//! What a placeholder matches is usually a user's data, and is kept. If it is English text too, such as the cause of an
+//! error, the translation writes the placeholder as `{+name}`.
+
+use crate::catalog::Catalog;
+use crate::template::{Piece, pieces};
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+/// What messages are joined with.
+const SEPARATORS: [&str; 6] = ["\n", ". ", "; ", " · ", ": ", ", "];
+/// The separators that end a value which is not translated.
+const STRONG_SEPARATORS: usize = 4;
+/// Longer text is not matched as one message.
+const MAX_MESSAGE_BYTES: usize = 1500;
+/// Maximum number of separators within one message.
+const MAX_CLAUSES: usize = 12;
+/// Maximum nesting of messages.
+const MAX_DEPTH: u8 = 4;
+/// Maximum total length of the attempts for one text, which a device may have sent.
+const MAX_WORK_BYTES: usize = 100_000;
+/// A pattern with less text than this, such as `{a} on {b}`, would match unknown sentences, unless its values are short.
+const DISTINCT_BYTES: usize = 10;
+const SHORT_VALUE_WORDS: usize = 4;
+
+#[derive(Debug)]
+struct Pattern {
+    /// The key of the translation.
+    key: String,
+    prefix: String,
+    /// Each placeholder with the text after it.
+    rest: Vec<(String, String)>,
+    text_bytes: usize,
+}
+
+/// The patterns of a catalogue, each under one of its words.
+#[derive(Debug, Default)]
+pub(crate) struct Patterns(HashMap<String, Vec<Pattern>>);
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty())
+}
+
+impl Patterns {
+    pub(crate) fn add(&mut self, english: &str, key: &str) {
+        let mut pattern =
+            Pattern { key: key.to_owned(), prefix: String::new(), rest: Vec::new(), text_bytes: 0 };
+        // A word that touches a placeholder may be part of a longer one.
+        let mut outline = String::new();
+        for piece in pieces(english) {
+            match piece {
+                Piece::Text(text) => {
+                    pattern.rest.last_mut().map_or(&mut pattern.prefix, |(_, after)| after).push_str(text);
+                    pattern.text_bytes += text.len();
+                    outline += text;
+                }
+                Piece::Placeholder(name) => {
+                    pattern.rest.push((name.to_owned(), String::new()));
+                    outline += "_";
+                }
+            }
+        }
+        let whole_words =
+            outline.split(|c: char| !c.is_ascii_alphabetic() && c != '_').filter(|word| !word.contains('_'));
+        let word = whole_words.max_by_key(|word| word.len()).unwrap_or_default();
+        self.0.entry(word.to_owned()).or_default().push(pattern);
+    }
+
+    /// Returns the patterns that may match, the most specific first.
+    fn candidates(&self, text: &str) -> Vec<&Pattern> {
+        let mut words = Vec::from_iter(words(text).chain([""]));
+        words.sort_unstable();
+        words.dedup();
+        let patterns = words.into_iter().filter_map(|word| self.0.get(word)).flatten();
+        let mut patterns = Vec::from_iter(patterns.filter(|pattern| text.starts_with(&pattern.prefix)));
+        patterns.sort_by_key(|pattern| Reverse(pattern.text_bytes));
+        patterns
+    }
+}
+
+impl Pattern {
+    /// Returns the value of each placeholder.
+    fn capture<'a>(&'a self, text: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
+        let (mut rest, mut values) = (text.strip_prefix(&self.prefix)?, Vec::new());
+        for (index, (name, after)) in self.rest.iter().enumerate() {
+            let value;
+            (value, rest) = match index + 1 == self.rest.len() {
+                true => (rest.strip_suffix(after)?, ""),
+                false => rest.split_once(after)?,
+            };
+            values.push((name.as_str(), value));
+        }
+        rest.is_empty().then_some(values)
+    }
+
+    /// Returns whether a value that stays as it is can be data, rather than the rest of a sentence.
+    fn accepts(&self, name: &str, value: &str) -> bool {
+        if self.text_bytes < 2 * DISTINCT_BYTES && name == "count" {
+            return value.starts_with(|c: char| c.is_ascii_digit()) && !value.contains(' ');
+        }
+        let is_quoted = value.starts_with('"') && value.ends_with('"');
+        let has_any = |separators: &[&str]| separators.iter().any(|separator| value.contains(separator));
+        match self.text_bytes < DISTINCT_BYTES {
+            true => is_quoted || (!has_any(&SEPARATORS) && value.split(' ').count() <= SHORT_VALUE_WORDS),
+            false => is_quoted || !has_any(&SEPARATORS[..STRONG_SEPARATORS]),
+        }
+    }
+}
+
+/// Returns `None` if no part of the text is known.
+pub(crate) fn translate(catalog: &Catalog, text: &str) -> Option<String> {
+    Matcher { catalog, work_bytes: 0 }.text(text, 0)
+}
+
+struct Matcher<'a> {
+    catalog: &'a Catalog,
+    work_bytes: usize,
+}
+
+impl Matcher<'_> {
+    /// Translates a sequence of messages, each as long as possible.
+    fn text(&mut self, text: &str, depth: u8) -> Option<String> {
+        if let Some(whole) = self.sentence(text.trim(), depth) {
+            return Some(text.replacen(text.trim(), &whole, 1));
+        }
+        let mut breaks =
+            Vec::from_iter(SEPARATORS.iter().flat_map(|separator| text.match_indices(separator)));
+        breaks.sort_unstable();
+        breaks.dedup_by(|next, (at, separator)| next.0 < *at + separator.len());
+        breaks.push((text.len(), ""));
+        let (mut output, mut start, mut rest, mut is_known) = (String::new(), 0, &breaks[..], false);
+        while !rest.is_empty() {
+            let found =
+                rest.iter().take(MAX_CLAUSES).enumerate().rev().find_map(|(index, (end, separator))| {
+                    let end = end + usize::from(*separator == ". ");
+                    let part = &text[start..end];
+                    // A few capitalised words on their own are more likely a name than one of Elpis's labels.
+                    let is_name = !part.ends_with('.')
+                        && part.split(' ').count() < if part.starts_with(char::is_uppercase) { 3 } else { 2 };
+                    Some((index, end, (!is_name && part != text).then(|| self.sentence(part, depth))??))
+                });
+            is_known |= found.is_some();
+            let (index, end, translated) = found.unwrap_or((0, start, String::new()));
+            start = rest[index].0 + rest[index].1.len();
+            output.extend([&translated, &text[end..start]]);
+            rest = &rest[index + 1..];
+        }
+        is_known.then_some(output)
+    }
+
+    /// Translates a message that may have been given a capital letter or a full stop.
+    fn sentence(&mut self, text: &str, depth: u8) -> Option<String> {
+        if depth > MAX_DEPTH || text.len() > MAX_MESSAGE_BYTES {
+            return None;
+        }
+        let without_stop = text.strip_suffix('.').map(|text| (text, "."));
+        let (mut best, mut best_bytes) = (None, 0);
+        for (text, stop) in [(text, "")].into_iter().chain(without_stop) {
+            let lowered = text.starts_with(char::is_uppercase).then(|| with_initial(text, str::to_lowercase));
+            for (text, is_lowered) in
+                [(text, false)].into_iter().chain(lowered.as_deref().map(|text| (text, true)))
+            {
+                if let Some((bytes, translated)) = self.message(text, best_bytes, depth) {
+                    let translated =
+                        if is_lowered { with_initial(&translated, str::to_uppercase) } else { translated };
+                    (best, best_bytes) = (Some(translated + stop), bytes);
+                }
+            }
+        }
+        best
+    }
+
+    /// Translates one message with more than `min_bytes` of its own text, and returns how much that is.
+    fn message(&mut self, text: &str, min_bytes: usize, depth: u8) -> Option<(usize, String)> {
+        self.work_bytes += text.len();
+        if self.work_bytes > MAX_WORK_BYTES || text.len() <= min_bytes {
+            return None;
+        }
+        if let Some(translated) = self.catalog.get(text, 0) {
+            return Some((text.len(), translated.to_owned()));
+        }
+        let patterns = self.catalog.patterns.candidates(text).into_iter();
+        let mut patterns = patterns.take_while(|pattern| pattern.text_bytes > min_bytes);
+        patterns.find_map(|pattern| Some((pattern.text_bytes, self.apply(pattern, text, depth)?)))
+    }
+
+    fn apply(&mut self, pattern: &Pattern, text: &str, depth: u8) -> Option<String> {
+        let values = pattern.capture(text)?;
+        let value = |name: &str| values.iter().find(|(one, _)| *one == name).map(|(_, value)| *value);
+        let template =
+            self.catalog.get(&pattern.key, value("count").map_or(0, |count| self.catalog.form(count)))?;
+        let mut filled = Vec::new();
+        for &(name, value) in &values {
+            let is_english = template.contains(&format!("{{+{name}}}"));
+            let is_accepted = match (is_english, template.contains(&format!("{{{name}}}"))) {
+                (true, _) => {
+                    pattern.text_bytes >= DISTINCT_BYTES
+                        || !SEPARATORS[..STRONG_SEPARATORS].iter().any(|one| value.contains(one))
+                }
+                (_, true) => pattern.accepts(name, value),
+                // A translation may drop English grammar, such as "s" or "are", but no information.
+                _ => value.len() < DISTINCT_BYTES,
+            };
+            if !is_accepted {
+                return None;
+            }
+            let translated = is_english.then(|| self.text(value, depth + 1)).flatten();
+            if translated.is_none() && pattern.text_bytes < DISTINCT_BYTES && !pattern.accepts(name, value) {
+                return None;
+            }
+            filled.push((name, translated.unwrap_or_else(|| value.to_owned())));
+        }
+        Some(crate::fill(template, &filled))
+    }
+}
+
+fn with_initial(text: &str, convert: fn(&str) -> String) -> String {
+    let (initial, rest) = text.split_at(text.chars().next().map_or(0, char::len_utf8));
+    convert(initial) + rest
+}
