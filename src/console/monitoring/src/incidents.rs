@@ -5,7 +5,7 @@ mod config;
 mod detail_page;
 mod form_page;
 mod item_forms;
-mod list_page;
+pub(crate) mod list_page;
 mod service;
 mod sources_page;
 mod timeline;

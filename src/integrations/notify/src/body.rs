@@ -3,6 +3,7 @@
 
 use crate::notification::{Entry, State, single_line};
 use crate::{Notification, Sparkline};
+use elpis_i18n::{Language, tr};
 use elpis_monitor::format::ellipsize;
 
 /// Maximum number of problems listed in a body. Further problems are only counted.
@@ -29,7 +30,7 @@ pub(crate) fn join(lines: &[Line], escape: impl Fn(&str) -> String) -> String {
     let render = |line: &Line| match line {
         Line::Text(text) => escape(text),
         Line::Link(url) => url.clone(),
-        Line::Acknowledge(url) => format!("Acknowledge: {url}"),
+        Line::Acknowledge(url) => tr!("Acknowledge: {url}"),
         Line::Blank => String::new(),
     };
     lines.iter().map(render).collect::<Vec<_>>().join("\n")
@@ -47,6 +48,11 @@ pub(crate) fn truncate(text: &str, limit: usize, width: fn(char) -> usize) -> St
         used <= limit
     };
     text.chars().take_while(fits).chain(['…']).collect()
+}
+
+/// Counts the problems that are not listed.
+pub(crate) fn and_more(count: usize) -> String {
+    tr!("and {count} more")
 }
 
 pub(crate) fn escape_html(text: &str) -> String {
@@ -84,7 +90,7 @@ impl Notification {
         let text = |text: &str| Line::Text(ellipsize(text, line_chars));
         let mut paragraphs: Vec<Vec<Line>> = title.iter().map(|title| vec![text(title)]).collect();
         if self.is_repeat {
-            paragraphs.push(vec![text(REPEAT_NOTICE)]);
+            paragraphs.push(vec![text(tr(REPEAT_NOTICE))]);
         }
         for entry in entries.iter().take(listed) {
             let mut lines =
@@ -95,7 +101,7 @@ impl Notification {
             paragraphs.push(lines);
         }
         if entries.len() > listed {
-            paragraphs.push(vec![text(&format!("and {} more", entries.len() - listed))]);
+            paragraphs.push(vec![text(&and_more(entries.len() - listed))]);
         }
         if !self.ack_url.is_empty() {
             paragraphs.push(vec![Line::Acknowledge(self.ack_url.clone())]);
@@ -105,7 +111,8 @@ impl Notification {
     }
 
     fn footer(&self) -> String {
-        format!("Elpis, cluster {}", single_line(&self.cluster))
+        let cluster = single_line(&self.cluster);
+        tr!("Elpis, cluster {cluster}")
     }
 
     fn sparkline(&self, entry: &Entry) -> Option<&Sparkline> {
@@ -140,15 +147,20 @@ impl Notification {
         let rows: String = entries.iter().take(MAX_ENTRIES).map(row).collect();
         let more = match entries.len().saturating_sub(MAX_ENTRIES) {
             0 => String::new(),
-            more => format!("<p>and {more} more</p>"),
+            more => format!("<p>{}</p>", escape_html(&and_more(more))),
         };
         let acknowledge = match self.ack_url.as_str() {
             "" => String::new(),
-            url => format!("<p><a href=\"{}\">Acknowledge</a></p>", escape_attribute(url)),
+            url => {
+                format!("<p><a href=\"{}\">{}</a></p>", escape_attribute(url), escape_html(tr("Acknowledge")))
+            }
         };
-        let repeat = if self.is_repeat { format!("<p>{REPEAT_NOTICE}</p>") } else { String::new() };
+        let repeat =
+            if self.is_repeat { format!("<p>{}</p>", escape_html(tr(REPEAT_NOTICE))) } else { String::new() };
+        let language = Some(Language::current()).filter(|language| *language != Language::ENGLISH);
+        let lang = language.map_or_else(String::new, |language| format!(" lang=\"{}\"", language.code()));
         format!(
-            "<html><body style=\"font-family:sans-serif;font-size:15px\">{repeat}<table>{rows}</table>{more}{acknowledge}\
+            "<html{lang}><body style=\"font-family:sans-serif;font-size:15px\">{repeat}<table>{rows}</table>{more}{acknowledge}\
              <p style=\"opacity:.7;font-size:13px\">{}</p></body></html>",
             escape_html(&self.footer())
         )

@@ -1,8 +1,10 @@
 //! A notification, and the entries in which it lists its problems. Performs no I/O.
 
 use crate::Sparkline;
+use crate::body::and_more;
+use elpis_i18n::{date_format, localize, tr, tr_in, trn};
 use elpis_monitor::Status;
-use elpis_monitor::alert::AlertPayload;
+use elpis_monitor::alert::{AlertPayload, Rule, localize_threshold};
 use elpis_monitor::format::ellipsize;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -79,16 +81,31 @@ pub(crate) enum State {
 impl State {
     pub(crate) fn label(self) -> &'static str {
         match self {
-            State::Critical => "critical",
-            State::Warning => "warning",
-            State::Alert => "alert",
-            State::Unknown => "unknown",
-            State::NowCritical => "now critical",
-            State::NowWarning => "now warning",
-            State::NowUnknown => "now unknown",
-            State::Closed => "closed",
-            State::Normal => "normal",
-            State::Test => "test",
+            State::Critical => tr("critical"),
+            State::Warning => tr("warning"),
+            State::Alert => tr("alert"),
+            State::Unknown => tr("unknown"),
+            State::NowCritical => tr("now critical"),
+            State::NowWarning => tr("now warning"),
+            State::NowUnknown => tr("now unknown"),
+            State::Closed => tr_in("problem", "closed"),
+            State::Normal => tr("normal"),
+            State::Test => tr("test"),
+        }
+    }
+
+    fn count(self, count: usize) -> String {
+        match self {
+            State::Critical => trn!(count, "{count} critical", "{count} critical"),
+            State::Warning => trn!(count, "{count} warning", "{count} warning"),
+            State::Alert => trn!(count, "{count} alert", "{count} alerts"),
+            State::Unknown => trn!(count, "{count} unknown", "{count} unknown"),
+            State::NowCritical => trn!(count, "{count} now critical", "{count} now critical"),
+            State::NowWarning => trn!(count, "{count} now warning", "{count} now warning"),
+            State::NowUnknown => trn!(count, "{count} now unknown", "{count} now unknown"),
+            State::Closed => trn!(count, "{count} closed", "{count} closed"),
+            State::Normal => trn!(count, "{count} normal", "{count} normal"),
+            State::Test => trn!(count, "{count} test", "{count} tests"),
         }
     }
 
@@ -120,6 +137,10 @@ pub(crate) fn single_line(text: &str) -> String {
     let is_unsafe =
         |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.replace(is_unsafe, " ")
+}
+
+pub(crate) fn module_on_agent(module: &str, agent: &str) -> String {
+    tr!("{module} on {agent}")
 }
 
 impl Item {
@@ -158,25 +179,39 @@ impl Item {
         }
     }
 
+    /// Whether Elpis wrote the text and the value, as for an outage of the cluster.
+    fn is_built_in(&self) -> bool {
+        self.module == 0 && self.alert.rule.is_empty()
+    }
+
     fn subject(&self) -> String {
         match self.cause {
-            Cause::Test => "Test notification".to_owned(),
-            _ if !self.alert.text.is_empty() => single_line(&self.alert.text),
-            _ => single_line(&format!("{} on {}", self.alert.module, self.alert.agent)),
+            Cause::Test => tr!("Test notification"),
+            _ if self.alert.text.is_empty() => {
+                single_line(&module_on_agent(&self.alert.module, &self.alert.agent))
+            }
+            _ if self.is_built_in() => single_line(&localize(&self.alert.text)),
+            _ => single_line(&self.alert.text),
         }
     }
 
     fn detail(&self) -> String {
-        let AlertPayload { value, threshold: limit, condition, reason, resolution, forced, .. } = &self.alert;
+        let alert @ AlertPayload { resolution, forced, .. } = &self.alert;
+        let value = &if self.is_built_in() { localize(&alert.value) } else { alert.local_value() };
+        let (limit, condition, reason) = (
+            &localize_threshold(&alert.threshold),
+            &localize_threshold(&alert.condition),
+            &localize(&alert.reason),
+        );
         let state = self.state();
         let parts = match state {
-            State::Test => return "This channel is working.".to_owned(),
+            State::Test => return tr!("This channel is working."),
             State::Closed if resolution.is_empty() => {
-                return "the alert was forced by an operator".to_owned();
+                return tr!("the alert was forced by an operator");
             }
-            State::Closed => return single_line(resolution),
-            _ if *forced => ["forced by an operator", value, ""],
-            State::Unknown => [&format!("no data; the last value was {value}"), "", reason],
+            State::Closed => return single_line(&localize(resolution)),
+            _ if *forced => [tr("forced by an operator"), value, ""],
+            State::Unknown => [&tr!("no data; the last value was {value}"), "", reason],
             _ if state.is_trigger() => {
                 [value, if condition.is_empty() { limit } else { condition }, reason].map(String::as_str)
             }
@@ -187,10 +222,16 @@ impl Item {
 
     fn rule_note(&self) -> Option<String> {
         let AlertPayload { rule, priority, description, .. } = &self.alert;
-        let priority = if priority.is_empty() { String::new() } else { format!(", priority {priority}") };
+        let heading = match priority.as_str() {
+            "" => tr!("Rule {rule}"),
+            name => {
+                let priority = Rule::priority_label(name);
+                tr!("Rule {rule}, priority {priority}")
+            }
+        };
         let description = if description.is_empty() { String::new() } else { format!(": {description}") };
         (self.cause == Cause::Fired && !rule.is_empty())
-            .then(|| single_line(&format!("Rule {rule}{priority}{description}")))
+            .then(|| single_line(&format!("{heading}{description}")))
     }
 }
 
@@ -201,20 +242,20 @@ impl Notification {
         let mut seen = HashSet::new();
         entries.retain(|entry| entry.module == 0 || seen.insert(entry.module));
         let text = match &entries[..] {
-            [] => "nothing".to_owned(),
+            [] => tr!("nothing"),
             [entry] if entry.state == State::Test => {
-                format!("Test message of the cluster {}", single_line(&self.cluster))
+                let cluster = single_line(&self.cluster);
+                tr!("Test message of the cluster {cluster}")
             }
             [entry] => format!("{}: {} ({})", entry.state.label(), entry.subject, entry.detail),
             [first, rest @ ..] => {
                 let groups = entries.chunk_by(|a, b| a.state == b.state);
-                let counts = groups
-                    .filter_map(|group| Some(format!("{} {}", group.len(), group.first()?.state.label())));
+                let counts = groups.filter_map(|group| Some(group.first()?.state.count(group.len())));
                 format!(
-                    "{}: {} and {} more",
+                    "{}: {} {}",
                     counts.collect::<Vec<_>>().join(", "),
                     first.subject,
-                    rest.len()
+                    and_more(rest.len())
                 )
             }
         };
@@ -222,7 +263,7 @@ impl Notification {
     }
 
     pub(crate) fn repeat_marker(&self) -> &'static str {
-        if self.is_repeat { "[possible repeat] " } else { "" }
+        if self.is_repeat { tr("[possible repeat] ") } else { "" }
     }
 
     /// The modules that get a graph: those with the most severe problems.
@@ -270,11 +311,13 @@ impl Notification {
                 return Some(self.entry(item, earlier));
             }
             listed.insert((agent.to_owned(), state)).then(|| Entry {
-                subject: single_line(&format!("no data from {agent}")),
-                detail: format!(
-                    "{modules} modules{}",
-                    if state == State::Normal { " report again" } else { "" }
-                ),
+                subject: single_line(&tr!("no data from {agent}")),
+                detail: match state {
+                    State::Normal => {
+                        trn!(modules, "{count} module reports again", "{count} modules report again")
+                    }
+                    _ => trn!(modules, "{count} module", "{count} modules"),
+                },
                 module: 0,
                 ..self.entry(item, None)
             })
@@ -284,10 +327,12 @@ impl Notification {
 
     fn entry(&self, item: &Item, earlier: Option<&Item>) -> Entry {
         let began = item.began();
-        let start = if item.cause == Cause::Fired { "Since" } else { "The problem began" };
+        let start = |time: String| {
+            if item.cause == Cause::Fired { tr!("Since {time}") } else { tr!("The problem began {time}") }
+        };
         let notes = [
-            self.format_time(began, "%a %-d %b %H:%M:%S %Z").map(|time| format!("{start} {time}")),
-            earlier.map(|earlier| format!("Previously {} ({})", earlier.state().label(), earlier.detail())),
+            self.format_time(began, "%a %-d %b %H:%M:%S %Z").map(start),
+            earlier.map(|earlier| tr!("Previously {} ({})", earlier.state().label(), earlier.detail())),
             item.rule_note(),
         ];
         Entry {
@@ -304,7 +349,11 @@ impl Notification {
     /// Formats Unix seconds in the cluster's zone. Returns `None` for 0, which means unknown.
     pub(crate) fn format_time(&self, seconds: i64, format: &str) -> Option<String> {
         let time = Timestamp::from_second(seconds).ok().filter(|_| seconds > 0)?;
-        Some(time.to_zoned(self.time_zone.clone().unwrap_or(TimeZone::UTC)).strftime(format).to_string())
+        let time = time.to_zoned(self.time_zone.clone().unwrap_or(TimeZone::UTC));
+        Some(
+            time.strftime(&date_format(format, time.month(), time.weekday().to_monday_one_offset()))
+                .to_string(),
+        )
     }
 
     /// Returns the URL of the problem's record, which the console finds by the module and a time within the problem.

@@ -10,6 +10,7 @@ use crate::snmp_engine::{BootCounter, EngineCache};
 use crate::transport::Guarded;
 use crate::{Outcome, Transport, http};
 use elpis_command_runner::Runner;
+use elpis_i18n::Language;
 use elpis_monitor::alert::SyslogSnmpProtocol;
 use elpis_monitor::channel::{Target, parse_url};
 use elpis_tls::outbound::{Outbound, OutboundSettings};
@@ -29,6 +30,8 @@ pub struct Channel {
     pub secret: String,
     /// Text that a successful HTTP response must contain; empty if any is accepted.
     pub expect: String,
+    /// The code of the notifications' language. English is used if it is empty or not installed.
+    pub language: String,
 }
 
 /// The delivery settings that all channels share. Contains secrets.
@@ -109,19 +112,23 @@ impl Sender {
     /// # Errors
     /// The target is invalid, or is an on-call rotation, which the caller must resolve to a member first.
     pub fn transport(&self, channel: &Channel) -> Result<Arc<dyn Transport>, String> {
-        fn guarded(transport: impl Transport + 'static) -> Arc<dyn Transport> {
-            Arc::new(Guarded(transport))
+        fn guarded(language: Language, transport: impl Transport + 'static) -> Arc<dyn Transport> {
+            Arc::new(Guarded(transport, language))
         }
         let (outbound, runner) = (self.outbound.clone(), self.runner.clone());
+        let language = Language::find(&channel.language).unwrap_or_default();
         Ok(match Target::parse(&channel.to, &channel.service)? {
-            Target::Email(recipients) => guarded(EmailTransport::new(recipients, self.smtp.clone())),
-            Target::Webhook(webhook) => guarded(WebhookTransport::new(webhook, channel, outbound)),
-            Target::SyslogSnmp(manager) if manager.protocol == SyslogSnmpProtocol::SnmpTrap => {
-                guarded(SnmpTransport::new(manager, channel, self.engine.clone()))
+            Target::Email(recipients) => {
+                guarded(language, EmailTransport::new(recipients, self.smtp.clone()))
             }
-            Target::SyslogSnmp(server) => guarded(SyslogTransport::new(server, outbound)),
-            Target::Command(program) => guarded(CommandTransport::new(program, runner)),
-            Target::Sms(phones) => guarded(SmsTransport::new(phones, channel, outbound, runner)),
+            Target::Webhook(webhook) => guarded(language, WebhookTransport::new(webhook, channel, outbound)),
+            // Programs parse and pair these records by their text.
+            Target::SyslogSnmp(manager) if manager.protocol == SyslogSnmpProtocol::SnmpTrap => {
+                guarded(Language::ENGLISH, SnmpTransport::new(manager, channel, self.engine.clone()))
+            }
+            Target::SyslogSnmp(server) => guarded(Language::ENGLISH, SyslogTransport::new(server, outbound)),
+            Target::Command(program) => guarded(language, CommandTransport::new(program, runner)),
+            Target::Sms(phones) => guarded(language, SmsTransport::new(phones, channel, outbound, runner)),
             Target::Rotation(_) => return Err("no member of this on-call rotation is enabled".to_owned()),
         })
     }

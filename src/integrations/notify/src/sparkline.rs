@@ -1,6 +1,7 @@
 //! Renders a module's recent history as a sparkline for notifications, using either block characters or
 //! coloured table cells, which all email clients display. Performs no I/O.
 
+use elpis_i18n::{decimal, tr};
 use elpis_monitor::Status;
 use elpis_monitor::alert::AlertPayload;
 use elpis_monitor::format::plain_number;
@@ -25,8 +26,10 @@ pub struct Sparkline {
     bars: Vec<Option<(u8, bool)>>,
     /// For each threshold, the level above which its line is drawn.
     thresholds: Vec<u8>,
-    /// Caption with the time span and the range of values.
-    caption: String,
+    /// The lowest and the highest value in English, because the language is set only for sending.
+    range: [String; 2],
+    /// The unit with its leading space, or empty.
+    unit: String,
 }
 
 impl Sparkline {
@@ -83,13 +86,20 @@ impl Sparkline {
         let (min, max) = buckets
             .iter()
             .fold((f64::MAX, f64::MIN), |(min, max), item| (min.min(item.min), max.max(item.max)));
-        let range = if min == max {
-            plain_number(min)
-        } else {
-            format!("{} to {}", plain_number(min), plain_number(max))
-        };
-        let caption = format!("last {WINDOW_HOURS} h: {range}{unit}");
-        Some(Sparkline { bars, thresholds: thresholds.iter().copied().map(line_level).collect(), caption })
+        let range = [min, max].map(plain_number);
+        Some(Sparkline {
+            bars,
+            thresholds: thresholds.iter().copied().map(line_level).collect(),
+            range,
+            unit,
+        })
+    }
+
+    /// Returns the time span and the range of values.
+    fn caption(&self) -> String {
+        let ([min, max], unit) = (self.range.clone().map(decimal), &self.unit);
+        let range = if min == max { min } else { tr!("{min} to {max}") };
+        tr!("last {WINDOW_HOURS} h: {range}{unit}")
     }
 
     /// Renders the sparkline as one line of text.
@@ -98,7 +108,7 @@ impl Sparkline {
             let step = bar.and_then(|(level, _)| BLOCKS.get(usize::from(level).checked_sub(1)?));
             step.copied().unwrap_or('·')
         };
-        format!("{} {}", self.bars.iter().map(block).collect::<String>(), self.caption)
+        format!("{} {}", self.bars.iter().map(block).collect::<String>(), self.caption())
     }
 
     /// Renders the sparkline as an HTML table. `escape` escapes the caption for HTML.
@@ -133,7 +143,7 @@ impl Sparkline {
             "<table cellpadding=\"0\" cellspacing=\"0\" border=\"0\" role=\"presentation\" \
              style=\"border-collapse:collapse;font-size:0;line-height:0;margin-top:4px\">{rows}</table>\
              <span style=\"opacity:.7;font-size:13px\">{}</span>",
-            escape(&self.caption)
+            escape(&self.caption())
         )
     }
 }

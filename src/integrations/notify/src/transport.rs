@@ -1,6 +1,7 @@
 //! The interface between the dispatcher and the channel types.
 
 use crate::Notification;
+use elpis_i18n::Language;
 use elpis_panics::{Panicked, isolate};
 use futures_util::future::BoxFuture;
 use std::fmt::Debug;
@@ -92,9 +93,10 @@ pub(crate) fn select_pending<T>(all: &[T], is_pending: impl Fn(&T) -> bool) -> V
     if pending.is_empty() { all.iter().collect() } else { pending }
 }
 
-/// Turns a hang or a panic in a transport into a failed attempt.
+/// Sends in the channel's language, and turns a hang or a panic into a failed attempt. Outcomes are stored, so
+/// transports do not translate them.
 #[derive(Debug)]
-pub(crate) struct Guarded<T>(pub(crate) T);
+pub(crate) struct Guarded<T>(pub(crate) T, pub(crate) Language);
 
 pub(crate) async fn guard<T>(attempt: impl Future<Output = T>) -> Result<T, String> {
     match timeout(ATTEMPT_TIMEOUT, isolate(attempt)).await {
@@ -115,7 +117,7 @@ impl<T: Transport> Transport for Guarded<T> {
 
     fn send<'a>(&'a self, notification: &'a Notification, pending: &'a [String]) -> BoxFuture<'a, Outcome> {
         Box::pin(async {
-            match guard(async { self.0.send(notification, pending).await }).await {
+            match guard(self.1.scope(async { self.0.send(notification, pending).await })).await {
                 Ok(outcome) => outcome,
                 Err(reason) if self.properties().at_most_once => {
                     Outcome::Unknown { reason, pending: Vec::new() }
@@ -145,7 +147,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_is_a_failed_attempt() {
-        let outcome = Guarded(Panicking).send(&Notification::default(), &[]).await;
+        let outcome = Guarded(Panicking, Language::ENGLISH).send(&Notification::default(), &[]).await;
         assert!(matches!(outcome, Outcome::Retry(Retry { maybe_delivered: true, .. })), "{outcome:?}");
     }
 }

@@ -11,6 +11,7 @@ use crate::db::schema_state::is_schema_outdated;
 use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::{Scope, Store, StoreError, boxed};
+use elpis_i18n::mark;
 use elpis_monitor::{AgentId, GroupId, ModuleId, Status};
 use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection, MySqlRow};
@@ -91,10 +92,10 @@ pub const EVENT_SEVERITIES: [(&str, &str); 5] =
     [("critical", "4,6"), ("warning", "3"), ("minor", "5"), ("normal", "2"), ("notice", "0,1")];
 /// The event categories that users see, each with its stored event types.
 pub const EVENT_KINDS: [(&str, &str); 4] = [
-    ("states", "going_unknown,going_up_critical,going_up_warning,going_down_warning,going_down_normal"),
-    ("alerts", "alert_fired,alert_recovered,alert_ceased,alert_held,alert_manual_validation"),
-    ("cluster", "system"),
-    ("agents", "new_agent,error,configuration_change"),
+    (mark("states"), "going_unknown,going_up_critical,going_up_warning,going_down_warning,going_down_normal"),
+    (mark("alerts"), "alert_fired,alert_recovered,alert_ceased,alert_held,alert_manual_validation"),
+    (mark("cluster"), "system"),
+    (mark("agents"), "new_agent,error,configuration_change"),
 ];
 /// Timeout for reading archived events. The CLI stops waiting for a response after three seconds.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -24,6 +24,7 @@ use crate::monitoring::queries::rows::{self, FiredCounts, ModuleRow, Overview};
 use crate::monitoring::queries::{FAILING_BEFORE_UNKNOWN, listed, module_select};
 use crate::{NotificationFilter, NotificationRow, Scope, ScopedStore, Store, StoreError, boxed};
 use collect::{Collector, collect};
+use elpis_i18n::tr;
 use elpis_monitor::alert::{
     AlertingConfig, CascadeNode, Condition, Downtime, Rule, find_suppressing_ancestor,
 };
@@ -479,7 +480,7 @@ impl Store {
         }
         for problem in no_data {
             let describe = |(_, name, status): &(u32, String, u8)| {
-                Some(format!("{name} was {}", Status::from_number(*status)?.as_str()))
+                Some(tr!("{name} was {status}", status = tr(Status::from_number(*status)?.as_str())))
             };
             let earlier = earlier.iter().filter(|(agent, ..)| *agent == problem.agent.0).filter_map(describe);
             problem.value = (String::new(), "no data".to_owned());

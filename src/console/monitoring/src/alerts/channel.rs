@@ -61,9 +61,10 @@ fn initial_form(
     form.set("otherwise", &settings.fallback);
     form.set("group", &channel.owner.name);
     form.set("expect", &channel.expect);
+    form.set("language", &channel.language);
     form.set("per_minute", channel.per_minute.to_string());
     form.set_duration("min_interval", channel.min_interval_s);
-    form.set(tr("enabled"), format_bool(!channel.disabled));
+    form.set("enabled", format_bool(!channel.disabled));
     let mut window = Window::default();
     if window.set_hours(&channel.hours).is_ok() {
         editor::set_hours(&mut form, &window);
@@ -81,14 +82,16 @@ fn read_options(form: &mut FormState, kind: &Kind) -> SettingValues {
     let uses_http = kind.http.is_some() || (kind.id == "sms" && form.get("gateway") != "command");
     let options = [
         ("hours", editor::read_hours(form)),
-        ("expect", if uses_http { form.get("expect") } else { tr("") }.to_owned()),
+        ("expect", if uses_http { form.get("expect") } else { "" }.to_owned()),
         ("otherwise", form.get("otherwise").to_owned()),
         ("per_minute", form.get("per_minute").to_owned()),
         ("min_interval", form.duration_text("min_interval")),
-        (tr("disabled"), format_bool(!form.is_checked(tr("enabled")))),
+        ("disabled", format_bool(!form.is_checked("enabled"))),
     ];
-    let group = form.values().contains_key("group").then(|| ("group", form.get("group").to_owned()));
-    options.into_iter().chain(group).map(|(name, value)| (name.to_owned(), value)).collect()
+    let optional = ["group", "language"]
+        .into_iter()
+        .filter_map(|name| Some((name, form.values().get(name)?.trim().to_owned())));
+    options.into_iter().chain(optional).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 pub(super) async fn show(
@@ -99,7 +102,7 @@ pub(super) async fn show(
     let channels = view.caller.channels(&app).await?;
     let stored = channels.iter().find(|channel| is_same_name(&channel.name, &query.name));
     if stored.is_none() && !query.name.is_empty() {
-        return Err(editor::not_found("channel", &query.name).into());
+        return Err(editor::channel_not_found(&query.name).into());
     }
     stored.map(service::require_editable).transpose()?;
     let kind = if query.kind.is_empty() { stored.and_then(Kind::of) } else { Kind::by_id(&query.kind) };
@@ -127,7 +130,7 @@ fn choose_type(view: &View, stored: Option<&NotificationChannel>) -> Response {
                 a href=(editor::url("/settings/channel/delete", &channel.name)) data-dialog { "delete it" } "." }
         }
         ul.channel-types { @for kind in KINDS.iter().filter(is_allowed).filter(|kind| stored.is_none() || kind.id != ROTATION) {
-            li { a.panel href=(link(kind)) { strong { (kind.label) } span.muted { (kind.description) } } }
+            li { a.panel href=(link(kind)) { strong { (tr(kind.label)) } span.muted { (tr(kind.description)) } } }
         } }
     };
     view.render(title, &LiveUpdate::Refresh(0), &body)
@@ -167,7 +170,7 @@ pub(super) async fn submit(
     let channels = view.caller.channels(&app).await?;
     let stored = find_stored(&form, &channels);
     if stored.is_none() && !editor::is_new(&form) {
-        return Err(editor::not_found("channel", &name).into());
+        return Err(editor::channel_not_found(&name).into());
     }
     stored.map(service::require_editable).transpose()?;
     let mut status = editor::check_new_name(&mut form, channels.iter().map(|channel| channel.name.as_str()));
@@ -238,7 +241,10 @@ async fn render(
         div.pad {
             @if stored.is_none() { (form.field("name", tr("Channel name")).hint(tr("Rules refer to the channel by this name.")).required().text()) }
             (target.render(kind))
-            (form.field(tr("enabled"), tr("Channel is enabled")).checkbox())
+                @if !["syslog", "snmp", ROTATION].contains(&kind.id) {
+                    (form.field("language", tr("Language")).hint(tr("The language of the notifications. A rule's own texts are not translated.")).language(tr("Default (English)")))
+                }
+            (form.field("enabled", tr("Channel is enabled")).checkbox())
         }
         div.pad { (advanced(tr("Advanced settings"), &option_fields(form, kind, channels, zone_name(&zone)))) }
         div.pad.tools {
@@ -248,7 +254,7 @@ async fn render(
         }
     } };
     let body = html! {
-        (editor::heading(LIST, title, &html! { span.sub { (kind.label) } a href=(change_type) { "Change type" } }))
+        (editor::heading(LIST, title, &html! { span.sub { (tr(kind.label)) } a href=(change_type) { "Change type" } }))
         div.cols.alert-form { div { (form.with_summary(&inputs)) } @if let Some(test) = test { (test) } }
     };
     Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
@@ -262,7 +268,7 @@ fn option_fields(form: &FormState, kind: &Kind, channels: &[NotificationChannel]
     html! {
         (form.field("group", tr("Owner group")).hint(tr("The group whose users may see, use and change the channel. Without one, every group may use it.")).picker(Picker::Group))
         (form.field("otherwise", tr("Fallback channel")).hint(tr("Receives the notifications that this channel could not deliver within five minutes."))
-            .select(std::iter::once((tr(""), tr("None"))).chain(others.map(|name| (name, name)))))
+            .select(std::iter::once(("", tr("None"))).chain(others.map(|name| (name, name)))))
         fieldset.field {
             legend { "Active hours" }
             (editor::hours_fields(form, zone))

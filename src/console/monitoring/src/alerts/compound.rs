@@ -11,7 +11,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, mark, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::{CompoundOperator, NamedModule, format_elements, parse_elements};
 use elpis_store::{COMPOUND_SETTINGS, CompoundAlert, DeleteCompound, PutCompound};
@@ -24,8 +24,8 @@ const MIN_ROWS: usize = 2;
 const MAX_ROWS: usize = 50;
 /// Each operator's value and label, with its plain and its negated form.
 const OPERATORS: [(&str, &str, CompoundOperator, CompoundOperator); 3] = [
-    ("and", "and", CompoundOperator::And, CompoundOperator::Nand),
-    ("or", "or", CompoundOperator::Or, CompoundOperator::Nor),
+    ("and", mark("and"), CompoundOperator::And, CompoundOperator::Nand),
+    ("or", mark("or"), CompoundOperator::Or, CompoundOperator::Nor),
     ("xor", "or else (not both)", CompoundOperator::Xor, CompoundOperator::Nxor),
 ];
 
@@ -51,7 +51,7 @@ fn initial_form(stored: Option<&CompoundAlert>) -> FormState {
             form.set(&input(row, "state"), if operator == *negated { "healthy" } else { "failing" });
         }
         form.set(&input(row, "module"), module);
-        form.set(&input(row, tr("agent")), agent);
+        form.set(&input(row, "agent"), agent);
     }
     let initial = [("when".to_owned(), read_condition(&form))].into();
     editor::set_initial(&mut form, initial);
@@ -62,7 +62,7 @@ fn initial_form(stored: Option<&CompoundAlert>) -> FormState {
 fn read_condition(form: &FormState) -> String {
     let element = |row| {
         let [module, agent, operator, state] =
-            ["module", tr("agent"), "operator", "state"].map(|name| form.get(&input(row, name)).to_owned());
+            ["module", "agent", "operator", "state"].map(|name| form.get(&input(row, name)).to_owned());
         let (_, _, plain, negated) =
             OPERATORS.into_iter().find(|(value, ..)| *value == operator).unwrap_or(OPERATORS[0]);
         (!module.is_empty())
@@ -79,7 +79,7 @@ pub(super) async fn show(
     let compounds = view.caller.store(&app)?.compounds().await?;
     let stored = compounds.iter().find(|compound| is_same_name(&compound.name, &query.name));
     if stored.is_none() && !query.name.is_empty() {
-        return Err(editor::not_found("compound alert", &query.name).into());
+        return Err(editor::compound_not_found(&query.name).into());
     }
     Ok(render(&view, &initial_form(stored), stored))
 }
@@ -110,7 +110,7 @@ pub(super) async fn submit(
     }
     let values = editor::settings_to_save(&form, settings);
     for (setting, field, error) in
-        [(tr("agent"), tr("agent"), tr("choose an agent")), ("when", "row.0.module", tr("choose a module"))]
+        [("agent", "agent", "choose an agent"), ("when", "row.0.module", "choose a module")]
     {
         if values.get(setting).is_some_and(|value| value.trim().is_empty()) {
             form.add_error(field, error);
@@ -135,7 +135,7 @@ fn render(view: &View, form: &FormState, stored: Option<&CompoundAlert>) -> Resp
         input type="hidden" name="rows" value=(row_count(form));
         @if editor::is_new(form) { div.pad {
             (form.field("name", tr("Name")).hint(tr("The alert appears as a module with this name, to which rules apply as to any other.")).required().text())
-            (form.field(tr("agent"), tr("Agent")).hint(tr("The agent that gets this module. It cannot be changed later.")).required().picker(Picker::Agent))
+            (form.field("agent", tr("Agent")).hint(tr("The agent that gets this module. It cannot be changed later.")).required().picker(Picker::Agent))
         } }
         section.pad {
             h2 { "Critical while" }
@@ -159,10 +159,10 @@ fn render(view: &View, form: &FormState, stored: Option<&CompoundAlert>) -> Resp
 fn row_fields(form: &FormState, row: usize) -> Markup {
     let label = |name: &str| tr!("Row {}: {name}", row + 1);
     html! { div.sentence {
-        @if row > 0 { (form.field(&input(row, "operator"), &label("operator")).inline().select(OPERATORS.map(|(value, label, ..)| (value, label)))) }
-        (form.field(&input(row, "module"), &label("module")).placeholder("module").inline().picker(Picker::ModuleName))
-        span.phrase { "on" (form.field(&input(row, tr("agent")), &label(tr("agent"))).placeholder(tr("the alert's agent")).inline().picker(Picker::Agent)) }
-        (form.field(&input(row, "state"), &label("state")).inline().select([("failing", tr("is failing")), ("healthy", tr("is not failing"))]))
+        @if row > 0 { (form.field(&input(row, "operator"), &label(tr("operator"))).inline().select(OPERATORS.map(|(value, label, ..)| (value, tr(label))))) }
+        (form.field(&input(row, "module"), &label(tr("module"))).placeholder(tr("module")).inline().picker(Picker::ModuleName))
+        span.phrase { (tr_in("agent", "on")) (form.field(&input(row, "agent"), &label(tr("agent"))).placeholder(tr("the alert's agent")).inline().picker(Picker::Agent)) }
+        (form.field(&input(row, "state"), &label(tr("state"))).inline().select([("failing", tr("is failing")), ("healthy", tr("is not failing"))]))
     } }
 }
 

@@ -5,7 +5,6 @@ use elpis_access::Permission::{EditAlerts, ManageCluster, View};
 use elpis_console_core::config::export::default_module;
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::alert::{Rotation, parse_elements};
 use elpis_monitor::setting::module_settings;
 use elpis_monitor::{SettingValues, normalize_name};
@@ -95,15 +94,15 @@ async fn plan_channels(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
         let stored = by_name.get(&normalize_name(&name)).copied();
         let stored = stored.map(|channel| channel.settings(&channels));
         let mut values =
-            plan.changed_values(&tr!("channel {name}"), CHANNEL_SETTINGS, stored.as_ref(), object);
+            plan.changed_values(&format!("channel {name}"), CHANNEL_SETTINGS, stored.as_ref(), object);
         // The mark only starts a rotation. Otherwise every application of the file would undo the handovers.
         let was_rotation =
             stored.as_ref().is_some_and(|stored| Rotation::from_stored(&stored.channel.target).is_some());
         if let Some(to) =
-            values.get_mut(tr("to")).filter(|to| was_rotation && Rotation::from_stored(to).is_some())
+            values.get_mut("to").filter(|to| was_rotation && Rotation::from_stored(to).is_some())
             && to.contains("(now)")
         {
-            plan.notices.push(tr!(
+            plan.notices.push(format!(
                 "channel {name}: (now) applies only to a new rotation; use `elpis alert channel set` to change who is on call"
             ));
             *to = to.replace("(now)", "");
@@ -112,13 +111,13 @@ async fn plan_channels(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
             fallbacks.push(PutChannel { name: name.clone(), values: [fallback].into() });
         }
         if stored.is_none() || !values.is_empty() {
-            let is_rotation = values.get(tr("to")).is_some_and(|to| Rotation::from_stored(to).is_some());
+            let is_rotation = values.get("to").is_some_and(|to| Rotation::from_stored(to).is_some());
             let commands = if is_rotation { &mut rotations } else { &mut direct };
             commands.push(PutChannel { name, values });
         }
     }
     for command in [direct, rotations, fallbacks].into_iter().flatten() {
-        plan.step(&tr!("channel {}", command.name), command);
+        plan.step(&format!("channel {}", command.name), command);
     }
     Ok(())
 }
@@ -142,7 +141,7 @@ async fn plan_rules(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let rules = plan.store.rules().await?;
     let by_name = Plan::by_name(&rules, |one| &one.rule.template.name);
     for (name, object) in Plan::named_items(value)? {
-        let subject = tr!("rule {name}");
+        let subject = format!("rule {name}");
         let stored = by_name.get(&normalize_name(&name)).copied();
         let values = plan.changed_values(&subject, RULE_SETTINGS, stored, object);
         check_condition_support(&plan.app, &values)?;
@@ -158,9 +157,9 @@ async fn export_compounds(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let modules = exporter.store.compound_modules().await?;
     let mut items = Vec::new();
     for compound in &compounds {
-        let path = [tr("compound alert"), compound.name.as_str()];
+        let path = ["compound alert", compound.name.as_str()];
         if compound.elements.iter().any(|id| compound.when.contains(&format!("deleted {id}"))) {
-            exporter.omit(&path, tr("its condition refers to a deleted module"));
+            exporter.omit(&path, "its condition refers to a deleted module");
             continue;
         }
         let mut item = Exporter::all_settings(&path, COMPOUND_SETTINGS, compound);
@@ -183,13 +182,14 @@ async fn plan_compounds(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let by_name = Plan::by_name(&compounds, |one| &one.name);
     for (name, object) in Plan::named_items(value)? {
         let stored = by_name.get(&normalize_name(&name)).copied();
-        let values = plan.changed_values(&tr!("compound alert {name}"), COMPOUND_SETTINGS, stored, object);
+        let values =
+            plan.changed_values(&format!("compound alert {name}"), COMPOUND_SETTINGS, stored, object);
         if stored.is_some() && values.is_empty() {
             continue;
         }
         let (values, module_values): (SettingValues, SettingValues) =
             values.into_iter().partition(|(key, _)| COMPOUND_SETTINGS.iter().any(|one| one.name == key));
-        let agent = values.get(tr("agent")).or(stored.map(|one| &one.agent)).cloned().unwrap_or_default();
+        let agent = values.get("agent").or(stored.map(|one| &one.agent)).cloned().unwrap_or_default();
         plan.refer_to(&agent, &name);
         // The command reports an invalid condition.
         let elements = values.get("when").and_then(|when| parse_elements(when).ok()).unwrap_or_default();
@@ -200,7 +200,7 @@ async fn plan_compounds(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
         pending.push((ConfigCompound { compound: PutCompound { name, values }, module_values }, names));
     }
     for command in in_dependency_order(pending) {
-        plan.step(&tr!("compound alert {}", command.compound.name), command);
+        plan.step(&format!("compound alert {}", command.compound.name), command);
     }
     Ok(())
 }

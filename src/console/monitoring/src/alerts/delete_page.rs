@@ -1,6 +1,6 @@
 //! The dialogs that ask before a rule, a channel or a compound alert is deleted, and say what that affects.
 
-use super::editor::{NameQuery, not_found, url};
+use super::editor::{NameQuery, channel_not_found, compound_not_found, rule_not_found, url};
 use super::service::{coverage_counts, is_same_name, rule_coverage};
 use axum::extract::State;
 use axum::response::Response;
@@ -17,8 +17,12 @@ use maud::Markup;
 use std::sync::Arc;
 
 /// Renders the dialog for the object that is edited at `path`. `effects` is an error if it cannot be deleted.
-fn render(view: &View, (noun, path): (&str, &str), name: &str, effects: &Result<Markup, Markup>) -> Response {
-    let title = tr!("Delete {noun} “{name}”?");
+fn render(
+    view: &View,
+    (title, button, path): (&str, &str, &str),
+    name: &str,
+    effects: &Result<Markup, Markup>,
+) -> Response {
     let body = html! { form.panel.sheet.alert-head method="post" action=(path) aria-labelledby="delete-title" {
         header { h1 #delete-title { (title) } }
         div.pad {
@@ -26,12 +30,12 @@ fn render(view: &View, (noun, path): (&str, &str), name: &str, effects: &Result<
             input type="hidden" name="name" value=(name);
             @match effects { Ok(effects) => { (effects) p { "This cannot be undone." } } Err(obstacle) => (obstacle), }
             div.tools {
-                @if effects.is_ok() { button.button.danger name=(ACTION_FIELD) value="delete" disabled[!view.writable] { "Delete " (noun) } }
+                @if effects.is_ok() { button.button.danger name=(ACTION_FIELD) value="delete" disabled[!view.writable] { (button) } }
                 a.button href=(url(path, name)) data-close { "Cancel" }
             }
         }
     } };
-    view.render(&title, &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 pub(super) async fn rule(
@@ -42,14 +46,15 @@ pub(super) async fn rule(
     let store = view.caller.store(&app)?;
     let rule =
         store.rules().await?.into_iter().find(|one| is_same_name(&one.rule.template.name, &query.name));
-    let rule = rule.ok_or_else(|| not_found("alert rule", &query.name))?;
+    let rule = rule.ok_or_else(|| rule_not_found(&query.name))?;
     let coverage = rule_coverage(&store, &query.name, &SettingValues::new()).await?;
     let channels: Vec<&str> = rule.recipients.iter().map(|(name, _)| name.as_str()).collect();
     let effects = html! {
         p { "The rule applies to " strong { (coverage_counts(&coverage)) } ". It will no longer notify " (channels.join(", ")) " of their problems." }
         p { "Its open alerts will end" @if rule.rule.notifies_recovery { ", and the channels that were notified of them will get a resolve" } "." }
     };
-    Ok(render(&view, ("rule", "/settings/rule"), &rule.rule.template.name, &Ok(effects)))
+    let title = tr!("Delete rule “{}”?", rule.rule.template.name);
+    Ok(render(&view, (&title, tr("Delete rule"), "/settings/rule"), &rule.rule.template.name, &Ok(effects)))
 }
 
 pub(super) async fn channel(
@@ -60,7 +65,7 @@ pub(super) async fn channel(
     let store = view.caller.store(&app)?;
     let (channels, rules) = (view.caller.channels(&app).await?, store.rules().await?);
     let channel = channels.iter().find(|channel| is_same_name(&channel.name, &query.name));
-    let channel = channel.ok_or_else(|| not_found("channel", &query.name))?;
+    let channel = channel.ok_or_else(|| channel_not_found(&query.name))?;
     super::service::require_editable(channel)?;
     let rules = rules.iter().filter(|rule| rule.recipients.iter().any(|(name, _)| *name == channel.name));
     let mut users: Vec<_> = rules
@@ -90,7 +95,8 @@ pub(super) async fn channel(
             ul { @for (role, name, link) in &users { li { (role) " " a href=(link) { (name) } } } }
         }),
     };
-    Ok(render(&view, ("channel", "/settings/channel"), &channel.name, &effects))
+    let title = tr!("Delete channel “{}”?", channel.name);
+    Ok(render(&view, (&title, tr("Delete channel"), "/settings/channel"), &channel.name, &effects))
 }
 
 pub(super) async fn compound(
@@ -100,7 +106,7 @@ pub(super) async fn compound(
 ) -> Result<Response, ErrorPage> {
     let compounds = view.caller.store(&app)?.compounds().await?;
     let compound = compounds.iter().find(|compound| is_same_name(&compound.name, &query.name));
-    let compound = compound.ok_or_else(|| not_found("compound alert", &query.name))?;
+    let compound = compound.ok_or_else(|| compound_not_found(&query.name))?;
     let users: Vec<&str> = compounds
         .iter()
         .filter(|other| other.elements.contains(&compound.module))
@@ -110,5 +116,11 @@ pub(super) async fn compound(
         p { "Its module on " strong { (compound.agent) } " will be deleted with its history. The modules in its condition will remain." }
         @if !users.is_empty() { p.note { "Other compound alerts depend on it and will stop working: " (users.join(", ")) "." } }
     };
-    Ok(render(&view, (tr("compound alert"), "/settings/compound"), &compound.name, &Ok(effects)))
+    let title = tr!("Delete compound alert “{}”?", compound.name);
+    Ok(render(
+        &view,
+        (&title, tr("Delete compound alert"), "/settings/compound"),
+        &compound.name,
+        &Ok(effects),
+    ))
 }

@@ -102,16 +102,16 @@ fn section(name: &str) -> Section {
 }
 
 fn field(form: &FormState, setting: &Setting<DeliverySettings>, delivery: &DeliverySettings) -> Markup {
-    let hint = format!("{}.", setting.help);
+    let hint = format!("{}.", tr(setting.help));
     match setting.field_type {
         FieldType::Secret => editor::secret_field(
             form,
-            (setting.name, setting.label, &hint),
+            (setting.name, tr(setting.label), &hint),
             !(setting.get)(delivery).is_empty(),
             true,
         ),
-        FieldType::Multiline => form.field(setting.name, setting.label).hint(&hint).multiline(),
-        _ => form.field(setting.name, setting.label).hint(&hint).text(),
+        FieldType::Multiline => form.field(setting.name, tr(setting.label)).hint(&hint).multiline(),
+        _ => form.field(setting.name, tr(setting.label)).hint(&hint).text(),
     }
 }
 
@@ -124,7 +124,7 @@ fn render(view: &View, form: &FormState, delivery: &DeliverySettings) -> Respons
     let fields = |wanted| html! { @for setting in settings(wanted) { (field(form, setting, delivery)) } };
     let folded = |title: &str, wanted| {
         let is_set = settings(wanted).any(|setting| !(setting.get)(delivery).is_empty());
-        advanced(&format!("{title}{}", if is_set { tr(" (in use)") } else { tr("") }), &fields(wanted))
+        advanced(&format!("{title}{}", if is_set { tr(" (in use)") } else { "" }), &fields(wanted))
     };
     let inputs = html! { form.panel method="post" action=(list_pages::DELIVERY.0) {
         (editor::hidden_fields(view, form))

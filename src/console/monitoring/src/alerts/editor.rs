@@ -11,7 +11,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, changed_values};
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::url_encode;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::Window;
 use elpis_monitor::setting::Setting;
@@ -34,9 +34,21 @@ pub(super) fn url(path: &str, name: &str) -> String {
     format!("{path}?name={}", url_encode(name))
 }
 
-pub(super) fn not_found(noun: &str, name: &str) -> ApiError {
+pub(super) fn channel_not_found(name: &str) -> ApiError {
     ApiError::not_found(format!(
-        "The {noun} {name:?} does not exist. It may have been deleted in the meantime."
+        "The channel {name:?} does not exist. It may have been deleted in the meantime."
+    ))
+}
+
+pub(super) fn rule_not_found(name: &str) -> ApiError {
+    ApiError::not_found(format!(
+        "The alert rule {name:?} does not exist. It may have been deleted in the meantime."
+    ))
+}
+
+pub(super) fn compound_not_found(name: &str) -> ApiError {
+    ApiError::not_found(format!(
+        "The compound alert {name:?} does not exist. It may have been deleted in the meantime."
     ))
 }
 
@@ -96,7 +108,7 @@ pub(super) fn hidden_fields(view: &View, form: &FormState) -> Markup {
 /// Renders the text inputs of the named settings, with their labels and help texts.
 pub(super) fn text_fields<T>(form: &FormState, settings: &[Setting<T>], names: &[&str]) -> Markup {
     html! { @for setting in settings.iter().filter(|setting| names.contains(&setting.name)) {
-        (form.field(setting.name, setting.label).hint(&format!("{}.", setting.help)).text())
+        (form.field(setting.name, tr(setting.label)).hint(&format!("{}.", tr(setting.help))).text())
     } }
 }
 
@@ -181,8 +193,8 @@ pub(super) fn read_hours(form: &mut FormState) -> String {
 /// Renders the start and the end of active hours. `zone` is the name of the cluster's time zone.
 pub(super) fn hours_fields(form: &FormState, zone: &str) -> Markup {
     html! { div.sentence {
-        "from" (form.field("hours.from", tr("Active from")).inline().typed("time"))
-        "to" (form.field("hours.to", tr("Active until")).inline().typed("time"))
+        (tr_in("range", "from")) (form.field("hours.from", tr("Active from")).inline().typed("time"))
+        (tr_in("range", "to")) (form.field("hours.to", tr("Active until")).inline().typed("time"))
         span.muted { (zone) }
     } }
 }
@@ -196,7 +208,7 @@ pub(super) fn authority(host: &str, port: &str) -> String {
 /// Renders the breadcrumbs and the heading of a form whose list is `(path, label)`.
 pub(super) fn heading((path, label): (&str, &str), title: &str, subtitle: &Markup) -> Markup {
     html! {
-        nav.crumbs aria-label="Breadcrumb" { a href=(path) { (label) } }
+        nav.crumbs aria-label="Breadcrumb" { a href=(path) { (tr(label)) } }
         div.head.alert-head { h1 { (title) } (subtitle) }
     }
 }

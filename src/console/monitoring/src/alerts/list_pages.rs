@@ -11,10 +11,11 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in};
 use elpis_monitor::GroupId;
-use elpis_monitor::alert::{Condition, PRIORITIES, format_rule_channels};
+use elpis_monitor::alert::{Condition, PRIORITIES, Rule};
 use elpis_monitor::format::natural_cmp;
+use elpis_monitor::time::format_duration;
 use elpis_reports::labels::group_label;
 use elpis_store::secrets::redact_stored_target;
 use elpis_store::{CompoundAlert, NotificationChannel, RuleSettings, limiting_group};
@@ -32,6 +33,7 @@ pub(super) const COMMANDS: Tab =
 pub(super) const DELIVERY: Tab = ("/settings/delivery", "Delivery", None);
 
 pub(super) fn render(view: &View, (current, title, action): Tab, content: &Markup) -> Response {
+    let title = tr(title);
     let may_add = if current == COMMANDS.0 {
         view.caller.may_in_all_groups(&commands::ADD)
     } else {
@@ -39,7 +41,7 @@ pub(super) fn render(view: &View, (current, title, action): Tab, content: &Marku
     };
     let body = html! {
         div.head { h1 { (title) } div.tools.end {
-            @if let Some((path, label)) = action.filter(|_| may_add) { a.button.main href=(path) { (label) } }
+            @if let Some((path, label)) = action.filter(|_| may_add) { a.button.main href=(path) { (tr(label)) } }
         } }
         div.stack.alert-lists { (content) }
     };
@@ -56,15 +58,22 @@ fn describe_scope(settings: &RuleSettings) -> String {
     let or = |text: &str, all: &str| if text.is_empty() { all } else { text }.to_owned();
     let group =
         if settings.group.is_empty() { String::new() } else { tr!(" in {}", group_label(&settings.group)) };
-    tr!("{} on {}{group}", or(&scope.modules, tr("all modules")), or(&scope.agents, tr("all agents")))
+    let (modules, agents) = (or(&scope.modules, tr("all modules")), or(&scope.agents, tr("all agents")));
+    tr!("{modules} on {agents}") + &group
 }
 
 /// Lists the channels with their escalation, but without the quotes that input needs.
 fn describe_channels(settings: &RuleSettings) -> String {
-    let entries = settings
-        .recipients
-        .iter()
-        .map(|(name, step)| format!("{name}{}", format_rule_channels(&[(String::new(), *step)])));
+    let entries = settings.recipients.iter().map(|(name, step)| {
+        let after =
+            if step.after_s > 0 { tr!(" after {}", format_duration(step.after_s)) } else { String::new() };
+        let firings = match (step.from, step.to) {
+            (0, 0) => String::new(),
+            (first_firing, last) if last < first_firing => tr!(" from {first_firing}"),
+            (first_firing, last_firing) => tr!(" from {first_firing} to {last_firing}"),
+        };
+        format!("{name}{after}{firings}")
+    });
     entries.collect::<Vec<_>>().join(", ")
 }
 
@@ -75,18 +84,18 @@ fn rule_columns(view: &View) -> Vec<Column<'_, RuleSettings>> {
     vec![
         Column::new("name", tr("Rule"), |one: &RuleSettings| one.rule.template.name.clone()).primary().markup(move |one| html! {
             (name_link(view.may_in(&SET_RULE, GroupId(limiting_group(&one.rule.scope))), &one.rule.template.name, &url("/settings/rule", &one.rule.template.name)))
-            @if one.rule.disabled { small { (labelled_badge("not_init", tr("disabled"))) } }
-            @else if one.rule.standby { small { (labelled_badge("not_init", "standby")) } }
+            @if one.rule.disabled { small { (labelled_badge("not_init", tr_in("rule", "disabled"))) } }
+            @else if one.rule.standby { small { (labelled_badge("not_init", tr("standby"))) } }
             @if !one.rule.description.is_empty() { small { (ellipsize(&one.rule.description, 120)) } }
         }),
         Column::new("scope", tr("Applies to"), describe_scope).hide_on_phone(),
-        Column::new("condition", tr("Condition"), |one: &RuleSettings| one.rule.template.condition.format()).markup(|one| html! {
-            (ellipsize(&one.rule.template.condition.format(), 120))
-            @if let Condition::Invalid { reason, .. } = &one.rule.template.condition { small { strong { "Never fires: " } (ellipsize(reason, 200)) } }
+        Column::new("condition", tr("Condition"), |one: &RuleSettings| one.rule.template.condition.describe()).markup(|one| html! {
+            (ellipsize(&one.rule.template.condition.describe(), 120))
+            @if let Condition::Invalid { reason, .. } = &one.rule.template.condition { small { strong { "Never fires: " } (ellipsize(&localize(reason), 200)) } }
         }),
-        Column::new("priority", tr("Priority"), |one: &RuleSettings| one.rule.priority_name().to_owned()).rank(priority_rank).hide_on_phone().markup(|one| {
+        Column::new("priority", tr("Priority"), |one: &RuleSettings| Rule::priority_label(one.rule.priority_name()).to_owned()).rank(priority_rank).hide_on_phone().markup(|one| {
             let name = one.rule.priority_name();
-            labelled_badge(if ["critical", "warning", "normal"].contains(&name) { name } else { "not_init" }, name)
+            labelled_badge(if ["critical", "warning", "normal"].contains(&name) { name } else { "not_init" }, Rule::priority_label(name))
         }),
         Column::new("channels", tr("Notifies"), describe_channels),
     ]
@@ -106,7 +115,7 @@ pub(super) async fn rules(
         return Ok(render(&view, (RULES.0, RULES.1, None), &setup));
     }
     rules.sort_by(|a, b| natural_cmp(&a.rule.template.name, &b.rule.template.name));
-    let list = List::new("rule", rule_columns(&view))
+    let list = List::new(countable("rule"), rule_columns(&view))
         .empty(html! { strong { "No rules yet" } "No notifications will be sent until a rule selects problems and their channels." });
     let page = list.paginate(&query, rules);
     if query.wants_csv() {
@@ -127,10 +136,10 @@ pub(super) async fn compounds(
         Column::new("name", tr("Name"), |one: &CompoundAlert| one.name.clone()).primary().markup(|one| {
             name_link(one.is_within(&edit_scope), &one.name, &url("/settings/compound", &one.name))
         }),
-        Column::new(tr("agent"), tr("Agent"), |one: &CompoundAlert| one.agent.clone()),
+        Column::new("agent", tr("Agent"), |one: &CompoundAlert| one.agent.clone()),
         Column::new("condition", tr("Critical while"), |one: &CompoundAlert| one.when.clone()),
     ];
-    let list = List::new(tr("compound alert"), columns).empty(html! {
+    let list = List::new(countable("compound alert"), columns).empty(html! {
         strong { "No compound alerts yet" }
         "A compound alert combines the states of several modules, for example to alert when both uplinks of an office are down."
     });
@@ -165,15 +174,15 @@ pub(super) async fn channels(
         Column::new("type", tr("Type"), |channel: &NotificationChannel| type_label(&stored, channel).to_owned()),
         Column::new("group", tr("Owner group"), |channel: &NotificationChannel| channel.owner.name.clone()).hide_when_narrow(),
         // A webhook URL is a credential: anyone who knows it can post to the service.
-        Column::new(tr("target"), tr("Sends to"), |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
+        Column::new("target", tr("Sends to"), |channel: &NotificationChannel| redact_stored_target(&channel.target)).hide_on_phone(),
         Column::new("rules", tr("Rules"), used_by).hide_on_phone(),
         Column::actions(|channel: &NotificationChannel| html! { @if view.may_in(&TEST, GroupId(channel.owner.id)) { form method="post" action="/settings/channel" {
             (view.csrf()) input type="hidden" name="name" value=(channel.name);
             button.button name=(ACTION_FIELD) value="test" disabled[!view.writable] { "Send test" span.vh { " to " (channel.name) } }
         } } }),
     ];
-    let list = List::new("channel", columns)
-        .filters(query.select("type", tr("Type"), tr("Any type"), KINDS.iter().map(|kind| (kind.id, kind.label))))
+    let list = List::new(countable("channel"), columns)
+        .filters(query.select("type", tr("Type"), tr("Any type"), KINDS.iter().map(|kind| (kind.id, tr(kind.label)))))
         .empty(html! { strong { "No channels yet" } "A channel sends notifications to an email address, or to a service such as Slack or PagerDuty." });
     let has_type = |channel: &&NotificationChannel| {
         query.get("type").is_empty()
@@ -195,5 +204,5 @@ fn kind(stored: &[NotificationChannel], channel: &NotificationChannel) -> Option
 
 fn type_label(stored: &[NotificationChannel], channel: &NotificationChannel) -> &'static str {
     kind(stored, channel)
-        .map_or(if channel.is_target_hidden() { tr("Hidden") } else { tr("Invalid") }, |kind| kind.label)
+        .map_or(if channel.is_target_hidden() { tr("Hidden") } else { tr("Invalid") }, |kind| tr(kind.label))
 }

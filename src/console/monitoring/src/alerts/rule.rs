@@ -19,7 +19,8 @@ use elpis_console_core::ui::form::{
 };
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
+use elpis_monitor::alert::Rule;
 use elpis_monitor::alert::{PRIORITIES, RuleChannel, Window};
 use elpis_monitor::setting::{apply_changes, format_bool};
 use elpis_monitor::time::zone_name;
@@ -53,7 +54,7 @@ fn initial_form(settings: &RuleSettings) -> FormState {
     steps::set(&mut form, &settings.recipients);
     form.set_duration("gather", rule.group_wait_s);
     form.set_duration("period", u32::try_from(rule.template.limits.period_s).unwrap_or(0));
-    form.set(tr("enabled"), format_bool(!rule.disabled));
+    form.set("enabled", format_bool(!rule.disabled));
     form.set(
         "has_hours",
         format_bool(window.days != Window::default().days || !window.format_hours().is_empty()),
@@ -61,7 +62,7 @@ fn initial_form(settings: &RuleSettings) -> FormState {
     form.set_weekdays("days", window.days);
     editor::set_hours(&mut form, window);
     if window.schedule.is_none() {
-        form.set("hours", tr(""));
+        form.set("hours", "");
     }
     let initial = read_settings(&mut FormState::new(form.values().clone()));
     editor::set_initial(&mut form, initial);
@@ -81,8 +82,8 @@ fn read_settings(form: &mut FormState) -> SettingValues {
     if let Some(channels) = steps::read(form) {
         set("tell", channels);
     }
-    if form.values().contains_key(tr("enabled")) {
-        set(tr("disabled"), format_bool(!form.is_checked(tr("enabled"))));
+    if form.values().contains_key("enabled") {
+        set("disabled", format_bool(!form.is_checked("enabled")));
     }
     if form.is_checked("has_hours") {
         let days = form.weekdays_text("days");
@@ -117,7 +118,7 @@ pub(super) async fn show(
     } else {
         let found =
             store.rules().await?.into_iter().find(|one| is_same_name(&one.rule.template.name, &query.name));
-        let rule = found.ok_or_else(|| editor::not_found("alert rule", &query.name))?;
+        let rule = found.ok_or_else(|| editor::rule_not_found(&query.name))?;
         view.require_in(&super::SET_RULE, GroupId(limiting_group(&rule.rule.scope)))?;
         rule
     };
@@ -140,8 +141,8 @@ pub(super) async fn submit(
     let stored =
         rules.iter().find(|one| !editor::is_new(&form) && is_same_name(&one.rule.template.name, &name));
     // Saving only the edited settings of a deleted rule would create a different rule.
-    if stored.is_none() && !editor::is_new(&form) && form.values().contains_key(tr("enabled")) {
-        return Err(editor::not_found("alert rule", &name).into());
+    if stored.is_none() && !editor::is_new(&form) && form.values().contains_key("enabled") {
+        return Err(editor::rule_not_found(&name).into());
     }
     let is_editing_steps = steps::add_or_remove(&mut form);
     let inputs = form.values().clone();
@@ -170,19 +171,17 @@ pub(super) async fn submit(
         let saved = async {
             check_condition_support(&app, &values)?;
             let coverage = rule_coverage(&store, &name, &values).await?;
+            let (mut summary, window) = (coverage_notice(&coverage), &draft.rule.template.window);
+            if *window != Window::default() {
+                let zone = store.time_zone().await?;
+                summary = format!("{summary}; {}", tr!("active {}", window.describe(&zone)));
+            }
             let result = editor::save(&view, &app, &form, PutRule { name, values }).await?;
-            Ok::<_, ApiError>((result, coverage_notice(&coverage)))
+            Ok::<_, ApiError>((result, summary))
         };
         match Box::pin(saved).await {
             Ok((result, _)) if result.affected.is_empty() => return Ok(flash::redirect_with(LIST.0, "same")),
-            Ok((result, notice)) => {
-                let summary = if result.summary().is_empty() {
-                    notice
-                } else {
-                    format!("{notice}; {}", result.summary())
-                };
-                return Ok(flash::redirect_saved(&view, LIST.0, &summary));
-            }
+            Ok((_, summary)) => return Ok(flash::redirect_saved(&view, LIST.0, &summary)),
             Err(error) => {
                 form.add_errors(&error);
                 status = error.status;
@@ -222,14 +221,14 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
             h2 { "When" }
             div.sentence {
                 span.phrase { "a module named" (form.field("modules", tr("Modules")).placeholder(tr("any name")).inline().pattern_picker(Picker::ModuleName)) }
-                span.phrase { "on" (form.field(tr("agents"), tr("Agents")).placeholder(tr("any agent")).inline().pattern_picker(Picker::Agent)) }
-                span.phrase { "in" (form.field("group", tr("Group")).placeholder(any_group).inline().picker(Picker::Group)) }
+                span.phrase { (tr_in("agent", "on")) (form.field("agents", tr("Agents")).placeholder(tr("any agent")).inline().pattern_picker(Picker::Agent)) }
+                span.phrase { (tr_in("group", "in")) (form.field("group", tr("Group")).placeholder(any_group).inline().picker(Picker::Group)) }
             }
             div.sentence {
                 (condition::fields(form))
-                span.phrase { "for" (form.field("values_in_a_row", tr("Consecutive samples")).inline().number()) "or more samples in a row" }
+                span.phrase { (tr_in("duration", "for")) (form.field("values_in_a_row", tr("Consecutive samples")).inline().number()) "or more samples in a row" }
             }
-            p.muted.small { (SELECTOR_HINT) " A group includes its subgroups." }
+            p.muted.small { (tr(SELECTOR_HINT)) " A group includes its subgroups." }
             div.coverage-inline { (preview_region("coverage-inline", &preview.coverage())) }
         }
         section.pad #steps { h2 { "Then notify" } (steps::fields(form, channels)) }
@@ -242,7 +241,7 @@ fn fields(view: &View, form: &FormState, preview: &preview::Preview) -> Markup {
                 p.muted.small { "Leave the times empty for the whole day. An overnight range belongs to the day on which it starts." }
                 (form.field("hours", tr("Several ranges")).hint(tr("Instead of the times above. Example: mon-thu 09:00-14:00, 15:00-18:00; fri 08:00-15:00")).text())
             }))
-            (form.field(tr("enabled"), tr("Rule is enabled")).checkbox())
+            (form.field("enabled", tr("Rule is enabled")).checkbox())
             (form.field("standby", tr("Standby: record an event instead of notifying")).checkbox())
         }
         div.pad { (advanced(tr("Advanced settings"), &advanced_fields(form))) }
@@ -258,7 +257,7 @@ fn advanced_fields(form: &FormState) -> Markup {
     html! {
         (form.field("description", tr("Description")).hint(tr("What the rule is for, or what to do when it fires. Notifications include it.")).multiline())
         (form.field("priority", tr("Priority")).hint(tr("Severity of the rule's events. Only critical rules suppress the alerts of dependent agents."))
-            .select(PRIORITIES.map(|(name, _)| (name, name))))
+            .select(PRIORITIES.map(|(name, _)| (name, Rule::priority_label(name)))))
         (form.field("gather", tr("Group wait")).hint(tr("How long to collect alerts into one notification. Enter 0 to send each one immediately.")).duration())
         (form.field("period", tr("Repeat interval")).hint(tr("The rule fires again after this time if the problem persists.")).duration())
         (form.field("at_most", tr("Maximum notifications")).hint(tr("How many times the rule fires within the repeat interval, once for each sample.")).number())

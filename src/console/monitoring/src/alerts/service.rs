@@ -5,6 +5,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::count_of;
+use elpis_i18n::tr;
 use elpis_monitor::alert::{Condition, Scope};
 use elpis_monitor::tags::ReportedTags;
 use elpis_monitor::{SettingValues, normalize_name};
@@ -89,13 +90,14 @@ pub(crate) async fn rule_coverage(
 
 /// Returns the counts of a rule's coverage, such as `24 modules on 9 agents`.
 pub(crate) fn coverage_counts(coverage: &ScopeCoverage) -> String {
-    format!("{} on {}", count_of(coverage.modules, "module"), count_of(coverage.agents, "agent"))
+    let (modules, agents) = (count_of(coverage.modules, "module"), count_of(coverage.agents, "agent"));
+    tr!("{modules} on {agents}")
 }
 
 /// Returns the counts of a rule's coverage, with a warning about patterns that match nothing.
 pub(crate) fn coverage_notice(coverage: &ScopeCoverage) -> String {
-    let warning = coverage.warning().map(|warning| format!(" (warning: {warning})")).unwrap_or_default();
-    format!("the rule applies to {}{warning}", coverage_counts(coverage))
+    let warning = coverage.warning().map(|warning| tr!(" (warning: {warning})")).unwrap_or_default();
+    tr!("the rule applies to {}{warning}", coverage_counts(coverage))
 }
 
 /// Returns the member of a rotation that is on call at the Unix time `at`, and the end of the shift. `zone` is the

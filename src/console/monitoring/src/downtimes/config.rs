@@ -4,7 +4,6 @@
 use elpis_access::Permission::{ScheduleDowntimes, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;
@@ -75,9 +74,9 @@ fn parse(
     stored: &[(u32, AddDowntime)],
 ) -> Result<AddDowntime, ApiError> {
     let values = Plan::texts(object, &KEYS.map(|key| key.0))?;
-    let get = |key: &str| values.get(key).map_or(tr(""), |value| value.trim());
+    let get = |key: &str| values.get(key).map_or("", |value| value.trim());
     let invalid = |key: &str, why: &str| ApiError::bad_request(format!("{key}: {why}"));
-    let duration_s = match get(tr("for")) {
+    let duration_s = match get("for") {
         "" => return Err(invalid("for", "a downtime needs a duration, such as 30 min or 2 h")),
         text => parse_duration_in(text, Unit::Seconds, 1..=u32::MAX).map_err(|why| invalid("for", &why))?,
     };
@@ -87,15 +86,15 @@ fn parse(
         text if stored.iter().any(|(_, one)| one.cron == text) => text.to_owned(),
         text => parse_recurrence(text).map_err(|why| invalid("every", &why))?,
     };
-    let from = match get(tr("from")) {
-        tr("") if !cron.is_empty() => 0,
-        text => plan.fixed_time(tr("from"), text, zone)?,
+    let from = match get("from") {
+        "" if !cron.is_empty() => 0,
+        text => plan.fixed_time("from", text, zone)?,
     };
     Ok(AddDowntime {
         reason: get("reason").to_owned(),
         user: plan.caller.name().to_owned(),
         modules: get("module").to_owned(),
-        agents: get(tr("agent")).to_owned(),
+        agents: get("agent").to_owned(),
         group: get("group").to_owned(),
         from,
         duration_s: duration_s.into(),
@@ -123,7 +122,7 @@ async fn plan_downtimes(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let mut stored = load(&plan.store, now).await?;
     let mut requested = Vec::new();
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let (subject, parsed) = (tr!("downtimes, item {number}"), parse(object, plan, &zone, &stored));
+        let (subject, parsed) = (format!("downtimes, item {number}"), parse(object, plan, &zone, &stored));
         requested.extend(plan.check(&subject, parsed).map(|command| (subject, command)));
     }
     // Exact matches come first, because several downtimes may have the same identity.
@@ -134,7 +133,7 @@ async fn plan_downtimes(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let mut added = Vec::new();
     for (subject, command) in requested {
         if command.cron.is_empty() && command.from + command.duration_s <= now {
-            plan.notices.push(tr!("{subject}: skipped, because it has ended"));
+            plan.notices.push(format!("{subject}: skipped, because it has ended"));
             continue;
         }
         if let Some(position) = stored.iter().position(|(_, one)| has_same_identity(&command, one)) {
@@ -147,7 +146,7 @@ async fn plan_downtimes(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     // A changed start or schedule cannot be distinguished from an additional downtime.
     for (subject, command) in added {
         if let Some((id, _)) = stored.iter().find(|(_, one)| has_same_scope(&command, one)) {
-            plan.notices.push(tr!(
+            plan.notices.push(format!(
                 "{subject}: downtime {id} covers the same modules at another time, and remains; to replace it, run \
                  `elpis downtime end {id}`"
             ));

@@ -12,7 +12,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_region, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::alert::{Downtime, Scope, name_list};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::setting::parse_line;
@@ -54,23 +54,23 @@ pub(super) async fn show_new(
 ) -> Result<Response, ErrorPage> {
     let editor = Editor::load(&view, &app, None).await?;
     let mut form = FormState::new(input);
-    if !form.get(tr("agents")).is_empty() {
-        let names = editor.agent_list(form.get(tr("agents"))).await?;
+    if !form.get("agents").is_empty() {
+        let names = editor.agent_list(form.get("agents")).await?;
         if names.chars().count() > MAX_AGENTS_LEN {
             form.add_error(
                 "agent",
                 "too many agents for one downtime; select them by a group, a tag or a * pattern",
             );
         }
-        form.set(tr("agent"), names);
+        form.set("agent", names);
     }
-    if form.get(tr("for")).is_empty() {
-        form.set_duration(tr("for"), 7200);
+    if form.get("for").is_empty() {
+        form.set_duration("for", 7200);
     }
-    let start = if form.get(tr("from")).is_empty() { tr("now") } else { "at" };
+    let start = if form.get("from").is_empty() { "now" } else { "at" };
     form.set_default("start", start);
-    if form.get(tr("from")).is_empty() {
-        form.set_date_time(tr("from"), (view.now / 3600 + 1) * 3600, &view.zone);
+    if form.get("from").is_empty() {
+        form.set_date_time("from", (view.now / 3600 + 1) * 3600, &view.zone);
     }
     editor.show(&form).await
 }
@@ -133,13 +133,13 @@ impl<'a> Editor<'a> {
     fn stored_values(&self) -> FormState {
         let mut form = FormState::default();
         let Some(stored) = &self.stored else { return form };
-        form.set(tr("agent"), &stored.scope.agents);
+        form.set("agent", &stored.scope.agents);
         form.set("module", &stored.scope.modules);
         form.set("group", group_name(stored, &self.groups));
         form.set("reason", &stored.name);
         form.set("start", "at");
-        form.set_date_time(tr("from"), stored.from, &self.view.zone);
-        form.set_duration(tr("for"), u32::try_from(stored.length_s).unwrap_or(u32::MAX));
+        form.set_date_time("from", stored.from, &self.view.zone);
+        form.set_duration("for", u32::try_from(stored.length_s).unwrap_or(u32::MAX));
         form.set_recurrence("every", &stored.cron);
         // The version reveals whether another user has changed any field in the meantime.
         let mut version = std::hash::DefaultHasher::new();
@@ -156,8 +156,8 @@ impl<'a> Editor<'a> {
 
     /// Reads and validates every field.
     async fn read(&self, form: &mut FormState) -> Result<Draft, ApiError> {
-        let [agents, modules, reason] = [(tr("agent"), MAX_AGENTS_LEN), ("module", 600), ("reason", 500)]
-            .map(|(name, max_len)| {
+        let [agents, modules, reason] =
+            [("agent", MAX_AGENTS_LEN), ("module", 600), ("reason", 500)].map(|(name, max_len)| {
                 let parsed = parse_line(form.get(name), max_len);
                 form.check(name, parsed)
             });
@@ -188,11 +188,11 @@ impl<'a> Editor<'a> {
             _ => None,
         };
         let (from, duration_s, cron) =
-            (self.read_start(form), form.duration(tr("for"), DURATION_RANGE_S), self.read_recurrence(form));
+            (self.read_start(form), form.duration("for", DURATION_RANGE_S), self.read_recurrence(form));
         let missing = [
-            (from.is_none(), "start"),
-            (duration_s.is_none(), "duration"),
-            (cron.is_none(), tr("repeat settings")),
+            (from.is_none(), "complete or correct the start"),
+            (duration_s.is_none(), "complete or correct the duration"),
+            (cron.is_none(), "complete or correct the repeat settings"),
         ];
         let command = AddDowntime {
             reason: reason.unwrap_or_default(),
@@ -205,7 +205,7 @@ impl<'a> Editor<'a> {
             cron: cron.unwrap_or_default(),
         };
         let schedule = match missing.iter().find(|(is_missing, _)| *is_missing) {
-            Some((_, field)) => Err(format!("complete or correct the {field}")),
+            Some((_, why)) => Err((*why).to_owned()),
             None => command.preview(self.view.now, &self.view.zone).map_err(|error| {
                 form.add_errors(error.to_string());
                 error.to_string()
@@ -217,13 +217,12 @@ impl<'a> Editor<'a> {
     /// Returns the start in Unix seconds, or 0 for now.
     fn read_start(&self, form: &mut FormState) -> Option<i64> {
         // The input has no seconds and is ambiguous while a clock change repeats an hour, so it is not parsed again.
-        let unchanged =
-            self.stored.as_ref().filter(|_| form.get(tr("from")) == self.stored_values().get(tr("from")));
-        match (form.get("start"), form.get(tr("from")), unchanged) {
-            (tr("now"), ..) | (tr(""), tr(""), _) => Some(0),
-            (_, tr(""), _) => form.check(tr("from"), Err("enter a date and time".to_owned())),
+        let unchanged = self.stored.as_ref().filter(|_| form.get("from") == self.stored_values().get("from"));
+        match (form.get("start"), form.get("from"), unchanged) {
+            ("now", ..) | ("", "", _) => Some(0),
+            (_, "", _) => form.check("from", Err("enter a date and time".to_owned())),
             (_, _, Some(stored)) => Some(stored.from),
-            _ => form.date_time(tr("from"), self.view.now, &self.view.zone),
+            _ => form.date_time("from", self.view.now, &self.view.zone),
         }
     }
 
@@ -252,7 +251,7 @@ impl<'a> Editor<'a> {
             .and_then(ScopeCoverage::warning)
             .filter(|_| !form.get("start").is_empty());
         if let Some(warning) = warning.as_ref().filter(|_| !form.is_checked("unmatched")) {
-            form.add_error("unmatched", &format!("{warning}; correct the names, or select this option"));
+            form.add_error("unmatched", &tr!("{warning}; correct the names, or select this option"));
         }
         if self.stored.is_none()
             && let Some(id) = self.find_duplicate(&draft).await?
@@ -295,7 +294,7 @@ impl<'a> Editor<'a> {
     async fn save(&self, draft: &Draft) -> Result<String, ApiError> {
         let (view, new) = (self.view, draft.command.clone());
         let outcome = match &self.stored {
-            None => view.caller.execute(self.app, &new).await.map(|_| "scheduled")?,
+            None => view.caller.execute(self.app, &new).await.map(|_| tr("Downtime scheduled"))?,
             Some(stored) => {
                 let command = SetDowntime {
                     id: stored.id,
@@ -307,7 +306,7 @@ impl<'a> Editor<'a> {
                     duration_s: Some(new.duration_s),
                     cron: Some(new.cron),
                 };
-                view.caller.execute(self.app, &command).await.map(|_| "saved")?
+                view.caller.execute(self.app, &command).await.map(|_| tr("Downtime saved"))?
             }
         };
         let format = |at| format_time(at, view.now, &view.zone);
@@ -317,8 +316,9 @@ impl<'a> Editor<'a> {
             .ok()
             .map(|downtime| super::schedule::status(downtime, view.now, &self.zone).1);
         let period = period.map(|period| tr!(": {} to {}", format(period.start), format(period.end)));
-        let coverage = draft.coverage.as_ref().map(|coverage| tr!(" for {}", coverage.describe()));
-        Ok(tr!("Downtime {outcome}{}{}.", coverage.unwrap_or_default(), period.unwrap_or_default()))
+        let coverage =
+            draft.coverage.as_ref().map(|coverage| tr!(" for {coverage}", coverage = coverage.describe()));
+        Ok(format!("{outcome}{}{}.", coverage.unwrap_or_default(), period.unwrap_or_default()))
     }
 
     /// `offers_unmatched` adds the option to save although a name matches nothing.
@@ -338,21 +338,21 @@ impl<'a> Editor<'a> {
         let zone_hint =
             tr!("Repeats in the cluster's time zone, {}, from the start onwards.", zone_name(&self.zone));
         let fields = html! {
-            (form.field(tr("agent"), tr("Agents")).placeholder(tr("All agents")).selector(Picker::Agent))
+            (form.field("agent", tr("Agents")).placeholder(tr("All agents")).selector(Picker::Agent))
             div.field-pair {
                 (form.field("module", tr("Modules")).placeholder(tr("All modules")).pattern_picker(Picker::ModuleName))
-                (form.field("group", tr("Group, with its subgroups")).select([(tr(""), any_group)].into_iter().chain(groups)))
+                (form.field("group", tr("Group, with its subgroups")).select([("", any_group)].into_iter().chain(groups)))
             }
             div.sentence {
                 strong { "Start" }
-                (form.field("start", tr("Start")).inline().select([(tr("now"), tr("now")), ("at", tr("at a date and time"))]))
+                (form.field("start", tr("Start")).inline().select([("now", tr("now")), ("at", tr("at a date and time"))]))
                 (shown_when("start", &["at"], &html! {
-                    (form.field(tr("from"), tr("Date and time")).inline().date_time()) span.muted { (zone_name(&view.zone)) }
+                    (form.field("from", tr("Date and time")).inline().date_time()) span.muted { (zone_name(&view.zone)) }
                 }))
-                span.sentence { strong { "for" } (form.field(tr("for"), tr("Duration")).inline().duration()) }
+                span.sentence { strong { (tr_in("duration", "for")) } (form.field("for", tr("Duration")).inline().duration()) }
             }
             div.recurrence { (form.field("every", tr("Repeat")).recurrence()) }
-            (shown_when("every", &["daily", "weekly", "monthly", tr("custom")], &html! { p.muted.small { (zone_hint) } }))
+            (shown_when("every", &["daily", "weekly", "monthly", "custom"], &html! { p.muted.small { (zone_hint) } }))
             (form.field("reason", tr("Reason")).placeholder(tr("Kernel update")).hint(tr("Shown on the affected agents, modules and problems.")).text())
             (preview_region("downtime-preview", &html! {
                 (preview::matches(draft.coverage.as_ref()))

@@ -10,7 +10,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use elpis_monitor::GroupId;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::{format_duration, format_time};
@@ -49,8 +49,12 @@ pub(super) async fn show(
     };
     let mut rows: Vec<Row> = downtimes.into_iter().map(row).collect();
     let count = |status: Status| rows.iter().filter(|row| row.status == status).count();
-    let counts = tr!("{} active, {} scheduled", count(Status::Active), count(Status::Scheduled));
-    let is_selected = |filter: &str, value: &str| [tr(""), value].contains(&query.get(filter));
+    let counts = tr!(
+        "{active} active, {scheduled} scheduled",
+        active = count(Status::Active),
+        scheduled = count(Status::Scheduled)
+    );
+    let is_selected = |filter: &str, value: &str| ["", value].contains(&query.get(filter));
     rows.retain(|row| {
         is_selected("status", row.status.name()) && is_selected("id", &row.downtime.id.to_string())
     });
@@ -58,8 +62,8 @@ pub(super) async fn show(
         (row.status, if row.status == Status::Ended { -row.period.end } else { row.period.start })
     });
 
-    let statuses = Status::ALL.map(|status| (status.name(), status.name()));
-    let list = List::new("downtime", columns(&view)).filters(query.select("status", tr("Status"), tr("Any status"), statuses)).empty(html! {
+    let statuses = Status::ALL.map(|status| (status.name(), status.label()));
+    let list = List::new(countable("downtime"), columns(&view)).filters(query.select("status", tr("Status"), tr("Any status"), statuses)).empty(html! {
         strong { "No downtimes scheduled" } "A downtime suppresses notifications during maintenance. Samples are still recorded."
     });
     let page = list.paginate(&query, rows);
@@ -84,7 +88,7 @@ fn columns(view: &View) -> Vec<Column<'_, Row>> {
             .markup(move |row| html! { span.phone-label { (label) " " } (view.timestamp(at(row))) })
     };
     let mut columns = vec![
-        Column::new("status", tr("Status"), |row: &Row| row.status.name().to_owned())
+        Column::new("status", tr("Status"), |row: &Row| row.status.label().to_owned())
             .rank(|row| row.status as i64)
             .markup(|row| {
                 labelled_badge(
@@ -93,7 +97,7 @@ fn columns(view: &View) -> Vec<Column<'_, Row>> {
                         Status::Scheduled => "not_init",
                         Status::Ended => "normal",
                     },
-                    row.status.name(),
+                    row.status.label(),
                 )
             }),
         Column::new("scope", tr("Applies to"), |row: &Row| row.scope.clone()).primary(),
@@ -165,7 +169,7 @@ pub(super) async fn extend(
         }
         // The list shows the current end, which explains the conflict better than an error page.
         Err(error) if error.status == axum::http::StatusCode::CONFLICT => {
-            tr!("Not extended: {}.", error.message)
+            tr!("Not extended: {}.", localize(&error.message))
         }
         Err(error) => return Err(error.into()),
     };

@@ -36,8 +36,8 @@ pub(crate) async fn render(
     Ok(html! { @for (downtime, until) in active.into_iter().take(MAX_NOTICES) {
         p.note.info.in-downtime {
             strong {
-                @if is_partial(downtime) { "Any module matching “" (ellipsize(&describe_list(&downtime.scope.modules, &HashMap::new()), 100)) "” is in" } @else { "In" }
-                " downtime until " (view.timestamp(until)) "."
+                @if is_partial(downtime) { "Any module matching “" (ellipsize(&describe_list(&downtime.scope.modules, &HashMap::new()), 100)) "” is in downtime until " (view.timestamp(until)) "." }
+                    @else { "In downtime until " (view.timestamp(until)) "." }
             }
             " Notifications are suppressed. "
             @if downtime.id == 0 { "The downtime is not limited to your groups." } @else {

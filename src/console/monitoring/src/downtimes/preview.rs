@@ -2,7 +2,7 @@
 
 use super::schedule;
 use elpis_console_core::ui::View;
-use elpis_i18n::html;
+use elpis_i18n::{html, localize};
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::zone_name;
 use elpis_store::ScopeCoverage;
@@ -31,7 +31,7 @@ pub(super) fn matches(coverage: Option<&ScopeCoverage>) -> Markup {
 pub(super) fn times(view: &View, downtime: Result<&Downtime, &str>, zone: &TimeZone) -> Markup {
     let downtime = match downtime {
         Ok(downtime) => downtime,
-        Err(why) => return html! { p.note { "Cannot show the schedule: " (why) "." } },
+        Err(why) => return html! { p.note { "Cannot show the schedule: " (localize(why)) "." } },
     };
     if (1..=view.now).contains(&downtime.to) {
         return html! { p.note {
@@ -47,7 +47,8 @@ pub(super) fn times(view: &View, downtime: Result<&Downtime, &str>, zone: &TimeZ
         strong { @if recurrence.is_empty() { "Occurs once." } @else { "Repeats " (recurrence) "." } }
         @if has_no_gap { " " strong { "Warning: it starts again before it ends." } }
         ul { @for period in &periods { li {
-            @if period.start <= view.now { "Now" } @else { (view.timestamp(period.start)) } " to " (view.timestamp(period.end))
+            @if period.start <= view.now { "Now to " (view.timestamp(period.end)) }
+                    @else { (view.timestamp(period.start)) " to " (view.timestamp(period.end)) }
         } } }
         span.under-line { "These times are in " (zone_name(&view.zone)) ". Samples are still recorded. Problems that are still open at the end are notified then." }
     } }

@@ -1,5 +1,6 @@
 //! A downtime's status and occurrences. Performs no I/O.
 
+use elpis_i18n::{tr, tr_in};
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::time::{Crontab, zone_name};
 use jiff::tz::TimeZone;
@@ -16,6 +17,14 @@ pub(super) enum Status {
 
 impl Status {
     pub(super) const ALL: [Status; 3] = [Status::Active, Status::Scheduled, Status::Ended];
+
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Status::Active => tr_in("downtime", "active"),
+            Status::Scheduled => tr_in("downtime", "scheduled"),
+            Status::Ended => tr_in("downtime", "ended"),
+        }
+    }
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -53,7 +62,7 @@ pub(super) fn describe_recurrence(downtime: &Downtime, zone: &TimeZone) -> Strin
     match Crontab::from_stored(&downtime.cron) {
         _ if downtime.cron.is_empty() => String::new(),
         Some(crontab) => format!("{}, {}", crontab.describe(), zone_name(zone)),
-        None => format!("never: {:?} is not a valid schedule", downtime.cron),
+        None => tr!("never: {:?} is not a valid schedule", downtime.cron),
     }
 }
 

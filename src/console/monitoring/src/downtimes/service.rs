@@ -1,6 +1,7 @@
 //! Logic for scheduled downtimes that the API and the pages share.
 
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::tr;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::alert::name_list::{Entry, entries, entry_for, exact};
 use elpis_store::{Group, ScopedStore};
@@ -58,16 +59,16 @@ pub(super) fn describe_scope(
     groups: &[Group],
     aliases: &HashMap<String, String>,
 ) -> String {
-    let agents = if downtime.scope.agents.is_empty() { "all agents" } else { &downtime.scope.agents };
+    let agents = if downtime.scope.agents.is_empty() { tr("all agents") } else { &downtime.scope.agents };
     let agents = describe_list(agents, aliases);
     let in_group = match group_name(downtime, groups) {
         _ if downtime.scope.groups.is_empty() => String::new(),
-        "" => " in a deleted group".to_owned(),
-        group => format!(" in {}", elpis_reports::labels::group_label(group)),
+        "" => tr(" in a deleted group").to_owned(),
+        group => tr!(" in {}", elpis_reports::labels::group_label(group)),
     };
     match describe_list(&downtime.scope.modules, &HashMap::new()).as_str() {
         "" => format!("{agents}{in_group}"),
-        modules => format!("{modules} on {agents}{in_group}"),
+        modules => tr!("{modules} on {agents}") + &in_group,
     }
 }
 

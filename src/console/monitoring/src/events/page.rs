@@ -14,8 +14,8 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
-use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use elpis_monitor::{Agent, SettingValues};
 use elpis_store::{
     EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventRow, EventStatus, ScopedStore, UpdateEvents,
@@ -45,7 +45,7 @@ pub(crate) async fn parse_agent_and_times(
     store: &ScopedStore,
     form: &mut FormState,
 ) -> Result<(Option<Agent>, Option<i64>, Option<i64>), ApiError> {
-    let [from, to] = [tr("from"), tr("to")].map(|name| {
+    let [from, to] = ["from", "to"].map(|name| {
         let at = form.date_time(name, view.now, &view.zone)?;
         form.set_date_time(name, at, &view.zone);
         Some(at)
@@ -53,14 +53,14 @@ pub(crate) async fn parse_agent_and_times(
     if from.zip(to).is_some_and(|(from, to)| to < from) {
         form.add_error("to", "the end is before the start");
     }
-    let key = form.get(tr("agent")).to_owned();
+    let key = form.get("agent").to_owned();
     let agent = match key.as_str() {
         "" => None,
         key => match lookup::find_agent(store, key, view.now).await {
             Err(error) if error.status == StatusCode::NOT_FOUND => {
-                form.check(tr("agent"), Err("no agent has this name".to_owned()))
+                form.check("agent", Err("no agent has this name".to_owned()))
             }
-            Err(error) if error.status.is_client_error() => form.check(tr("agent"), Err(error.message)),
+            Err(error) if error.status.is_client_error() => form.check("agent", Err(error.message)),
             found => Some(found?.agent),
         },
     };
@@ -140,19 +140,17 @@ pub(crate) async fn list(
     let page = ListPage { rows, total };
     if query.wants_csv() {
         if history_unavailable {
-            let text = tr(
-                "The history database is unreachable, so the export would be incomplete. Try again later, or select a \
-                more recent time range.",
-            );
+            let text = "The history database is unreachable, so the export would be incomplete. Try again later, or select a \
+                        more recent time range.";
             return Err(ApiError::unavailable(text).into());
         }
         return Ok(list.csv(&page)?);
     }
     let body = html! {
         div.head {
-            h1 { "Events" @if let Some(agent) = &agent { " for " (agent.alias) } }
-            @if agent.is_some() { a href=(query.url_with(tr("agent"), tr(""))) { "Show events for all agents" } }
-            @if before.is_some() { a.end href=(query.url_with("before", tr(""))) { "Newest" } }
+            h1 { @if let Some(agent) = &agent { "Events for " (agent.alias) } @else { "Events" } }
+            @if agent.is_some() { a href=(query.url_with("agent", "")) { "Show events for all agents" } }
+            @if before.is_some() { a.end href=(query.url_with("before", "")) { "Newest" } }
         }
         @if history_unavailable { p.note role="status" { strong { "The history database is unreachable. " } "Older events are missing until it is available again." } }
         @else if count.is_none() { p.note role="status" { strong { "The events could not be counted. " } "There may be more than the total below. Select a shorter time range for an exact count." } }
@@ -182,25 +180,25 @@ async fn newest_id(store: &ScopedStore) -> Result<u64, ApiError> {
 /// that arrive after the page was rendered.
 fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u64) -> List<'a, EventRow> {
     let columns = vec![
-        Column::new(tr(""), tr("Time"), |row: &EventRow| view.export_time(row.utimestamp))
+        Column::new("", tr("Time"), |row: &EventRow| view.export_time(row.utimestamp))
             .markup(|row| view.exact_time(row.utimestamp)),
-        Column::new(tr(""), tr("Severity"), |row: &EventRow| severity_name(row.severity).to_owned()).markup(severity),
-        Column::new(tr(""), tr("Event"), |row: &EventRow| row.text.clone()).primary().class("text").markup(|row| {
-            html! { span title=(ellipsize(&row.text, 400)) { (ellipsize(&row.summary, 400)) } @for note in &row.notes { small { (note.user) ": " (note.note) } } }
+        Column::new("", tr("Severity"), |row: &EventRow| severity_name(row.severity).to_owned()).markup(severity),
+        Column::new("", tr("Event"), |row: &EventRow| row.text.clone()).primary().class("text").markup(|row| {
+            html! { span title=(ellipsize(&localize(&row.text), 400)) { (ellipsize(&row.summary, 400)) } @for note in &row.notes { small { (note.user) ": " (note.note) } } }
         }),
-        Column::new(tr(""), tr("Agent"), |row: &EventRow| row.agent_alias.clone()).class("name").markup(|row| {
+        Column::new("", tr("Agent"), |row: &EventRow| row.agent_alias.clone()).class("name").markup(|row| {
             html! { @if !row.agent_alias.is_empty() { a href={"/agents/id:" (row.agent)} { (row.agent_alias) } } }
         }),
-        Column::new(tr(""), tr("Module"), |row: &EventRow| row.module_name.clone()).class("name").hide_on_phone().markup(|row| {
+        Column::new("", tr("Module"), |row: &EventRow| row.module_name.clone()).class("name").hide_on_phone().markup(|row| {
             html! { @if !row.module_name.is_empty() { a href={"/modules/" (row.module)} { (ellipsize(&row.module_name, 120)) } } }
         }),
-        Column::new(tr(""), tr("Status"), |row: &EventRow| status_name(row).to_owned()).class("nowrap muted").hide_on_phone(),
+        Column::new("", tr("Status"), |row: &EventRow| status_name(row).to_owned()).class("nowrap muted").hide_on_phone(),
     ];
     let filters = html! {
-        (query.select("severity", tr("Severity"), tr("Any severity"), EVENT_SEVERITIES.map(|(name, _)| (name, if name == "minor" { tr("unknown") } else { name }))))
-        (query.select("kind", tr("Type"), tr("Any type"), EVENT_KINDS.map(|(name, _)| (name, name))))
-        (form.field(tr("agent"), tr("Agent")).inline().placeholder(tr("Any agent")).picker(Picker::Agent))
-        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
+        (query.select("severity", tr("Severity"), tr("Any severity"), EVENT_SEVERITIES.map(|(name, _)| (name, if name == "minor" { tr("unknown") } else { tr(name) }))))
+        (query.select("kind", tr("Type"), tr("Any type"), EVENT_KINDS.map(|(name, _)| (name, tr(name)))))
+        (form.field("agent", tr("Agent")).inline().placeholder(tr("Any agent")).picker(Picker::Agent))
+        div.time-range { (form.field("from", tr("From")).date_time()) (form.field("to", tr("To")).date_time()) }
     };
     let actions = vec![
         BulkAction::post(tr("Validate"), "/events/mark?state=validated"),
@@ -217,7 +215,7 @@ fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u
         true => row.id.to_string(),
         false => String::new(),
     };
-    List::new("event", columns)
+    List::new(countable("event"), columns)
         .filters(filters)
         .empty(html! { strong { "No events" } "State changes, new agents and invalid reports are recorded here." })
         .bulk_actions(selectable_id, actions)
@@ -227,20 +225,22 @@ fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u
 fn status_name(row: &EventRow) -> &'static str {
     match row.status {
         0 => tr("new"),
-        1 => "validated",
+        1 => tr("validated"),
         _ => tr("in progress"),
     }
 }
 
 /// Renders an event's severity as a status badge.
 fn severity(row: &EventRow) -> Markup {
-    let name = severity_label(row.severity, &row.event_type);
-    let state = match name {
-        "minor" => tr("unknown"),
-        "notice" => "not_init",
-        name => name,
-    };
-    labelled_badge(state, name)
+    severity_badge(severity_label(row.severity, &row.event_type))
+}
+
+pub(crate) fn severity_badge(severity: &str) -> Markup {
+    match severity {
+        "minor" => labelled_badge("unknown", tr("minor")),
+        "notice" => labelled_badge("not_init", tr("notice")),
+        name => labelled_badge(name, tr(name)),
+    }
 }
 
 /// Returns the IDs of the events that match the submitted filters and are not archived.
@@ -277,10 +277,10 @@ pub(crate) async fn set_status(
     Query(NewStatus { state }): Query<NewStatus>,
     CsrfForm(form): CsrfForm<Vec<(String, String)>>,
 ) -> Result<Response, ErrorPage> {
-    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value);
+    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value);
     let state =
         EventStatus::parse(state.as_deref().unwrap_or(value("state"))).map_err(ApiError::bad_request)?;
-    let ids = if value(tr("all")) == "yes" {
+    let ids = if value("all") == "yes" {
         all_matching(
             &view,
             &view.caller.store(&app)?.limited_to_write_scope(),
@@ -291,7 +291,7 @@ pub(crate) async fn set_status(
         let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| id.parse::<u64>());
         ids.collect::<Result<_, _>>().map_err(|_| ApiError::bad_request("invalid event ID"))?
     };
-    let confirmation = tr!("{} updated.", count_of(ids.len(), "event"));
+    let confirmation = trn!(ids.len(), "{count} event updated.", "{count} events updated.");
     let (user, note) = (view.caller.name().to_owned(), value("note").to_owned());
     view.caller.execute(&app, &UpdateEvents { ids, state: Some(state), user, note }).await?;
     Ok(flash::redirect_with_text(&view, safe_redirect_path(Some(value("back"))), &confirmation))

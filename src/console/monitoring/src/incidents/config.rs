@@ -3,7 +3,6 @@
 use elpis_access::Permission::{EditAlerts, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_store::StoreError;
 use elpis_store::incidents::AddSource;
 use serde_json::{Value, json};
@@ -29,7 +28,7 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
 
 fn plan_sources(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     for (name, rest) in Plan::named_items(value)? {
-        let subject = tr!("incident source {name}");
+        let subject = format!("incident source {name}");
         if plan.check(&subject, Plan::texts(rest, &["name"])).is_some() {
             plan.step(&subject, AddSource(name));
         }

@@ -2,13 +2,14 @@
 
 use super::list_page::{label, priority_badge};
 use super::{SET, page_url, service, timeline};
+use crate::events::page::severity_badge;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::incidents::{Incident, IncidentDetails, IncidentLink};
 use elpis_console_core::app::App;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
+use elpis_console_core::ui::{ErrorPage, ellipsize};
 use elpis_i18n::{html, tr};
 use elpis_monitor::format::format_size;
 use elpis_reports::labels::{format_span, group_label};
@@ -48,7 +49,7 @@ pub(super) async fn render(view: &View, app: &App, id: u32, form: &FormState) ->
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href="/incidents" { "Incidents" } }
         div.head.incident {
-            h1 { (incident.title) } span.sub { "incident " (id) " · " (incident.status.replace('_', " ")) }
+            h1 { (incident.title) } span.sub { "incident " (id) " · " (label(&incident.status).to_lowercase()) }
             @if may_edit { (actions(view, incident)) }
         }
         (form.with_summary(&panels))
@@ -96,28 +97,20 @@ fn facts_panel(view: &View, incident: &Incident) -> Markup {
     } }
 }
 
-fn severity_badge(severity: &str) -> Markup {
-    let state = match severity {
-        "minor" => tr("unknown"),
-        "notice" => "not_init",
-        name => name,
-    };
-    labelled_badge(state, severity)
-}
-
 /// Rewords the text of an event, which may follow the name of its agent.
 fn readable(text: &str) -> String {
-    let start = [tr(": Module '"), tr(": Alert ")].into_iter().filter_map(|start| text.find(start)).min();
+    let start = [": Module '", ": Alert "].into_iter().filter_map(|start| text.find(start)).min();
     let (agent, event) = text.split_at(start.map_or(0, |start| start + 2));
-    format!("{agent}{}", event_summary(event, tr(""), tr("")))
+    format!("{agent}{}", event_summary(event, "", ""))
 }
 
 /// Renders a linked problem or event.
 pub(super) fn link_summary(view: &View, link: &IncidentLink) -> Markup {
-    let text = ellipsize(&readable(&link.text), 160);
+    let text = if link.kind == "event" { readable(&link.text) } else { link.text.clone() };
+    let text = ellipsize(&text, 160);
     html! { div {
         @if let Some(module) = link.module { a href={"/modules/" (module)} { (text) } } @else { (text) }
-        span.under-line { (severity_badge(&link.severity)) " " (link.kind) " · " (view.timestamp(link.at)) }
+        span.under-line { (severity_badge(&link.severity)) " " (tr(&link.kind)) " · " (view.timestamp(link.at)) }
     } }
 }
 
@@ -134,7 +127,7 @@ fn timeline_panel(view: &View, details: &IncidentDetails, may_edit: bool, form: 
             div {
                 span.under-line {
                     (view.exact_time(entry.at)) " · "
-                    @if entry.user.is_empty() { (entry.kind) } @else { strong { (entry.user) } }
+                    @if entry.user.is_empty() { (tr(&entry.kind)) } @else { strong { (entry.user) } }
                     @if !entry.severity.is_empty() { " · " (severity_badge(&entry.severity)) }
                 }
                 p.user-text { @if entry.kind == "event" { (readable(&entry.text)) } @else { (entry.text) } }

@@ -39,7 +39,7 @@ fn input(name: &str, field: Field<'_>, sources: &[String], current_source: &str)
         "status" => field.select(options(STATUSES)),
         "source" => {
             let mut names: Vec<&str> =
-                std::iter::once(tr("")).chain(sources.iter().map(String::as_str)).collect();
+                std::iter::once("").chain(sources.iter().map(String::as_str)).collect();
             if !names.contains(&current_source) {
                 names.push(current_source);
             }
@@ -113,8 +113,8 @@ async fn render_new(view: &View, app: &App, links: &[LinkRow], mut form: FormSta
     };
     let fields = html! {
         @for setting in INCIDENT_SETTINGS.iter().filter(|setting| setting.name != "status") {
-            @let hint = if setting.name == "group" { group_hint.to_owned() } else { format!("{}.", setting.help) };
-            (input(setting.name, form.field(setting.name, setting.label).hint(&hint), &sources, tr("")))
+            @let hint = if setting.name == "group" { group_hint.to_owned() } else { format!("{}.", tr(setting.help)) };
+            (input(setting.name, form.field(setting.name, tr(setting.label)).hint(&hint), &sources, ""))
         }
     };
     let title = if links.is_empty() { tr("Open an incident") } else { tr("Add to an incident") };
@@ -151,8 +151,8 @@ async fn show_for_selection(
     query: Fields,
 ) -> PageResult {
     let query: SettingValues = query.into_iter().collect();
-    if query.get(tr("all")).is_some_and(|all| all == "yes") {
-        let text = tr("An incident cannot link all matching rows. Go back and select the rows individually.");
+    if query.get("all").is_some_and(|all| all == "yes") {
+        let text = "An incident cannot link all matching rows. Go back and select the rows individually.";
         return Err(ApiError::bad_request(text).into());
     }
     let links = service::resolve_links(&view.caller.store(app)?, &request, view.now).await?;

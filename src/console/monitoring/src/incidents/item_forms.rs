@@ -84,19 +84,19 @@ pub(super) async fn download(
     Ok((headers, content).into_response())
 }
 
-/// Renders the dialog that deletes the `noun` at `path` below an incident's URL.
+/// Renders the dialog that deletes the item at `path` below an incident's URL.
 async fn confirm(
     view: &View,
     app: &App,
     id: u32,
-    (noun, path): (&str, &str),
+    (title, button, path): (&str, &str, &str),
     consequence: &str,
 ) -> PageResult {
     view.require_in(&DELETE, view.caller.store(app)?.incident(id).await?.group_id)?;
     let dialog = DeletionDialog {
-        title: &tr!("Delete this {noun}?"),
+        title,
         consequence,
-        button: &tr!("Delete {noun}"),
+        button,
         action: &format!("{}{path}/delete", page_url(id)),
         back: &page_url(id),
     };
@@ -110,7 +110,7 @@ pub(super) async fn confirm_deletion(
 ) -> PageResult {
     let consequence =
         tr("Its notes, attachments and timeline are deleted permanently. Linked events are not affected.");
-    confirm(&view, &app, id, ("incident", tr("")), consequence).await
+    confirm(&view, &app, id, (tr("Delete this incident?"), tr("Delete incident"), ""), consequence).await
 }
 
 pub(super) async fn confirm_note_deletion(
@@ -120,7 +120,14 @@ pub(super) async fn confirm_note_deletion(
 ) -> PageResult {
     let consequence =
         tr("The timeline will show that you deleted a note. Its text remains in the audit log.");
-    confirm(&view, &app, incident, ("note", &format!("/notes/{id}")), consequence).await
+    confirm(
+        &view,
+        &app,
+        incident,
+        (tr("Delete this note?"), tr("Delete note"), &format!("/notes/{id}")),
+        consequence,
+    )
+    .await
 }
 
 pub(super) async fn confirm_detach(
@@ -129,7 +136,14 @@ pub(super) async fn confirm_detach(
     Path((incident, id)): Path<(u32, u32)>,
 ) -> PageResult {
     let consequence = tr("The file is deleted permanently. The timeline will show that you deleted it.");
-    confirm(&view, &app, incident, ("attachment", &format!("/attachments/{id}")), consequence).await
+    confirm(
+        &view,
+        &app,
+        incident,
+        (tr("Delete this attachment?"), tr("Delete attachment"), &format!("/attachments/{id}")),
+        consequence,
+    )
+    .await
 }
 
 pub(super) async fn delete_note(

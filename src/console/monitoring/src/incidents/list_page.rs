@@ -7,7 +7,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_monitor::format::natural_cmp;
 use elpis_reports::labels::group_label;
 use elpis_store::incidents::{CLOSED, IncidentFilter, IncidentRow, PRIORITIES, STATUSES};
@@ -15,12 +15,18 @@ use maud::Markup;
 use std::sync::Arc;
 
 /// Returns the label of a status or a priority, such as `In progress`.
-pub(super) fn label(name: &str) -> String {
-    let mut label = name.replace('_', " ");
-    if let Some(first) = label.get_mut(..1) {
-        first.make_ascii_uppercase();
+pub(crate) fn label(name: &str) -> String {
+    match name {
+        "open" => tr_in("incident", "Open"),
+        "in_progress" => tr_in("incident", "In progress"),
+        "closed" => tr_in("incident", "Closed"),
+        "critical" => tr_in("priority", "Critical"),
+        "high" => tr_in("priority", "High"),
+        "medium" => tr_in("priority", "Medium"),
+        "low" => tr_in("priority", "Low"),
+        other => other,
     }
-    label
+    .to_owned()
 }
 
 /// Returns the options of a drop-down list of statuses or priorities.
@@ -34,7 +40,7 @@ pub(super) fn priority_badge(priority: &str, status: &str) -> Markup {
         _ if status == CLOSED => "not_init",
         "critical" => "critical",
         "high" => "warning",
-        "medium" => tr("unknown"),
+        "medium" => "unknown",
         _ => "not_init",
     };
     labelled_badge(state, &label(priority))
@@ -46,24 +52,23 @@ pub(super) fn owner_label(owner: &str) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, IncidentRow>> {
     vec![
-        Column::new(tr(""), tr("ID"), |row: &IncidentRow| row.id.to_string()).class("muted").hide_on_phone(),
-        Column::new(tr(""), tr("Priority"), |row: &IncidentRow| label(&row.priority))
+        Column::new("", tr("ID"), |row: &IncidentRow| row.id.to_string()).class("muted").hide_on_phone(),
+        Column::new("", tr("Priority"), |row: &IncidentRow| label(&row.priority))
             .markup(|row| priority_badge(&row.priority, &row.status)),
-        Column::new(tr(""), tr("Title"), |row: &IncidentRow| row.title.clone())
+        Column::new("", tr("Title"), |row: &IncidentRow| row.title.clone())
             .primary()
             .class("text")
             .markup(|row| html! { a href=(page_url(row.id)) { (row.title) } }),
-        Column::new(tr(""), tr("Status"), |row: &IncidentRow| label(&row.status)).class("nowrap"),
-        Column::new(tr(""), tr("Owner"), |row: &IncidentRow| row.owner.clone())
+        Column::new("", tr("Status"), |row: &IncidentRow| label(&row.status)).class("nowrap"),
+        Column::new("", tr("Owner"), |row: &IncidentRow| row.owner.clone())
             .markup(|row| owner_label(&row.owner))
             .hide_on_phone(),
-        Column::new(tr(""), tr("Group"), |row: &IncidentRow| group_label(&row.group).to_owned())
-            .hide_on_phone(),
-        Column::new(tr(""), tr("Source"), |row: &IncidentRow| row.source.clone()).hide_when_narrow(),
-        Column::new(tr(""), tr("Opened"), |row: &IncidentRow| view.export_time(row.opened_at))
+        Column::new("", tr("Group"), |row: &IncidentRow| group_label(&row.group).to_owned()).hide_on_phone(),
+        Column::new("", tr("Source"), |row: &IncidentRow| row.source.clone()).hide_when_narrow(),
+        Column::new("", tr("Opened"), |row: &IncidentRow| view.export_time(row.opened_at))
             .markup(|row| view.timestamp(row.opened_at))
             .hide_when_narrow(),
-        Column::new(tr(""), tr("Updated"), |row: &IncidentRow| view.export_time(row.updated_at))
+        Column::new("", tr("Updated"), |row: &IncidentRow| view.export_time(row.updated_at))
             .markup(|row| view.timestamp(row.updated_at))
             .hide_on_phone(),
     ]
@@ -100,7 +105,7 @@ pub(super) async fn show(
         (query.select("owner", tr("Owner"), tr("Any owner"), [(view.caller.name(), tr("Assigned to me"))]))
         (query.select("group", tr("Group"), tr("All groups"), groups))
     };
-    let list = List::new("incident", columns(&view)).filters(filters).empty(html! {
+    let list = List::new(countable("incident"), columns(&view)).filters(filters).empty(html! {
         strong { "No incidents" }
         "An incident collects the problems, events, notes and files of an outage."
         @if view.may(&OPEN) { " Select " a href="/" { "problems" } " or " a href="/events" { "events" } " to open one from them." }

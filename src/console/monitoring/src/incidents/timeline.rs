@@ -2,25 +2,26 @@
 
 use elpis_api::events::severity_name;
 use elpis_api::incidents::{IncidentLink, IncidentTimelineEntry};
+use elpis_i18n::{localize, mark, tr};
 use elpis_store::incidents::{IncidentRecord, LinkRow, RelatedNotification, TextEntry};
 use std::collections::HashSet;
 
 /// The kind of a timeline entry that is a note.
-pub(super) const NOTE: &str = "note";
+pub(super) const NOTE: &str = mark("note");
 
 /// Describes a link in one line.
 pub(super) fn link_text(link: &LinkRow) -> String {
-    let summary = if link.is_whole_agent() { "No data" } else { &link.summary };
+    let summary = if link.is_whole_agent() { tr("No data") } else { &link.summary };
     match (link.agent_alias.as_str(), link.event) {
         ("", _) => summary.to_owned(),
-        (agent, 0) => format!("{summary} on {agent}"),
+        (agent, 0) => tr!("{summary} on {agent}"),
         (agent, _) => format!("{agent}: {summary}"),
     }
 }
 
 pub(super) fn to_link(link: &LinkRow) -> IncidentLink {
     let (kind, target) =
-        if link.event == 0 { ("problem", u64::from(link.module)) } else { ("event", link.event) };
+        if link.event == 0 { (mark("problem"), u64::from(link.module)) } else { (mark("event"), link.event) };
     IncidentLink {
         id: link.id,
         kind: kind.to_owned(),
@@ -33,16 +34,16 @@ pub(super) fn to_link(link: &LinkRow) -> IncidentLink {
 }
 
 fn notification_text(notification: &RelatedNotification) -> String {
-    let subject = if notification.is_recovery { "Recovery notification" } else { "Notification" };
-    let channel = if notification.channel.is_empty() { "a deleted channel" } else { &notification.channel };
-    let outcome = match notification.state.as_str() {
-        "sent" => "was sent",
-        "failed" => "failed",
-        "held" => "needs review",
-        "dropped" => "was cancelled",
-        _ => "is queued",
-    };
-    format!("{subject} via {channel} {outcome}")
+    let subject = if notification.is_recovery { tr("Recovery notification") } else { tr("Notification") };
+    let channel =
+        if notification.channel.is_empty() { tr("a deleted channel") } else { &notification.channel };
+    match notification.state.as_str() {
+        "sent" => tr!("{subject} via {channel} was sent"),
+        "failed" => tr!("{subject} via {channel} failed"),
+        "held" => tr!("{subject} via {channel} needs review"),
+        "dropped" => tr!("{subject} via {channel} was cancelled"),
+        _ => tr!("{subject} via {channel} is queued"),
+    }
 }
 
 /// Returns the timeline, oldest first.
@@ -68,7 +69,7 @@ pub(super) fn build(record: &IncidentRecord) -> Vec<IncidentTimelineEntry> {
     };
     let mut entries = Vec::new();
     for link in record.links.iter().map(to_link) {
-        let text = if link.kind == "problem" { format!("Problem began: {}", link.text) } else { link.text };
+        let text = if link.kind == "problem" { tr!("Problem began: {}", link.text) } else { link.text };
         entries.push(IncidentTimelineEntry {
             severity: link.severity,
             ..entry(&link.kind, link.target, link.at, text)
@@ -83,13 +84,16 @@ pub(super) fn build(record: &IncidentRecord) -> Vec<IncidentTimelineEntry> {
     for notification in &record.notifications {
         let text = on_agent(notification.agent, &notification_text(notification));
         if listed.insert((notification.at, notification.agent, text.clone())) {
-            entries.push(entry("notification", notification.id, notification.at, text));
+            entries.push(entry(mark("notification"), notification.id, notification.at, text));
         }
     }
-    let opened = entry("change", 0, record.incident.opened_at, "Opened the incident.".to_owned());
+    let opened = entry(mark("change"), 0, record.incident.opened_at, tr("Opened the incident.").to_owned());
     entries.push(IncidentTimelineEntry { user: record.incident.opened_by.clone(), ..opened });
     entries.extend(record.notes.iter().map(|note| by_user(NOTE, note.id, note)));
-    entries.extend(record.changes.iter().map(|change| by_user("change", 0, change)));
+    entries.extend(record.changes.iter().map(|change| IncidentTimelineEntry {
+        text: localize(&change.text),
+        ..by_user("change", 0, change)
+    }));
     // The sort is stable, so causes precede reactions within the same second.
     entries.sort_by_key(|entry| entry.at);
     entries

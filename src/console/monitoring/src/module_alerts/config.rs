@@ -3,7 +3,6 @@
 use elpis_access::Permission::{EditAlerts, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;
 use elpis_store::{AlertMode, ConfigAlertMode};
@@ -39,8 +38,9 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
         if applies {
             items.push(json!({ "agent": agent, "module": module, "rule": rule, "mode": mode.name() }));
         } else {
-            let why = tr!("the rule {rule} is set to {}, but no longer applies to this module", mode.name());
-            exporter.omit(&[tr("agent"), &agent, "module", &module], &why);
+            let why =
+                format!("the rule {rule} is set to {}, but no longer applies to this module", mode.name());
+            exporter.omit(&["agent", &agent, "module", &module], &why);
         }
     }
     Ok(items.into())
@@ -50,7 +50,7 @@ fn parse(object: Object) -> Result<ConfigAlertMode, ApiError> {
     let mut values = Plan::texts(object, &KEYS.map(|key| key.0))?;
     let mut take =
         |key: &str| values.remove(key).ok_or_else(|| ApiError::bad_request(format!("{key} is missing")));
-    let (agent, module, rule) = (take(tr("agent"))?, take("module")?, take("rule")?);
+    let (agent, module, rule) = (take("agent")?, take("module")?, take("rule")?);
     Ok(ConfigAlertMode { agent, module, rule, mode: AlertMode::parse(&take("mode")?)? })
 }
 
@@ -59,10 +59,10 @@ async fn plan_modes(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let stored: HashMap<_, AlertMode> = stored.iter().map(|(one, _)| (identity(one), one.mode)).collect();
     let mut seen = HashSet::new();
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let subject = tr!("module_alerts, item {number}");
+        let subject = format!("module_alerts, item {number}");
         let Some(command) = plan.check(&subject, parse(object)) else { continue };
         if !seen.insert(identity(&command)) {
-            plan.errors.push(tr!("{subject}: this rule and module appear twice in the file"));
+            plan.errors.push(format!("{subject}: this rule and module appear twice in the file"));
         } else if stored.get(&identity(&command)) != Some(&command.mode) {
             plan.refer_to(&command.agent, &command.module);
             plan.step(&subject, command);

@@ -8,6 +8,7 @@ use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, url_encode};
 use elpis_i18n::{html, tr};
+use elpis_monitor::alert::Rule;
 use elpis_monitor::{GroupId, ModuleId};
 use elpis_store::{AlertMode, ForceAlert, ModuleAlert, SetAlertMode, limiting_group};
 use maud::Markup;
@@ -29,7 +30,7 @@ fn row(view: &View, module: ModuleId, group: GroupId, alert: &ModuleAlert) -> Ma
     html! { tr { td.name {
         @if may_edit_rule(view, alert) { a href={"/settings/rule?name=" (url_encode(name))} { (name) } } @else { (name) }
         @if let Some(since) = alert.fired_since { " " (badge("alert_fired")) " " span.muted { "for " (view.relative_time(since)) } }
-        small { "When " (ellipsize(&rule.template.condition.format(), 80)) " · " (rule.priority_name()) " priority" }
+        small { "When " (ellipsize(&rule.template.condition.describe(), 80)) " · " (Rule::priority_label(rule.priority_name())) " priority" }
         @if !rule.description.is_empty() { small { (ellipsize(&rule.description, 300)) } }
         @match alert.mode {
             AlertMode::Enabled => { @if alert.rule.standby { small { strong { "On standby" } " for all modules: it fires, but sends no notifications." } } }

@@ -8,7 +8,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in};
 use elpis_monitor::Status;
 use elpis_store::{
     NotificationChannel, NotificationKind, NotificationLogQuery, NotificationRow, ReviewNotification,
@@ -46,9 +46,9 @@ pub(crate) async fn show(
         with_command_output: view.caller.may_in_all_groups(&super::RESEND),
     };
     let (rows, total) = store.notification_log(&log_query).await?;
-    let list = List::new(tr("notification"), columns(&view, &channels))
+    let list = List::new(countable("notification"), columns(&view, &channels))
         .filters(html! {
-            (query.select("state", tr("Status"), tr("Any status"), STATE_FILTERS))
+            (query.select("state", tr("Status"), tr("Any status"), STATE_FILTERS.map(|(value, label)| (value, tr(label)))))
             (query.select("channel", tr("Channel"), tr("Any channel"), channels.iter().map(|channel| (&channel.name, &channel.name))))
         })
         .empty(html! { strong { "No notifications" } "Alert notifications are listed here with their delivery status." });
@@ -67,17 +67,17 @@ pub(crate) async fn show(
 fn columns<'a>(view: &'a View, channels: &'a [NotificationChannel]) -> Vec<Column<'a, NotificationRow>> {
     let queued = |row: &NotificationRow, format| view.format_time(row.queued_ms.div_euclid(1000), format);
     vec![
-        Column::new(tr(""), tr("Time"), move |row| queued(row, "%Y-%m-%d %H:%M:%S %:z")).markup(
+        Column::new("", tr("Time"), move |row| queued(row, "%Y-%m-%d %H:%M:%S %:z")).markup(
             move |row| html! { span.nowrap.less { (queued(row, "%Y-%m-%d")) } " " (queued(row, "%H:%M:%S")) },
         ),
-        Column::new(tr(""), tr("Channel"), |row: &NotificationRow| row.channel.clone()).markup(|row| {
+        Column::new("", tr("Channel"), |row: &NotificationRow| row.channel.clone()).markup(|row| {
             html! { (row.channel) @if !row.to.is_empty() { small.less { (ellipsize(&row.to, 80)) } } }
         }),
-        Column::new(tr(""), tr("Subject"), subject_text).markup(subject).primary(),
-        Column::new(tr(""), tr("Status"), move |row| delivery_status(view, row))
+        Column::new("", tr("Subject"), subject_text).markup(subject).primary(),
+        Column::new("", tr("Status"), move |row| delivery_status(view, row))
             .markup(move |row| html! { (delivery_status(view, row)) (review_buttons(view, channels, row)) }),
-        Column::new(tr(""), tr("Response"), |row: &NotificationRow| {
-            if row.state == "sent" { row.result.clone() } else { String::new() }
+        Column::new("", tr("Response"), |row: &NotificationRow| {
+            if row.state == "sent" { localize(&row.result) } else { String::new() }
         })
         .class("text")
         .hide_on_phone(),
@@ -86,7 +86,7 @@ fn columns<'a>(view: &'a View, channels: &'a [NotificationChannel]) -> Vec<Colum
 
 fn delivery_status(view: &View, row: &NotificationRow) -> String {
     let time = |ms: i64| view.format_time(ms.div_euclid(1000), "%H:%M");
-    let result = ellipsize(&row.result, 200);
+    let result = ellipsize(&localize(&row.result), 200);
     match row.state.as_str() {
         "sent" if row.repeated => tr!("sent at {}, possibly twice", time(row.sent_ms)),
         "sent" => tr!("sent at {}", time(row.sent_ms)),
@@ -94,7 +94,7 @@ fn delivery_status(view: &View, row: &NotificationRow) -> String {
         "held" => tr!("needs review, may have been delivered: {result}"),
         "dropped" => result,
         _ if row.attempts > 0 && !result.is_empty() => tr!("attempt {} failed: {result}", row.attempts),
-        "claimed" | "handing" => "sending".to_owned(),
+        "claimed" | "handing" => tr("sending").to_owned(),
         _ => tr!("scheduled for {}", time(row.due_ms)),
     }
 }
@@ -103,8 +103,8 @@ fn subject_text(row: &NotificationRow) -> String {
     let (kind, payload) = (row.kind.as_str(), &row.payload);
     match row.module_count {
         _ if row.kind == NotificationKind::Test => kind.to_owned(),
-        1 => tr!("{kind}: {} on {}", payload.module, payload.agent),
-        count => tr!("{kind}: {count} modules on {}", payload.agent),
+        1 => format!("{kind}: {} on {}", payload.module, payload.agent),
+        count => format!("{kind}: {count} modules on {}", payload.agent),
     }
 }
 
@@ -145,23 +145,25 @@ fn subject(row: &NotificationRow) -> Markup {
         (state(row))
         @if row.module_count > 1 { " " a href={"/agents/id:" (row.agent)} { (row.module_count) " modules on " (row.payload.agent) } }
         @else if row.module.0 > 0 { " " a href={"/problems/" (row.module) "-" (row.payload.began)} { (ellipsize(&row.payload.module, 80)) " on " (row.payload.agent) } }
-        @if row.kind == NotificationKind::Fired && !row.payload.reason.is_empty() { small { (ellipsize(&row.payload.reason, 160)) } }
-        @if !row.payload.resolution.is_empty() { small { (row.payload.resolution) } }
+        @if row.kind == NotificationKind::Fired && !row.payload.reason.is_empty() { small { (ellipsize(&localize(&row.payload.reason), 160)) } }
+        @if !row.payload.resolution.is_empty() { small { (localize(&row.payload.resolution)) } }
     }
 }
 
 /// Renders the module state that a notification reported.
 fn state(row: &NotificationRow) -> Markup {
     match (row.kind, row.payload.status) {
-        (NotificationKind::Test, _) => labelled_badge("not_init", "test"),
+        (NotificationKind::Test, _) => labelled_badge("not_init", tr("test")),
         // The rule has its own thresholds, so it can fire while the module is normal.
-        (NotificationKind::Fired, Status::Normal) => labelled_badge("warning", "alert"),
+        (NotificationKind::Fired, Status::Normal) => labelled_badge("warning", tr("alert")),
         (NotificationKind::Recovered, _) if row.payload.forced || !row.payload.resolution.is_empty() => {
-            labelled_badge("not_init", "closed")
+            labelled_badge("not_init", tr_in("problem", "closed"))
         }
-        (NotificationKind::Recovered, Status::Normal) => labelled_badge("normal", "resolved"),
+        (NotificationKind::Recovered, Status::Normal) => {
+            labelled_badge("normal", tr_in("problem", "resolved"))
+        }
         (NotificationKind::Recovered, status) => {
-            labelled_badge(status.as_str(), &tr!("now {}", status.as_str()))
+            labelled_badge(status.as_str(), &tr!("now {}", tr(status.as_str())))
         }
         (_, status) => badge(status.as_str()),
     }

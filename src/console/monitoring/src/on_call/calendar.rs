@@ -44,8 +44,8 @@ pub(super) fn render(
         .iter()
         .position(|id| id.is_some() && *id == period.channel_id())
     {
-        Some(index) => tr!("shift shift-{}", index % COLOURS),
-        None => tr("shift nobody").to_owned(),
+        Some(index) => format!("shift shift-{}", index % COLOURS),
+        None => "shift nobody".to_owned(),
     };
     html! { ol.calendar aria-label={"Calendar of " (rotation.name)} { @for day in days {
         @let of_day = || periods.iter().filter(|period| period.start < day.end && period.end > day.start);

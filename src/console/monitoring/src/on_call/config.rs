@@ -3,7 +3,6 @@
 use elpis_access::Permission::{EditAlerts, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;
 use elpis_store::{AddOverride, NotificationChannel};
@@ -55,7 +54,7 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
             let (from, to) = (Exporter::time(one.start), Exporter::time(one.end));
             items.push(json!({ "rotation": one.rotation, "channel": one.channel, "from": from, "to": to }));
         } else {
-            let why = tr!("an override is for {}, which is disabled or a rotation", one.channel);
+            let why = format!("an override is for {}, which is disabled or a rotation", one.channel);
             exporter.omit(&["rotation", &one.rotation], &why);
         }
     }
@@ -64,12 +63,12 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
 
 fn parse(object: Object, plan: &Plan, zone: &TimeZone) -> Result<AddOverride, ApiError> {
     let values = Plan::texts(object, &KEYS.map(|key| key.0))?;
-    let get = |key: &str| values.get(key).map_or(tr(""), |value| value.trim());
+    let get = |key: &str| values.get(key).map_or("", |value| value.trim());
     Ok(AddOverride {
         rotation: get("rotation").to_owned(),
         channel: get("channel").to_owned(),
-        start: plan.fixed_time(tr("from"), get(tr("from")), zone)?,
-        end: plan.fixed_time(tr("to"), get(tr("to")), zone)?,
+        start: plan.fixed_time("from", get("from"), zone)?,
+        end: plan.fixed_time("to", get("to"), zone)?,
         user: plan.caller.name().to_owned(),
     })
 }
@@ -81,10 +80,10 @@ async fn plan_overrides(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let identity =
         |one: &AddOverride| (normalize_name(&one.rotation), normalize_name(&one.channel), one.start, one.end);
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let (subject, parsed) = (tr!("on_call_overrides, item {number}"), parse(object, plan, &zone));
+        let (subject, parsed) = (format!("on_call_overrides, item {number}"), parse(object, plan, &zone));
         let Some(command) = plan.check(&subject, parsed) else { continue };
         if command.start < command.end && command.end <= now {
-            plan.notices.push(tr!("{subject}: skipped, because it has ended"));
+            plan.notices.push(format!("{subject}: skipped, because it has ended"));
         } else if stored.iter().all(|(one, _)| identity(one) != identity(&command)) {
             plan.step(&subject, command);
         }

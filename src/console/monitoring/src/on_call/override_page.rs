@@ -13,7 +13,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, preview_button, preview_region};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::time::{format_time, zone_name};
 use elpis_store::{AddOverride, NotificationChannel};
@@ -28,8 +28,8 @@ pub(super) async fn show(
     let schedules = Schedules::load(&view.caller, &app).await?;
     let mut form = FormState::new(input);
     let rotation = schedules.find_rotation(form.get("rotation"))?;
-    form.set_date_time(tr("from"), view.now, &view.zone);
-    form.set_date_time(tr("to"), schedules.on_call(rotation).until.unwrap_or(view.now + 86_400), &view.zone);
+    form.set_date_time("from", view.now, &view.zone);
+    form.set_date_time("to", schedules.on_call(rotation).until.unwrap_or(view.now + 86_400), &view.zone);
     Ok(render(&view, &schedules, rotation, &form, None))
 }
 
@@ -64,15 +64,15 @@ pub(super) async fn submit(
 
 fn read(view: &View, form: &mut FormState) -> Option<AddOverride> {
     for (name, message) in [
-        ("channel", tr("choose who is on call")),
-        (tr("from"), tr("enter a date and time")),
-        (tr("to"), tr("enter a date and time")),
+        ("channel", "choose who is on call"),
+        ("from", "enter a date and time"),
+        ("to", "enter a date and time"),
     ] {
         if form.get(name).is_empty() {
             form.add_error(name, message);
         }
     }
-    let [start, end] = [tr("from"), tr("to")].map(|name| form.date_time(name, view.now, &view.zone));
+    let [start, end] = ["from", "to"].map(|name| form.date_time(name, view.now, &view.zone));
     let [rotation, channel] = ["rotation", "channel"].map(|name| form.get(name).to_owned());
     let command =
         AddOverride { rotation, channel, start: start?, end: end?, user: view.caller.name().to_owned() };
@@ -86,7 +86,7 @@ fn preview(view: &View, schedules: &Schedules, command: Option<&AddOverride>) ->
     html! { @match command.validate(&schedules.channels, schedules.now) {
         Err(error) => p.note {
             "Cannot add this override: "
-            (error.to_string().lines().map(|line| line.split_once(": ").map_or(line, |(_, why)| why)).collect::<Vec<_>>().join("; ")) "."
+            (error.to_string().lines().map(|line| localize(line.split_once(": ").map_or(line, |(_, why)| why))).collect::<Vec<_>>().join("; ")) "."
         },
         Ok((rotation, channel)) => div.note.info {
             strong { (channel.name) } " replaces:"
@@ -112,10 +112,10 @@ fn render(
         .map(|channel| (channel.name.as_str(), channel.name.as_str()));
     let zone = zone_name(&view.zone);
     let fields = html! {
-        (form.field("channel", tr("On call instead")).required().select([(tr(""), tr("Choose a channel"))].into_iter().chain(channels)))
+        (form.field("channel", tr("On call instead")).required().select([("", tr("Choose a channel"))].into_iter().chain(channels)))
         div.field-pair {
-            (form.field(tr("from"), tr("From")).hint(zone).required().date_time())
-            (form.field(tr("to"), tr("To")).hint(zone).required().date_time())
+            (form.field("from", tr("From")).hint(zone).required().date_time())
+            (form.field("to", tr("To")).hint(zone).required().date_time())
         }
         (preview_region("override-preview", &preview(view, schedules, command)))
     };

@@ -64,7 +64,11 @@ fn panel(view: &View, schedules: &Schedules, rotation: &NotificationChannel, day
         header {
             h2 { (rotation.name) }
             span.muted {
-                "Handover every " (if is_weekly { tr("Monday") } else { "day" }) " at " (format_time_of_day(handover_s)) ", " (zone_name(&schedules.zone))
+
+                    @let time = format_time_of_day(handover_s);
+                    @if is_weekly { "Handover every Monday at " (time) } @else { "Handover every day at " (time) }
+                    ", " (zone_name(&schedules.zone))
+
             }
             @if !rotation.is_read_only { div.tools.end {
                 a.button.soft href={"/on-call/override?rotation=" (name)} data-dialog { "Add override" span.vh { " to " (rotation.name) } }

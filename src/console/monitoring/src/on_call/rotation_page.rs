@@ -11,7 +11,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_region};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::time::{format_time_of_day, offset_at, parse_time_of_day, zone_name};
 use elpis_store::SaveRotation;
@@ -125,7 +125,7 @@ fn preview(view: &View, schedules: &Schedules, command: Option<&SaveRotation>) -
     let now = schedules.now;
     html! { @match command.map(|command| command.preview(&schedules.channels, now, &schedules.zone)) {
         None => p.note.info { "Choose the members and a handover time to see the next shifts." },
-        Some(Err(error)) => p.note { (error.to_string().trim_start_matches("name: ")) },
+        Some(Err(error)) => p.note { (localize(error.to_string().trim_start_matches("name: "))) },
         Some(Ok(rotation)) => div.note.info { "Next shifts, in " (zone_name(&view.zone)) ":" (calendar::list(view, schedules, &rotation, now..now + PREVIEW_S)) },
     } }
 }
@@ -137,7 +137,7 @@ fn member_fields(schedules: &Schedules, form: &FormState) -> Markup {
     let option = |channel: &elpis_store::NotificationChannel| {
         (
             channel.name.clone(),
-            format!("{}{}", channel.name, if channel.disabled { tr(" (disabled, skipped)") } else { tr("") }),
+            format!("{}{}", channel.name, if channel.disabled { tr(" (disabled, skipped)") } else { "" }),
         )
     };
     let options =
@@ -145,7 +145,7 @@ fn member_fields(schedules: &Schedules, form: &FormState) -> Markup {
     html! { fieldset.members {
         legend { "Members, in order" }
         @for index in 0..(used + SPARE_FIELDS).min(MAX_MEMBERS) {
-            @let label = if index == 0 { "Current shift".to_owned() } else { tr!("Shift {}", index + 1) };
+            @let label = if index == 0 { tr("Current shift").to_owned() } else { tr!("Shift {}", index + 1) };
             (form.field(&member_field(index), &label).select(options()))
         }
         p.muted.small { "Each member is a notification channel. " a href="/settings/channel" { "Add a channel" } " for anyone who is missing." }

@@ -33,9 +33,9 @@ fn card(headers: &HeaderMap, title: &str, body: &Markup) -> Response {
 /// Returns the channel that received the link with this token, and the notification's problems that are still
 /// open.
 async fn resolve_link(app: &App, peer: Peer, token: &str) -> Result<(String, Vec<LinkedProblem>), ApiError> {
-    let linked = Caller::from_ack_link(&ACK, tr(""), peer.0).store(app)?.linked_problems(token).await?;
+    let linked = Caller::from_ack_link(&ACK, "", peer.0).store(app)?.linked_problems(token).await?;
     let expired_message =
-        tr("This link has already been used or has expired. Sign in to see the current problems.");
+        "This link has already been used or has expired. Sign in to see the current problems.";
     linked.ok_or_else(|| ApiError::not_found(expired_message))
 }
 

@@ -69,7 +69,7 @@ fn note_form(view: &View, problem: &Problem) -> Markup {
         @if let Some(key) = problem.record { button formaction={"/problems/" (key) "/notes"} disabled[!view.writable] { "Add note" } }
         @if is_unacknowledged {
             button disabled[!view.writable] { "Acknowledge with note" }
-            @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) formnovalidate disabled[!view.writable] { (label) } }
+            @for (length, label) in SNOOZE_OPTIONS { button name="for" value=(length) formnovalidate disabled[!view.writable] { (tr(label)) } }
         }
     };
     html! {

@@ -1,7 +1,8 @@
 //! The name and the cause of a problem, as people read them.
 
 use elpis_console_core::ui::ellipsize;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
+use elpis_monitor::alert::localize_threshold;
 use elpis_monitor::format::reformat_value;
 use elpis_monitor::{AgentId, ModuleId, Status};
 use elpis_store::Problem;
@@ -22,11 +23,12 @@ pub(super) struct Description {
 
 fn cause(status: Status, (data, plain): &(String, String), threshold: &str, error: &str) -> String {
     let value = if data.parse::<f64>().is_ok() { reformat_value(data, plain) } else { ellipsize(data, 1000) };
-    match (threshold, error) {
-        (_, tr("")) if status == Status::Unknown => tr("no data").to_owned(),
-        (tr(""), tr("")) => value,
-        (_, tr("")) => format!("{value} ({threshold})"),
-        (tr(""), _) => error.to_owned(),
+    let (threshold, error) = (localize_threshold(threshold), localize(error));
+    match (threshold.as_str(), error.as_str()) {
+        (_, "") if status == Status::Unknown => tr("no data").to_owned(),
+        ("", "") => value,
+        (_, "") => format!("{value} ({threshold})"),
+        ("", _) => error,
         _ => format!("{value} ({threshold}): {error}"),
     }
 }
@@ -53,10 +55,8 @@ impl Description {
     pub(super) fn of_open(problem: &Problem) -> Description {
         let (name, title) = names(&problem.module, &problem.value.0, &problem.agent_alias);
         let (module, cause) = if problem.module.is_empty() {
-            let modules = match problem.modules.len() {
-                1 => tr("1 module is unknown").to_owned(),
-                count => tr!("all {count} modules are unknown"),
-            };
+            let modules =
+                trn!(problem.modules.len(), "{count} module is unknown", "all {count} modules are unknown");
             (
                 ModuleId(0),
                 if problem.remark.is_empty() { modules } else { format!("{modules}; {}", problem.remark) },

@@ -12,8 +12,8 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::ListQuery;
-use elpis_console_core::ui::{ErrorPage, count_of, flash};
-use elpis_i18n::tr;
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{tr, trn};
 use elpis_monitor::ModuleId;
 use elpis_store::{Acknowledge, Attention, Problem, ProblemFilter, ScopedStore, Unacknowledge};
 use std::collections::HashSet;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 type Fields = [(String, String)];
 
 pub(super) fn value<'a>(form: &'a Fields, name: &str) -> &'a str {
-    form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value)
+    form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value)
 }
 
 /// Returns the IDs of the problems selected in a form.
@@ -39,7 +39,7 @@ async fn bulk_selection(
     now: i64,
     form: &Fields,
 ) -> Result<(Vec<Problem>, usize), ApiError> {
-    if value(form, tr("all")) == "yes" {
+    if value(form, "all") == "yes" {
         let filters = form.iter().filter(|(name, _)| !matches!(&**name, "note" | "back" | "csrf"));
         let filter = table::filter(&ListQuery::new("/", filters.cloned().collect())?);
         return Ok((store.limited_to_write_scope().problem_outlines(now, &filter).await?, 0));
@@ -51,11 +51,18 @@ async fn bulk_selection(
     Ok((problems, resolved))
 }
 
-/// Returns the confirmation of a bulk action. `others` has the number of skipped problems for each reason.
-fn bulk_summary(acknowledged: usize, others: &[(usize, &str)]) -> String {
-    let others =
-        others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}"));
-    format!("{} acknowledged{}.", count_of(acknowledged, "problem"), others.collect::<Vec<_>>().concat())
+/// Returns the confirmation of a bulk action, with the number of skipped problems for each reason.
+fn bulk_summary(acknowledged: usize, skipped: [usize; 4]) -> String {
+    let [owned, resolved, suppressed, unseen] = skipped;
+    let reasons = [
+        trn!(owned, "{count} already acknowledged", "{count} already acknowledged"),
+        trn!(resolved, "{count} already resolved", "{count} already resolved"),
+        trn!(suppressed, "{count} skipped as suppressed", "{count} skipped as suppressed"),
+        trn!(unseen, "{count} skipped as new or changed", "{count} skipped as new or changed"),
+    ];
+    let mut parts = vec![trn!(acknowledged, "{count} problem acknowledged", "{count} problems acknowledged")];
+    parts.extend(reasons.into_iter().zip(skipped).filter(|(_, count)| *count > 0).map(|(text, _)| text));
+    parts.join(", ") + "."
 }
 
 pub(crate) async fn acknowledge(
@@ -65,7 +72,7 @@ pub(crate) async fn acknowledge(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let clock = ClusterClock { now: view.now, zone: view.zone.clone() };
-    let until = snooze_end(&clock, &TimeInput(value(&form, tr("for")).to_owned()), &TimeInput::default())?;
+    let until = snooze_end(&clock, &TimeInput(value(&form, "for").to_owned()), &TimeInput::default())?;
     let (user, note) = (view.caller.name().to_owned(), value(&form, "note").to_owned());
     let back = safe_redirect_path(Some(value(&form, "back")));
 
@@ -81,17 +88,12 @@ pub(crate) async fn acknowledge(
         let unacknowledged = problems.iter().filter(|one| one.attention() == Attention::Unacknowledged);
         let (open, unseen): (Vec<_>, Vec<_>) =
             unacknowledged.partition(|one| one.since.max(one.changed_at) <= shown_at);
-        let skipped = [
-            (count(Attention::Acknowledged), tr("already acknowledged")),
-            (resolved, tr("already resolved")),
-            (count(Attention::Suppressed), tr("skipped as suppressed")),
-            (unseen.len(), tr("skipped as new or changed")),
-        ];
+        let skipped = [count(Attention::Acknowledged), resolved, count(Attention::Suppressed), unseen.len()];
         if !open.is_empty() {
             let modules = open.iter().flat_map(|one| &one.modules).copied().collect();
             view.caller.execute(&app, &Acknowledge { modules, user, note, until }).await?;
         }
-        return Ok(flash::redirect_with_text(&view, back, &bulk_summary(open.len(), &skipped)));
+        return Ok(flash::redirect_with_text(&view, back, &bulk_summary(open.len(), skipped)));
     }
     let ids = selected_ids(&form)?;
     let existing = match ids.first() {
@@ -111,7 +113,7 @@ pub(crate) async fn acknowledge(
     let modules = store.modules_of_problems(&ids, view.now).await?;
     view.caller.execute(&app, &Acknowledge { modules, user, note, until }).await?;
     Ok(match until {
-        0 => flash::redirect_with(back, tr("acknowledged")),
+        0 => flash::redirect_with(back, "acknowledged"),
         until => flash::redirect_with_text(
             &view,
             back,

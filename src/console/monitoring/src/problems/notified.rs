@@ -2,7 +2,7 @@
 
 use elpis_console_core::ui::ellipsize;
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_store::{Attention, Coverage, DeliveryStatus, Problem, ProblemDelivery};
 use maud::Markup;
 
@@ -18,10 +18,10 @@ pub(super) fn short_time(view: &View, at: i64) -> String {
 }
 
 fn describe(view: &View, delivery: &ProblemDelivery) -> String {
-    let (time, reason) = (short_time(view, delivery.at), ellipsize(&delivery.result, 80));
+    let (time, reason) = (short_time(view, delivery.at), ellipsize(&localize(&delivery.result), 80));
     match delivery.status {
         DeliveryStatus::Sent => tr!("sent at {time}"),
-        DeliveryStatus::Sending => "sending".to_owned(),
+        DeliveryStatus::Sending => tr("sending").to_owned(),
         DeliveryStatus::Scheduled => tr!("scheduled for {time}"),
         DeliveryStatus::Retrying => tr!("failed, retrying: {reason}"),
         DeliveryStatus::Failed => tr!("failed: {reason}"),
@@ -33,11 +33,11 @@ fn describe(view: &View, delivery: &ProblemDelivery) -> String {
 fn why_nobody(problem: &Problem) -> (&'static str, &'static str) {
     match problem.coverage {
         Coverage::NoRule => (tr("no rule"), tr("no rule covers this problem")),
-        Coverage::Muted => ("muted", tr("alerts are muted or on standby")),
+        Coverage::Muted => (tr("muted"), tr("alerts are muted or on standby")),
         Coverage::NoChannel => (tr("no channel"), tr("the rule has no channels")),
         Coverage::Covered => match problem.attention() {
             Attention::Acknowledged => (tr("acknowledged"), tr("the problem is acknowledged")),
-            Attention::Suppressed => ("suppressed", tr("notifications are suppressed")),
+            Attention::Suppressed => (tr("suppressed"), tr("notifications are suppressed")),
             Attention::Unacknowledged if problem.alerts.is_empty() => {
                 (tr("not fired yet"), tr("the rule has not fired yet"))
             }

@@ -2,7 +2,7 @@
 
 use elpis_console_core::ui::layout::{View, format_fault_tolerance};
 use elpis_console_core::ui::{badge, format, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{count_of, html, localize, tr};
 use elpis_monitor::StatusCounts;
 use elpis_reports::labels::group_label;
 use elpis_store::{GroupRow, Overview};
@@ -23,13 +23,13 @@ pub(super) fn render(view: &View, overview: &Overview) -> Markup {
 /// Renders how many node failures the cluster tolerates, and what limits that number.
 fn fault_tolerance(view: &View) -> Markup {
     let Some(status) = &view.cluster else {
-        return html! { (labelled_badge(tr("unknown"), tr("The node daemon is not responding"))) p.muted { "Monitoring may still be running, but this node cannot determine its state." } };
+        return html! { (labelled_badge("unknown", tr("The node daemon is not responding"))) p.muted { "Monitoring may still be running, but this node cannot determine its state." } };
     };
     let state = status.tolerance_state();
     let up = status.nodes.iter().filter(|node| node.state == "up").count();
     html! {
         p { (format::emphasized_badge(state, &format_fault_tolerance(status.can_lose))) }
-        @if !status.reason.is_empty() { p.muted { (status.reason) } }
+        @if !status.reason.is_empty() { p.muted { (localize(&status.reason)) } }
         dl.facts {
             dt { "Nodes up" } dd { @if status.is_current() { (up) " of " (status.nodes.len()) } @else { "unknown" } }
             dt { "Master" } dd { (status.master.as_deref().unwrap_or(tr("none"))) }
@@ -54,10 +54,10 @@ fn state_bar(n: &StatusCounts) -> Markup {
     let mut offset = 0.0;
     let segments: Vec<(&str, i64, f64, f64)> = STATES
         .iter()
-        .map(|(state, count_of)| {
-            let width = count_of(n).max(0) as f64 / total * 100.0;
+        .map(|(state, count)| {
+            let width = count(n).max(0) as f64 / total * 100.0;
             offset += width;
-            (*state, count_of(n), offset - width, width)
+            (*state, count(n), offset - width, width)
         })
         .collect();
     html! {
@@ -76,7 +76,7 @@ fn group_table(list: &[GroupRow]) -> Markup {
         @else { table { tbody { @for group in list.iter().take(20) { tr {
             td { (badge(group.status.as_str())) }
             td.name { a href={"/agents?group=" (group.id)} { @if group.name.is_empty() { "group " (group.id) } @else { (group_label(&group.name)) } } }
-            td.num.muted { (group.agents) @if group.agents == 1 { " agent" } @else { " agents" } }
+            td.num.muted { (count_of(group.agents, "agent")) }
         } } } } }
     }
 }

@@ -12,7 +12,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in, trn};
 use elpis_store::pandora::compare::Waiting;
 use elpis_store::{ProblemPage, ProblemQuery, ProblemTotals, ScopedStore, UndeliveredSummary};
 use maud::Markup;
@@ -81,7 +81,7 @@ pub(crate) async fn show(
                     @if view.may(&alerts::SET_RULE) { a href={"/settings/rule?name=" (url_encode(rule))} { (rule) } } @else { (rule) }
                     " never fires. "
                 }
-                "Correct its condition: " (ellipsize(reason, 300))
+                "Correct its condition: " (ellipsize(&localize(reason), 300))
             }
         }
         // Problems that need attention come before the checklist.
@@ -123,7 +123,7 @@ async fn import_notice(view: &View, store: &ScopedStore) -> Result<Markup, Error
 pub(super) fn tabs(query: &ListQuery) -> Markup {
     html! { div.problem-tabs {
         nav.tabs.page-tabs aria-label="Open or resolved" {
-            @for (path, label) in [("/", tr("Open")), ("/problems/resolved", tr("Resolved"))] {
+            @for (path, label) in [("/", tr_in("problems", "Open")), ("/problems/resolved", tr_in("problems", "Resolved"))] {
                 a href=(path) aria-current=[(path == query.path()).then_some("page")] { (label) }
             }
         }
@@ -134,7 +134,7 @@ pub(super) fn tabs(query: &ListQuery) -> Markup {
 /// Returns the title of the browser tab, which starts with the number of unacknowledged problems.
 fn title(is_monitoring: bool, unacknowledged: usize) -> String {
     match unacknowledged {
-        _ if !is_monitoring => "(?) Problems".to_owned(),
+        _ if !is_monitoring => tr("(?) Problems").to_owned(),
         0 => tr("Problems").to_owned(),
         count => tr!("({count}) Problems"),
     }
@@ -155,7 +155,9 @@ fn agent_summary(affected: usize, total: u32) -> String {
     match (total, affected) {
         (0, _) => tr("no agents").to_owned(),
         (total, 0) => count_of(total, "agent"),
-        (total, affected) => tr!("{affected} of {} affected", count_of(total, "agent")),
+        (total, affected) => {
+            trn!(total, "{affected} of {count} agent affected", "{affected} of {count} agents affected")
+        }
     }
 }
 
@@ -168,11 +170,11 @@ fn warnings(view: &View, undelivered: &[UndeliveredSummary]) -> Markup {
     html! {
         @if !undelivered.is_empty() { div.note.bad role="alert" {
             @for one in undelivered.iter().take(8) {
-                p { strong { (one.count) @if one.count == 1 { " notification" } @else { " notifications" } " via " (one.channel) " could not be delivered. " } (ellipsize(&one.reason, 300)) }
+                p { strong { (trn!(one.count, "{count} notification via {channel} could not be delivered.", "{count} notifications via {channel} could not be delivered.", channel = one.channel)) " " } (ellipsize(&localize(&one.reason), 300)) }
             }
             a href="/notifications" { "View notifications" }
         } }
-        @if !list.is_empty() { ul.note { @for text in list.iter().take(8) { li { (text) } } } }
+        @if !list.is_empty() { ul.note { @for text in list.iter().take(8) { li { (localize(text)) } } } }
     }
 }
 

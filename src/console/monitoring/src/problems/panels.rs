@@ -30,7 +30,7 @@ pub(crate) async fn open(view: &View, store: &ScopedStore, agent: AgentId) -> Re
             div.what { (description.link()) }
             small {
                 (view.relative_time(problem.began()))
-                @if !problem.suppressed_by.is_empty() { ", suppressed: " (ellipsize(&problem.suppressed_by, 80)) }
+                @if !problem.suppressed_by.is_empty() { ", suppressed: " (ellipsize(&super::table::suppressor(problem), 80)) }
             }
             (actions::cell(view, problem, &description.title, &html! {}))
         } } }

@@ -21,7 +21,7 @@ use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_span;
 use elpis_store::problem_records::{MAX_COUNTED, ProblemRecord, RETENTION_DAYS, RecordFilter};
@@ -58,32 +58,32 @@ fn counted_up_to(filter: &RecordFilter) -> u64 {
 
 fn columns(view: &View, is_csv: bool) -> Vec<Column<'_, ProblemRecord>> {
     let mut columns = vec![
-        Column::new(tr(""), tr("Severity"), |one: &ProblemRecord| state_label(one.status_name()).to_owned())
+        Column::new("", tr("Severity"), |one: &ProblemRecord| state_label(one.status_name()).to_owned())
             .class("state")
             .markup(|one| badge(one.status_name())),
-        Column::new(tr(""), tr("Agent"), |one: &ProblemRecord| one.agent_alias.clone())
+        Column::new("", tr("Agent"), |one: &ProblemRecord| one.agent_alias.clone())
             .class("agent")
             .markup(|one| html! { a href={"/agents/id:" (one.key.agent)} title=(one.agent_alias) { (one.agent_alias) } }),
-        Column::new(tr(""), tr("Problem"), |one: &ProblemRecord| Description::of_record(one).name)
+        Column::new("", tr("Problem"), |one: &ProblemRecord| Description::of_record(one).name)
             .primary()
             .markup(|one| Description::of_record(one).link()),
-        Column::new(tr(""), tr("Began"), |one: &ProblemRecord| view.export_time(one.key.began))
+        Column::new("", tr("Began"), |one: &ProblemRecord| view.export_time(one.key.began))
             .class("began")
             .markup(|one| html! { (day_and_time(view, one.key.began)) }),
-        Column::new(tr(""), tr("Duration"), |one: &ProblemRecord| duration(one, view.now).to_string())
+        Column::new("", tr("Duration"), |one: &ProblemRecord| duration(one, view.now).to_string())
             .class("since")
             .markup(|one| html! { (format_span(duration(one, view.now))) }),
-        Column::new(tr(""), tr("Owner"), |one: &ProblemRecord| one.owner.clone()).class("handled").markup(|one| {
+        Column::new("", tr("Owner"), |one: &ProblemRecord| one.owner.clone()).class("handled").markup(|one| {
             html! { (one.owner) @if !one.note.is_empty() { " " small title=(one.note) { "“" (ellipsize(&one.note, 120)) "”" } } }
         }),
     ];
     if is_csv {
         columns.extend([
-            Column::new(tr(""), tr("Error"), |one: &ProblemRecord| one.error.clone()),
-            Column::new(tr(""), tr("Value"), |one: &ProblemRecord| one.value.0.clone()),
-            Column::new(tr(""), tr("Threshold"), |one: &ProblemRecord| one.threshold.clone()),
-            Column::new(tr(""), tr("Note"), |one: &ProblemRecord| one.note.clone()),
-            Column::new(tr(""), tr("Record"), |one: &ProblemRecord| one.key.to_string()),
+            Column::new("", tr("Error"), |one: &ProblemRecord| one.error.clone()),
+            Column::new("", tr("Value"), |one: &ProblemRecord| one.value.0.clone()),
+            Column::new("", tr("Threshold"), |one: &ProblemRecord| one.threshold.clone()),
+            Column::new("", tr("Note"), |one: &ProblemRecord| one.note.clone()),
+            Column::new("", tr("Record"), |one: &ProblemRecord| one.key.to_string()),
         ]);
     }
     columns
@@ -97,10 +97,10 @@ fn describe_list<'a>(
 ) -> List<'a, ProblemRecord> {
     let filters = html! {
         (table::severity_and_group_filters(query, groups))
-        (query.hidden(tr("agent")))
-        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
+        (query.hidden("agent"))
+        div.time-range { (form.field("from", tr("From")).date_time()) (form.field("to", tr("To")).date_time()) }
     };
-    List::new("problem", columns(view, query.wants_csv())).filters(filters).empty(html! {
+    List::new(countable("problem"), columns(view, query.wants_csv())).filters(filters).empty(html! {
         strong { "No resolved problems" } "When a problem ends, it stays here with its cause for " (RETENTION_DAYS) " days."
     })
 }
@@ -126,8 +126,8 @@ pub(super) async fn show(
     let body = html! {
         (page::tabs(&query))
         div.head {
-            h1 { "Resolved problems" @if let Some(agent) = &agent { " of " (agent.alias) } }
-            @if agent.is_some() { a href=(query.url_with(tr("agent"), tr(""))) { "Show all agents" } }
+            h1 { @if let Some(agent) = &agent { "Resolved problems of " (agent.alias) } @else { "Resolved problems" } }
+            @if agent.is_some() { a href=(query.url_with("agent", "")) { "Show all agents" } }
         }
         section.panel.problem-rows.resolved-list { @match &found {
             Some(found) => { (list.render(&view, &query, found)) }

@@ -9,7 +9,7 @@ use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, pager};
 use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{badge, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use elpis_monitor::format::{group_label, natural_cmp};
 use elpis_store::{Attention, Group, PROBLEM_SEVERITIES, Problem, ProblemFilter};
 use maud::Markup;
@@ -47,23 +47,23 @@ pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> L
         (query.select("state", tr("State"), tr("Any state"), Attention::ALL.map(|one| (one.as_str(), attention_label(one)))))
     };
     let columns = vec![
-        Column::new(tr(""), tr("ID"), |one: &Problem| one.id().to_string()),
-        Column::new(tr(""), tr("Severity"), |one: &Problem| state_label(one.status_name()).to_owned()),
-        Column::new(tr(""), tr("Agent"), |one: &Problem| one.agent_alias.clone()),
-        Column::new(tr(""), tr("Group"), |one: &Problem| group_label(&one.group).to_owned()),
-        Column::new(tr(""), tr("Module"), |one: &Problem| one.module.clone()),
-        Column::new(tr(""), tr("Value"), |one: &Problem| one.value.1.clone()),
-        Column::new(tr(""), tr("Threshold"), |one: &Problem| one.threshold.clone()),
-        Column::new(tr(""), tr("Since"), |one: &Problem| view.export_time(one.since)),
-        Column::new(tr(""), tr("Notified"), |one: &Problem| notified::text(view, one)),
-        Column::new(tr(""), tr("Acknowledged by"), |one: &Problem| {
+        Column::new("", tr("ID"), |one: &Problem| one.id().to_string()),
+        Column::new("", tr("Severity"), |one: &Problem| state_label(one.status_name()).to_owned()),
+        Column::new("", tr("Agent"), |one: &Problem| one.agent_alias.clone()),
+        Column::new("", tr("Group"), |one: &Problem| group_label(&one.group).to_owned()),
+        Column::new("", tr("Module"), |one: &Problem| one.module.clone()),
+        Column::new("", tr("Value"), |one: &Problem| one.value.1.clone()),
+        Column::new("", tr("Threshold"), |one: &Problem| one.threshold.clone()),
+        Column::new("", tr("Since"), |one: &Problem| view.export_time(one.since)),
+        Column::new("", tr("Notified"), |one: &Problem| notified::text(view, one)),
+        Column::new("", tr("Acknowledged by"), |one: &Problem| {
             one.acknowledgement.as_ref().map(|ack| ack.user.clone()).unwrap_or_default()
         }),
-        Column::new(tr(""), tr("Note"), |one: &Problem| {
+        Column::new("", tr("Note"), |one: &Problem| {
             one.acknowledgement.as_ref().map(|ack| ack.note.clone()).unwrap_or_default()
         }),
-        Column::new(tr(""), tr("Suppressed by"), |one: &Problem| suppression(view, one)),
-        Column::new(tr(""), tr("Error"), |one: &Problem| one.remark.clone()),
+        Column::new("", tr("Suppressed by"), |one: &Problem| suppression(view, one)),
+        Column::new("", tr("Error"), |one: &Problem| one.remark.clone()),
     ];
     let bulk_fields = html! {
         input type="hidden" name="back" value=(view.return_url());
@@ -74,7 +74,7 @@ pub(super) fn list<'a>(view: &'a View, query: &ListQuery, groups: &[Group]) -> L
         BulkAction::post(tr("Acknowledge"), "/problems/ack"),
         BulkAction::get(tr("Add to incident"), "/incidents/from-problems"),
     ];
-    List::new("problem", columns)
+    List::new(countable("problem"), columns)
         .filters(filters)
         .bulk_actions(|one| one.id().to_string(), actions)
         .bulk_fields(bulk_fields)
@@ -117,7 +117,7 @@ pub(super) fn render(
             @if is_selectable { (list.bulk_form(view, query, page)) }
         }
         @if !suppressed.is_empty() { details #held open[query.is_filtered() || query.offset() > 0] {
-            summary.pager { (labelled_badge("held", &tr!("{} suppressed", count(Attention::Suppressed)))) " (no notifications are sent)" }
+            summary.pager { (labelled_badge("held", &trn!(count(Attention::Suppressed), "{count} suppressed", "{count} suppressed"))) " (no notifications are sent)" }
             table { tbody { @for one in suppressed { tr {
                 td.state { (badge(one.status_name())) } td.agent { (agent_link(one)) } td.name { (Description::of_open(one).link()) }
                 td.since { (view.relative_time(one.began())) }
@@ -127,7 +127,7 @@ pub(super) fn render(
             } } } }
             p.pad { a href="/downtimes" { "View downtimes" } }
         } }
-        (pager(query, page.rows.len(), page.total, "problem"))
+        (pager(query, page.rows.len(), page.total, countable("problem")))
     }
 }
 
@@ -135,7 +135,16 @@ pub(super) fn suppression(view: &View, problem: &Problem) -> String {
     match (problem.downtime_end.map(|end| notified::short_time(view, end)), &*problem.suppressed_by) {
         (Some(end), "downtime") => tr!("downtime until {end}"),
         (Some(end), reason) => tr!("downtime until {end}: {reason}"),
-        (None, reason) => reason.to_owned(),
+        (None, _) => suppressor(problem),
+    }
+}
+
+/// Returns what suppresses a problem. The name of a downtime is a user's text.
+pub(super) fn suppressor(problem: &Problem) -> String {
+    match problem.suppressed_by.as_str() {
+        "downtime" => tr!("downtime"),
+        name if problem.downtime_end.is_some() => name.to_owned(),
+        reason => localize(reason),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The condition on which an alert rule fires.
 
+mod describe;
 mod parse;
 
 use super::{Aggregate, PeriodStart};

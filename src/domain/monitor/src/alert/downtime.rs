@@ -4,6 +4,7 @@ use super::Scope;
 use crate::Agent;
 use crate::tags::{ModuleRef, ReportedTags};
 use crate::time::{Crontab, format_duration, format_time_range};
+use elpis_i18n::tr;
 use jiff::tz::TimeZone;
 
 /// A period in which no notifications are sent (`tplanned_downtime`).
@@ -69,9 +70,9 @@ impl Downtime {
         let length_s = if self.length_s > 3600 { self.length_s / 60 * 60 } else { self.length_s };
         let length = format_duration(u32::try_from(length_s).unwrap_or(u32::MAX));
         if self.cron.is_empty() {
-            return format!("for {length}: {}", format_time_range(self.from, self.to, now, zone));
+            return tr!("for {length}: {}", format_time_range(self.from, self.to, now, zone));
         }
-        let never = || format!("never: {:?} is not a valid schedule", self.cron);
+        let never = || tr!("never: {:?} is not a valid schedule", self.cron);
         let Some(crontab) = Crontab::from_stored(&self.cron) else { return never() };
         let first = now.max(self.from);
         let running = self.active_until(first, zone).map(|end| end - self.length_s);
@@ -79,14 +80,17 @@ impl Downtime {
         let end = start + self.length_s;
         let overlaps = crontab.next_start(start + 1, zone).is_some_and(|next| next <= end);
         let skips = crontab.next_start(now + 1, zone).is_some_and(|next| next < start);
-        format!(
-            "for {length}, {}{}{}; {}: {}",
-            crontab.describe(),
-            if overlaps { " (it starts again before it ends)" } else { "" },
-            if skips { " (occurrences before the start of the series are skipped)" } else { "" },
-            if start.max(self.from) <= now { "active now" } else { "next" },
-            format_time_range(start.max(self.from), end, now, zone)
-        )
+        let schedule = [
+            crontab.describe().as_str(),
+            if overlaps { tr(" (it starts again before it ends)") } else { "" },
+            if skips { tr(" (occurrences before the start of the series are skipped)") } else { "" },
+        ]
+        .concat();
+        let period = format_time_range(start.max(self.from), end, now, zone);
+        match start.max(self.from) <= now {
+            true => tr!("for {length}, {schedule}; active now: {period}"),
+            false => tr!("for {length}, {schedule}; next: {period}"),
+        }
     }
 }
 

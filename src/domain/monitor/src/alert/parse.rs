@@ -6,6 +6,7 @@ use crate::time::{
     format_duration, format_time_of_day, format_weekdays, parse_duration, parse_hours, parse_weekdays,
     zone_name,
 };
+use elpis_i18n::tr;
 use jiff::tz::TimeZone;
 
 pub(super) const DAYS: [&str; 7] =
@@ -59,10 +60,10 @@ impl Window {
                 return format!("{}, {}", self.format_hours(), zone_name(zone));
             }
             _ if self.schedule.is_some() => self.format_hours(),
-            _ if self.from == self.to => "all day".to_owned(),
-            0 => format!("{from} to 24:00"),
-            _ if self.from > self.to => format!("{from} to {to} the next day"),
-            _ => format!("{from} to {to}"),
+            _ if self.from == self.to => tr!("all day"),
+            0 => tr!("{from} to 24:00"),
+            _ if self.from > self.to => tr!("{from} to {to} the next day"),
+            _ => tr!("{from} to {to}"),
         };
         format!("{}, {hours}, {}", format_weekdays(self.days), zone_name(zone))
     }

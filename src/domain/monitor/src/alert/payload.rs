@@ -1,8 +1,9 @@
 //! The payload of a notification: a snapshot taken when the alert fired.
 
-use super::{AlertFields, Rule, Subject, expand, resolve_fields};
+use super::{AlertFields, Condition, Rule, Subject, expand, resolve_fields};
 use crate::tags::Tags;
 use crate::{Status, format_with_precision};
+use elpis_i18n::{Language, decimal, localize, tr, tr_in};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -129,6 +130,17 @@ impl AlertPayload {
         payload
     }
 
+    /// Returns the value in the current language. The value of a text module stays as it is.
+    pub fn local_value(&self) -> String {
+        let (number, unit) = self.value.split_at(self.value.find('\u{a0}').unwrap_or(self.value.len()));
+        match number {
+            // Numbers are stored with five decimals, so one that was left as it is may be a text, such as a version.
+            _ if self.value == self.data || self.data.parse::<f64>().is_err() => self.value.clone(),
+            "up" | "down" => tr_in("value", number).to_owned(),
+            _ => decimal(number.to_owned()) + unit,
+        }
+    }
+
     /// Returns the bounds of the threshold, for drawing it. Empty for percentage-change and text thresholds.
     pub fn threshold_bounds(&self) -> Vec<f64> {
         let state = self.status.as_str();
@@ -169,6 +181,23 @@ impl AlertPayload {
         let from_fields = self.field_macros().into_iter().map(|(name, value)| (name.to_owned(), value));
         self.extra_macros.clone().into_iter().chain(from_fields).collect()
     }
+}
+
+/// Translates the stored English description of a threshold or of a rule's condition.
+pub fn localize_threshold(text: &str) -> String {
+    if Language::current() == Language::ENGLISH || text.is_empty() {
+        return text.to_owned();
+    }
+    let Some((status @ ("critical" | "warning"), bounds)) = text.split_once(' ') else {
+        return Condition::parse(text).map_or_else(|_| text.to_owned(), |condition| condition.describe());
+    };
+    let local_word = |word: &str| match word.trim_end().parse::<f64>() {
+        Ok(_) if !bounds.contains("contains") => decimal(word.to_owned()),
+        _ => word.to_owned(),
+    };
+    let condition =
+        localize(&bounds.split_inclusive(char::is_whitespace).map(local_word).collect::<String>());
+    if status == "critical" { tr!("critical {condition}") } else { tr!("warning {condition}") }
 }
 
 /// Returns the macros of the agent, the module and the rule.

@@ -2,6 +2,7 @@
 
 use super::{AlertFields, Condition, FiringLimits, Scope, Window};
 use crate::Severity;
+use elpis_i18n::tr_in;
 use serde::{Deserialize, Serialize};
 
 /// The default group wait, in seconds.
@@ -123,6 +124,18 @@ impl Rule {
     pub fn priority_name(&self) -> &'static str {
         let named = PRIORITIES.iter().find(|(_, priority)| *priority == self.template.priority);
         named.map_or("critical", |(name, _)| name)
+    }
+
+    /// Translates a [`Rule::priority_name`].
+    pub fn priority_label(name: &str) -> &str {
+        match name {
+            "critical" => tr_in("priority", "critical"),
+            "warning" => tr_in("priority", "warning"),
+            "normal" => tr_in("priority", "normal"),
+            "informational" => tr_in("priority", "informational"),
+            "maintenance" => tr_in("priority", "maintenance"),
+            other => other,
+        }
     }
 
     /// Returns the channels to notify of the nth firing, without duplicates.

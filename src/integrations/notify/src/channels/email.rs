@@ -166,7 +166,8 @@ pub const MISSED_RECIPIENTS_PREFIX: &str = "not delivered to ";
 
 /// Returns the result of an email that these recipients will not get.
 pub fn describe_missed(recipients: &[String], reason: &str) -> String {
-    format!("{MISSED_RECIPIENTS_PREFIX}{}: {reason}", recipients.join(", "))
+    // The prefix is spelled out so that the console can translate the sentence.
+    format!("not delivered to {}: {reason}", recipients.join(", "))
 }
 
 fn envelope(

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)] // a failed step ends the test
 
 mod email;
+mod languages;
 mod outbound;
 mod services;
 mod sms;

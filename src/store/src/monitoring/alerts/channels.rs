@@ -24,7 +24,8 @@ use elpis_monitor::alert::{AlertPayload, Rotation, SmsGateway, SmsTarget, Window
 use elpis_monitor::channel::{SERVICES, Target};
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{
-    FieldType, Invalid, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_line, parse_u32,
+    FieldType, Invalid, Setting, SettingChange, apply_changes, format_bool, parse_bool, parse_language,
+    parse_line, parse_u32,
 };
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use elpis_monitor::{AgentId, ModuleId, SettingValues};
@@ -45,7 +46,7 @@ statements! {
     UNDELIVERED_OUTSIDE = concat!("SELECT 1 FROM tmessage m JOIN tagent a ON a.id_agent=m.id_agent \
         WHERE m.state IN ('queued', 'claimed', 'handing', 'failed', 'held') AND m.id_alert_action=? AND NOT ",
         in_scope!("a.id_group"), " LIMIT 1");
-    SET_EXPECT = "INSERT INTO tdelivery (token, value) VALUES (CONCAT('expect:', ?), ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
+    SET_OPTION = "INSERT INTO tdelivery (token, value) VALUES (?, ?) ON DUPLICATE KEY UPDATE value=VALUES(value)";
 }
 
 const MAX_MIN_INTERVAL_S: u32 = 30 * 86_400;
@@ -102,6 +103,15 @@ pub static CHANNEL_SETTINGS: &[Setting<ChannelSettings>] = &[
         ..=200,
         "Text that a successful HTTP response must contain, for SMS gateways and webhooks that report errors with status 200",
         |w| w.channel.expect
+    ),
+    setting!(
+        "language",
+        "Language",
+        FieldType::Language,
+        "The language of the notifications, such as es; empty = English. Syslog and SNMP are always in English, and \
+         an on-call rotation uses each member's language",
+        |w| w.channel.language.clone(),
+        |w, input| w.channel.language = parse_language(input)?
     ),
     setting!(
         "otherwise",
@@ -175,8 +185,12 @@ async fn save_options(
     before: &NotificationChannel,
     after: &NotificationChannel,
 ) -> Result<(), TxAbort> {
-    if before.expect != after.expect {
-        sqlx::query(SET_EXPECT).bind(id).bind(&after.expect).execute(&mut *c).await?;
+    for (name, old, new) in
+        [("expect", &before.expect, &after.expect), ("language", &before.language, &after.language)]
+    {
+        if old != new {
+            sqlx::query(SET_OPTION).bind(format!("{name}:{id}")).bind(new).execute(&mut *c).await?;
+        }
     }
     if before.min_interval_s != after.min_interval_s {
         sqlx::query(DELETE_INTERVAL).bind(id).execute(&mut *c).await?;

@@ -29,8 +29,8 @@ const MAX_CLAIMED: u32 = 5_000;
 statements! {
     CHANNELS = "SELECT id, name, target, service, secret, otherwise, disabled FROM talert_actions ORDER BY name";
     CHANNEL_LIMITS = "SELECT id_alert_action, per_minute, hours FROM talert_action_limits";
-    /// A channel's `expect` setting is the row `expect:ID` of the delivery settings.
-    EXPECTED_RESPONSES = "SELECT CAST(SUBSTRING(token, 8) AS UNSIGNED), value FROM tdelivery WHERE token LIKE 'expect:%'";
+    /// A channel's `expect` and `language` settings are the rows `expect:ID` and `language:ID` of the delivery settings.
+    CHANNEL_OPTIONS = "SELECT token, value FROM tdelivery WHERE token LIKE 'expect:%' OR token LIKE 'language:%'";
     /// A postponed trigger is sent only if its problem is still open. A postponed resolve still goes to the
     /// channels that received the trigger.
     POSTPONE = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v STRAIGHT_JOIN tmessage m ON m.id=v.id \
@@ -128,6 +128,8 @@ pub struct NotificationChannel {
     pub hours: String,
     /// Text that a successful HTTP response must contain; empty if any is accepted.
     pub expect: String,
+    /// The code of the notifications' language; empty = English.
+    pub language: String,
     /// The shortest time between two triggers of the same rule and module, in seconds; 0 = none.
     pub min_interval_s: u32,
     /// For an on-call rotation: its overrides, oldest first.
@@ -280,17 +282,18 @@ async fn load_channel_options(
             (channel.per_minute, channel.hours) = (per_minute, hours);
         }
     }
-    let mut expected: BTreeMap<u64, String> =
-        match sqlx::query_as(EXPECTED_RESPONSES).fetch_all(&mut *c).await {
-            Err(error) if is_schema_outdated(&error) => BTreeMap::new(),
-            rows => rows?.into_iter().collect(),
-        };
+    let mut options: BTreeMap<String, String> = match sqlx::query_as(CHANNEL_OPTIONS).fetch_all(&mut *c).await
+    {
+        Err(error) if is_schema_outdated(&error) => BTreeMap::new(),
+        rows => rows?.into_iter().collect(),
+    };
     crate::monitoring::on_call::overrides::load(c, channels).await?;
     let intervals = super::rules::min_intervals(c).await?;
     let mut owners = crate::db::owner::read(c, crate::db::owner::CHANNEL_OWNERS).await?;
     for channel in channels {
         channel.owner = owners.remove(&channel.id).unwrap_or_default();
-        channel.expect = expected.remove(&channel.id.into()).unwrap_or_default();
+        let mut option = |name: &str| options.remove(&format!("{name}:{}", channel.id)).unwrap_or_default();
+        (channel.expect, channel.language) = (option("expect"), option("language"));
         channel.min_interval_s = intervals.get(&channel.id).copied().unwrap_or(0);
     }
     Ok(())

@@ -5,6 +5,7 @@ use crate::db::statements::statements;
 use crate::db::tags::{self, TaggedModules};
 use crate::monitoring::modules::list::{deleted_ids, unpack_names};
 use crate::{Store, StoreError, boxed};
+use elpis_i18n::{count_of, localize, tr};
 use elpis_monitor::alert::name_list::{self, Entry};
 use elpis_monitor::alert::{ModuleMatcher, Scope};
 use elpis_monitor::format::natural_cmp;
@@ -48,29 +49,27 @@ pub struct ScopeCoverage {
 impl ScopeCoverage {
     /// Returns the counts, such as `1 agent and 20 modules`.
     pub fn counts(&self) -> String {
-        let count = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
-        format!("{} and {}", count(self.agents, "agent"), count(self.modules, "module"))
+        let (agents, modules) = (count_of(self.agents, "agent"), count_of(self.modules, "module"));
+        tr!("{agents} and {modules}")
     }
 
     /// Returns a warning if the scope or one of its entries matches nothing, or is a likely mistake.
     pub fn warning(&self) -> Option<String> {
         let entries: Vec<String> = self.unmatched.iter().map(|entry| format!("{entry:?}")).collect();
         let unmatched = match entries.is_empty() {
-            true => (self.agents == 0).then(|| "nothing matches".to_owned()),
-            false => {
-                let place = if self.has_group { " in this group" } else { "" };
-                Some(format!("nothing matches {}{place}", entries.join(", ")))
-            }
+            true => (self.agents == 0).then(|| tr!("nothing matches")),
+            false if self.has_group => Some(tr!("nothing matches {} in this group", entries.join(", "))),
+            false => Some(tr!("nothing matches {}", entries.join(", "))),
         };
         unmatched
             .into_iter()
-            .chain(self.advice.map(str::to_owned))
+            .chain(self.advice.map(localize))
             .reduce(|first, second| format!("{first}; {second}"))
     }
 
     /// Returns the counts, followed by the warning if there is one.
     pub fn describe(&self) -> String {
-        self.counts() + &self.warning().map(|warning| format!(" (warning: {warning})")).unwrap_or_default()
+        self.counts() + &self.warning().map(|warning| tr!(" (warning: {warning})")).unwrap_or_default()
     }
 }
 

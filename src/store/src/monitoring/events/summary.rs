@@ -4,6 +4,7 @@ use super::EventRow;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::monitoring::problem_records::display_name;
+use elpis_i18n::{localize, tr, tr_in};
 use elpis_monitor::ModuleType;
 use elpis_monitor::format::display_sample;
 use sqlx::mysql::MySqlConnection;
@@ -17,10 +18,10 @@ statements! {
         LEFT JOIN tproblem_record r ON r.id_agent_module=v.id AND r.cause_at=v.t AND r.status=v.s AND r.error<>''";
 }
 
-/// Rewords an event's stored text. `value` is the module's formatted value, and `error` that of its check; both may be
-/// empty. A text that an operator has customized is returned as it is.
+/// Rewords an event's stored text in the current language. `value` is the module's formatted value, and `error` that of
+/// its check; both may be empty. A text that an operator has customized is returned as it is.
 pub fn event_summary(text: &str, value: &str, error: &str) -> String {
-    status_change(text, value, error).or_else(|| alert(text)).unwrap_or_else(|| text.to_owned())
+    status_change(text, value, error).or_else(|| alert(text)).unwrap_or_else(|| localize(text))
 }
 
 fn status_change(text: &str, value: &str, error: &str) -> Option<String> {
@@ -29,20 +30,22 @@ fn status_change(text: &str, value: &str, error: &str) -> Option<String> {
         Some((status, stored)) => (status, stored.strip_suffix(')')?),
         None => (rest, ""),
     };
-    let (state, value) = match (status, if value.is_empty() { stored } else { value }) {
-        ("CRITICAL", "down") => ("is down", ""),
-        ("CRITICAL", value) => ("is critical", value),
-        ("WARNING", value) => ("has a warning", value),
-        ("NORMAL", "up") => ("is up again", ""),
-        ("NORMAL", _) if stored == "N/A" => ("is normal again", ""),
-        ("NORMAL", value) => ("is normal again", value),
-        ("UNKNOWN", _) => ("has no data", ""),
+    let name = display_name(module, stored);
+    let is = |value: &str, word: &str| value == word || value == tr_in("value", word);
+    let (change, value) = match (status, if value.is_empty() { stored } else { value }) {
+        ("CRITICAL", value) if is(value, "down") => (tr!("{name} is down"), ""),
+        ("CRITICAL", value) => (tr!("{name} is critical"), value),
+        ("WARNING", value) => (tr!("{name} has a warning"), value),
+        ("NORMAL", value) if is(value, "up") => (tr!("{name} is up again"), ""),
+        ("NORMAL", _) if stored == "N/A" => (tr!("{name} is normal again"), ""),
+        ("NORMAL", value) => (tr!("{name} is normal again"), value),
+        ("UNKNOWN", _) => (tr!("{name} has no data"), ""),
         _ => return None,
     };
-    let name = display_name(module, stored);
-    Some(match if error.is_empty() { value } else { error } {
-        "" => format!("{name} {state}"),
-        detail => format!("{name} {state}: {detail}"),
+    Some(match (error, value) {
+        ("", "") => change,
+        ("", value) => format!("{change}: {value}"),
+        (error, _) => format!("{change}: {}", localize(error)),
     })
 }
 
@@ -51,18 +54,27 @@ fn alert(text: &str) -> Option<String> {
     if let Some(text) = text.strip_prefix('(') {
         let (rule, rest) = text.split_once(") of (")?;
         let (subject, reason) = rest.split_once(") was suppressed: ")?;
-        return Some(format!("Alert “{rule}” for {subject} was suppressed: {reason}"));
+        let (subject, reason) = (local_subject(subject), localize(reason));
+        return Some(tr!("Alert “{rule}” for {subject} was suppressed: {reason}"));
     }
     let (verb, rest) = text.split_once(" (")?;
     let (rule, rest) = rest.split_once(") assigned to (")?;
     let (subject, reason) = rest.rsplit_once(')')?;
-    let verb = match verb {
-        "fired" => "fired",
-        "recovered" => "resolved",
-        "ceased" => "ended",
+    let subject = local_subject(subject);
+    let change = match verb {
+        "fired" => tr!("Alert “{rule}” fired for {subject}"),
+        "recovered" => tr!("Alert “{rule}” resolved for {subject}"),
+        "ceased" => tr!("Alert “{rule}” ended for {subject}"),
         _ => return None,
     };
-    Some(format!("Alert “{rule}” {verb} for {subject}{reason}"))
+    Some(change + &localize(reason))
+}
+
+/// The subject of an alert is a module's name, or all modules of an agent.
+fn local_subject(subject: &str) -> String {
+    subject
+        .strip_prefix("all modules of ")
+        .map_or_else(|| subject.to_owned(), |alias| tr!("all modules of {alias}"))
 }
 
 /// Adds units and errors to the summaries of status changes. A module without a name is outside the reader's scope.

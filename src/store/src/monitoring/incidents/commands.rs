@@ -73,8 +73,13 @@ fn describe(changes: &[SettingChange]) -> String {
     let describe_one = |change: &SettingChange| match (change.name, change.values.1.as_str()) {
         ("group", _) => "Moved the incident to another group.".to_owned(),
         ("description", _) => "Changed the description.".to_owned(),
+        ("owner", "") => "Removed the owner.".to_owned(),
+        ("owner", owner) => format!("Set the owner to {owner}."),
+        ("source", "") => "Removed the source.".to_owned(),
+        ("source", source) => format!("Set the source to {source}."),
         (name, "") => format!("Removed the {name}."),
         ("status", status) => format!("Set the status to {}.", status.replace('_', " ")),
+        ("priority", priority) => format!("Set the priority to {priority}."),
         ("title", title) => format!("Set the title to “{title}”."),
         (name, value) => format!("Set the {name} to {value}."),
     };

@@ -1,14 +1,15 @@
 //! An incident's editable fields and their validation.
 
+use elpis_i18n::mark;
 use elpis_monitor::GroupId;
 use elpis_monitor::setting::{FieldType, Setting, check_length, parse_line};
 
 /// The priorities, highest first.
-pub const PRIORITIES: &[&str] = &["critical", "high", "medium", "low"];
+pub const PRIORITIES: &[&str] = &["critical", mark("high"), mark("medium"), mark("low")];
 /// The status of an incident that needs no more work.
-pub const CLOSED: &str = "closed";
+pub const CLOSED: &str = mark("closed");
 /// The statuses, in their usual order.
-pub const STATUSES: &[&str] = &["open", "in_progress", CLOSED];
+pub const STATUSES: &[&str] = &[mark("open"), "in_progress", CLOSED];
 
 /// An incident without its notes, attachments and links.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

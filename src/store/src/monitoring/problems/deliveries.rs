@@ -6,6 +6,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::monitoring::notifications::scope::NotificationScope;
 use crate::{Store, StoreError};
+use elpis_i18n::tr;
 use elpis_monitor::alert::{AlertingConfig, Condition, Rule, RuleIndex, Sample};
 use elpis_monitor::tags::ModuleRef;
 use elpis_monitor::{Agent, AgentId, ModuleId, Status};
@@ -164,8 +165,8 @@ fn add_triggers(
         let is_visible = scope.includes_channel(channel);
         let name = match channels.get(&channel) {
             Some(name) if is_visible => name,
-            Some(_) => "Another group's channel",
-            None => "Deleted channel",
+            Some(_) => tr("Another group's channel"),
+            None => tr("Deleted channel"),
         };
         let result = scope.result(if is_visible { name } else { "" }, result);
         let member = u32::try_from(member).ok().filter(|id| is_visible && scope.includes_channel(*id));

@@ -4,7 +4,7 @@ use super::kind::{HttpService, Kind, ROTATION, TELEGRAM_API};
 use super::target::{CUSTOM_ENDPOINT, is_snmp_v3, stored_url};
 use crate::alerts::editor::secret_field;
 use elpis_console_core::ui::form::{FormState, shown_when};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::channel::redact_target;
 use elpis_store::NotificationChannel;
 use maud::Markup;
@@ -46,7 +46,7 @@ impl TargetFields<'_> {
                 (shown_when("gateway", &["command"], &self.command(tr("Optional. By default, the command gets the phone number and the text."))))
             }
             ("syslog", _) => {
-                (form.field("protocol", tr("Transport")).select([("syslog", "UDP"), ("syslog+tcp", "TCP"), ("syslog+tls", tr("TLS"))]))
+                (form.field("protocol", tr("Transport")).select([("syslog", "UDP"), ("syslog+tcp", "TCP"), ("syslog+tls", "TLS")]))
                 (self.host_and_port(tr("Optional. The default is 514, or 6514 with TLS.")))
             }
             (ROTATION, _) => { @if let Some(channel) = self.stored {
@@ -77,14 +77,14 @@ impl TargetFields<'_> {
         let form = self.form;
         let has_token = stored_url(self.stored).is_some_and(|url| url.starts_with(TELEGRAM_API));
         html! {
-            @if http.endpoints.is_empty() { (self.url("URL", http.url_hint)) } @else {
-                (form.field("endpoint", tr("Server")).select(http.endpoints.iter().copied().chain([(CUSTOM_ENDPOINT, tr("Custom URL"))])))
-                (shown_when("endpoint", &[CUSTOM_ENDPOINT], &self.url(tr("Custom URL"), http.url_hint)))
+            @if http.endpoints.is_empty() { (self.url("URL", tr(http.url_hint))) } @else {
+                (form.field("endpoint", tr("Server")).select(http.endpoints.iter().map(|(url, label)| (*url, tr(label))).chain([(CUSTOM_ENDPOINT, tr("Custom URL"))])))
+                (shown_when("endpoint", &[CUSTOM_ENDPOINT], &self.url(tr("Custom URL"), tr(http.url_hint))))
             }
             @if http.endpoints.iter().any(|(url, _)| *url == TELEGRAM_API) {
                 (shown_when("endpoint", &[TELEGRAM_API], &secret_field(form, ("token", tr("Bot token"), tr("The token that BotFather gave you.")), has_token, false)))
             }
-            @if let Some(key) = &http.key { (secret_field(form, ("secret", key.label, key.hint), self.has_key(), !key.is_required)) }
+            @if let Some(key) = &http.key { (secret_field(form, ("secret", tr(key.label), tr(key.hint)), self.has_key(), !key.is_required)) }
         }
     }
 
@@ -96,10 +96,10 @@ impl TargetFields<'_> {
                 Ok(names) if !names.is_empty() => {
                     @let missing = Some(current).filter(|name| !name.is_empty() && names.iter().all(|other| other != name));
                     @let options = names.iter().map(String::as_str).chain(missing).map(|name| (name, name));
-                    (field.hint(tr("Upload others on the Commands tab of the alert settings.")).select(std::iter::once((tr(""), tr("Choose a command"))).chain(options)))
+                    (field.hint(tr("Upload others on the Commands tab of the alert settings.")).select(std::iter::once(("", tr("Choose a command"))).chain(options)))
                 }
                 Ok(_) => (field.hint(tr("There are no commands yet. Enter a name, and upload the program on the Commands tab of the alert settings.")).text()),
-                Err(why) => (field.hint(&tr!("Cannot list the commands: {why}")).text()),
+                Err(why) => (field.hint(&tr!("Cannot list the commands: {why}", why = localize(why))).text()),
             }
             (form.field("arguments", tr("Arguments")).hint(arguments_hint).text())
         }
@@ -122,7 +122,7 @@ impl TargetFields<'_> {
                 (form.field("user", tr("User")).text())
                 (form.field("auth", tr("Authentication protocol")).select(AUTH_PROTOCOLS))
                 (secret_field(form, ("secret", tr("Authentication password"), tr("At least 8 characters.")), is_v3, false))
-                (form.field("privacy", tr("Privacy protocol")).select(PRIVACY_PROTOCOLS))
+                (form.field("privacy", tr("Privacy protocol")).select(PRIVACY_PROTOCOLS.map(|(value, label)| (value, tr(label)))))
                 (secret_field(form, ("privacy_password", tr("Privacy password"), tr("If you enter only the authentication password, it is used for both.")), is_v3, false))
             }))
         }

@@ -1,11 +1,10 @@
 //! The panel with the result of a channel's latest test notification.
 
 use crate::alerts::editor::url;
-use elpis_console_core::ui::count_of;
 use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_store::NotificationRow;
 use maud::Markup;
 
@@ -40,15 +39,16 @@ fn result(view: &View, test: &NotificationRow) -> Markup {
         "failed" => ("critical", tr("Failed").to_owned()),
         "held" => ("warning", tr("May have been delivered").to_owned()),
         "dropped" => ("not_init", tr("Cancelled").to_owned()),
-        _ if test.attempts > 0 && !test.result.is_empty() => {
-            ("critical", tr!("{} failed; retrying", count_of(test.attempts, "attempt")))
-        }
+        _ if test.attempts > 0 && !test.result.is_empty() => (
+            "critical",
+            trn!(test.attempts, "{count} attempt failed; retrying", "{count} attempts failed; retrying"),
+        ),
         _ if view.now - queued > EXPECTED_WAIT_S => ("warning", tr("Not sent yet").to_owned()),
         _ => ("not_init", tr("Sending…").to_owned()),
     };
     html! {
         p { (emphasized_badge(state, &label)) }
-        @if !test.result.is_empty() { p.response { (test.result) } }
+        @if !test.result.is_empty() { p.response { (localize(&test.result)) } }
         p.muted.small { "Requested " (view.timestamp(queued)) }
     }
 }

@@ -15,7 +15,7 @@ use elpis_console_core::ui::form::ACTION_FIELD;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -39,11 +39,11 @@ pub(super) fn channel_links(caller: &Caller, command: &AlertCommand) -> Markup {
 fn status_badge(command: &AlertCommand) -> Markup {
     let state = match command.status.as_str() {
         "ready" => "normal",
-        "distributing" => tr("unknown"),
+        "distributing" => "unknown",
         _ if command.channels.is_empty() => "warning",
         _ => "critical",
     };
-    labelled_badge(state, &command.status)
+    labelled_badge(state, tr(&command.status))
 }
 
 /// A test goes through a channel, because that has the command's arguments.
@@ -64,7 +64,7 @@ fn columns(view: &View) -> Vec<Column<'_, AlertCommand>> {
         Column::new("status", tr("Status"), |one: &AlertCommand| one.status.clone()).markup(status_badge),
         Column::new("name", tr("Command"), |one: &AlertCommand| one.name.clone()).primary().markup(|one| html! {
             (one.name)
-            @for text in [&one.description, &one.error] { @if !text.is_empty() { span.under-line { (text) } } }
+            @for text in [&one.description, &localize(&one.error)] { @if !text.is_empty() { span.under-line { (text) } } }
         }),
         Column::new("origin", tr("Origin"), |one: &AlertCommand| one.origin.clone()).markup(move |one| html! {
             @if one.origin == "installed" {
@@ -88,7 +88,7 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let commands = service::list(&view.caller, &app).await?;
     let (pending, policy) = review_page::panels::<Commands>(&view, &app).await?;
-    let list = List::new("command", columns(&view)).empty(html! {
+    let list = List::new(countable("command"), columns(&view)).empty(html! {
         strong { "No commands yet" } "A command is a script or an executable that a channel runs for each notification."
     });
     let page = list.paginate(&query, commands);
@@ -116,7 +116,7 @@ pub(super) async fn confirm_deletion(
         (tr!("Delete the command {name}?"), text, tr("Delete command"))
     } else {
         let text = html! { "To delete it, first change or delete these channels: " (channel_links(&view.caller, &command)) "." };
-        (tr!("The command {name} is in use"), text, tr(""))
+        (tr!("The command {name} is in use"), text, "")
     };
     let dialog = DeletionDialog {
         title: &title,

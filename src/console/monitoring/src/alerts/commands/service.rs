@@ -6,6 +6,7 @@ use elpis_command_runner::{InstalledCommand, installed, uploaded_hash};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_store::StoreError;
 use elpis_store::plugins::{ProgramInfo, ProgramKind};
 use std::collections::BTreeMap;
@@ -17,9 +18,9 @@ const KIND: ProgramKind = ProgramKind::AlertCommand;
 fn describe_upload(uploads: &Path, program: ProgramInfo) -> AlertCommand {
     let file = program.file.unwrap_or_default();
     let (status, error) = match uploaded_hash(uploads, &program.name, Duration::ZERO) {
-        Ok(Some(sha256)) if sha256 == file.sha256 => ("ready", String::new()),
-        Ok(_) => ("distributing", "this node does not have the current file yet".to_owned()),
-        Err(why) => ("unusable", why),
+        Ok(Some(sha256)) if sha256 == file.sha256 => (mark("ready"), String::new()),
+        Ok(_) => (mark("distributing"), "this node does not have the current file yet".to_owned()),
+        Err(why) => (mark("unusable"), why),
     };
     AlertCommand {
         status: status.to_owned(),
@@ -70,13 +71,13 @@ pub(crate) async fn list(caller: &Caller, app: &App) -> Result<Vec<AlertCommand>
         ..AlertCommand::default()
     };
     for change in pending.into_iter().filter(|one| one.kind == KIND) {
-        commands.entry(change.program.name).or_insert_with(|| absent("pending", "it awaits approval"));
+        commands.entry(change.program.name).or_insert_with(|| absent(mark("pending"), "it awaits approval"));
     }
     for channel in channels {
         let Some(name) = channel.command() else { continue };
         commands
             .entry(name)
-            .or_insert_with(|| absent("missing", "upload a command with this name"))
+            .or_insert_with(|| absent(mark("missing"), "upload a command with this name"))
             .channels
             .push(channel.name);
     }

@@ -58,7 +58,7 @@ pub(crate) async fn submit(
     if !mail.is_empty() {
         form.check("mail", Mailbox::parse_list(&mail));
         if channels.iter().any(|channel| is_same_name(&channel.name, CHANNEL)) {
-            let text = tr!(
+            let text = format!(
                 "Notifications are already set up. To change the recipients, edit the channel {CHANNEL}."
             );
             return Err(ApiError::new(StatusCode::CONFLICT, text).into());

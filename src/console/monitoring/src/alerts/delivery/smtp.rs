@@ -53,10 +53,10 @@ fn read_server(form: &mut FormState, index: usize) -> Option<String> {
     if !port.is_empty() {
         form.check(&input(index, "port"), parse_u32(&port, 1, 65_535))?;
     }
-    let options = if form.is_checked(&input(index, "anonymous")) { "?auth=none" } else { tr("") };
+    let options = if form.is_checked(&input(index, "anonymous")) { "?auth=none" } else { "" };
     let url = format!("{scheme}://{}{options}", authority(&host, &port));
     let is_valid = SmtpRelay::parse_list(&url).is_ok_and(|servers| servers.len() == 1);
-    let error = || tr("enter one host name or IP address, such as mail.example.org").to_owned();
+    let error = || "enter one host name or IP address, such as mail.example.org".to_owned();
     form.check(&input(index, "host"), is_valid.then_some(url).ok_or_else(error))
 }
 
@@ -67,8 +67,8 @@ pub(super) fn server_fields(form: &FormState, index: usize) -> Markup {
     let host_label = if index == 0 { tr("SMTP server").to_owned() } else { tr!("Backup server {index}") };
     html! { div.smtp-server {
         (form.field(&input(index, "host"), &host_label).placeholder("mail.example.org").text())
-        (form.field(&input(index, "scheme"), &label(tr("Encryption"))).select(SCHEMES))
-        (form.field(&input(index, "port"), &label(tr("Port"))).placeholder("default").number())
+        (form.field(&input(index, "scheme"), &label(tr("Encryption"))).select(SCHEMES.map(|(value, label)| (value, tr(label)))))
+        (form.field(&input(index, "port"), &label(tr("Port"))).placeholder(tr("default")).number())
     } }
 }
 

@@ -1,7 +1,7 @@
 //! The inputs of a rule's condition: a drop-down list, and the operands of the selected entry.
 
 use elpis_console_core::ui::form::{FormState, shown_when};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, mark, tr, tr_in};
 use elpis_monitor::alert::{Aggregate, Comparison, Condition, PeriodStart};
 use maud::Markup;
 
@@ -17,7 +17,7 @@ const KINDS: [(&str, &str); 19] = [
     ("at most", "is at most"),
     ("within", "is strictly between"),
     ("outside", "is outside the range"),
-    ("is", "equals"),
+    ("is", mark("equals")),
     ("is not", "does not equal"),
     ("matches", "matches the pattern"),
     ("matches not", "does not match the pattern"),
@@ -35,15 +35,19 @@ const WITH_NUMBER: &[&str] = &["above", "at least", "below", "at most"];
 const WITH_RANGE: &[&str] = &["within", "outside"];
 const WITH_TEXT: &[&str] = &["is", "is not", "matches", "matches not"];
 const FUNCTIONS: [(&str, &str); 4] =
-    [("avg", "average"), ("min", "minimum"), ("max", "maximum"), ("sum", "sum")];
-const PERIODS: [(&str, &str); 4] =
-    [("last", "over the last"), ("today", "today"), ("this week", "this week"), ("this month", "this month")];
+    [("avg", mark("average")), ("min", mark("minimum")), ("max", mark("maximum")), ("sum", mark("sum"))];
+const PERIODS: [(&str, &str); 4] = [
+    ("last", "over the last"),
+    ("today", mark("today")),
+    ("this week", "this week"),
+    ("this month", "this month"),
+];
 const COMPARISONS: [(&str, &str); 5] = [
     ("above", "is above"),
     ("at least", "is at least"),
     ("below", "is below"),
     ("at most", "is at most"),
-    ("equals", "equals"),
+    ("equals", mark("equals")),
 ];
 const DEFAULT_PERIOD_S: u32 = 15 * 60;
 
@@ -55,9 +59,9 @@ pub(super) fn set(form: &mut FormState, condition: &Condition) {
     match condition {
         Condition::Complex { of, since, is, value } => {
             let function = match of {
-                Aggregate::Avg => tr("avg"),
-                Aggregate::Min => tr("min"),
-                Aggregate::Max => tr("max"),
+                Aggregate::Avg => "avg",
+                Aggregate::Min => "min",
+                Aggregate::Max => "max",
                 Aggregate::Sum => "sum",
             };
             let period = match since {
@@ -65,15 +69,15 @@ pub(super) fn set(form: &mut FormState, condition: &Condition) {
                     form.set_duration("when.length", *seconds);
                     "last"
                 }
-                PeriodStart::Today => tr("today"),
-                PeriodStart::ThisWeek => tr("this week"),
-                PeriodStart::ThisMonth => tr("this month"),
+                PeriodStart::Today => "today",
+                PeriodStart::ThisWeek => "this week",
+                PeriodStart::ThisMonth => "this month",
             };
             let comparison = match is {
                 Comparison::Greater => "above",
-                Comparison::GreaterOrEqual => tr("at least"),
+                Comparison::GreaterOrEqual => "at least",
                 Comparison::Lower => "below",
-                Comparison::LessOrEqual => tr("at most"),
+                Comparison::LessOrEqual => "at most",
                 Comparison::Equal => "equals",
             };
             form.set("when", if value.is_some() { AGGREGATE } else { BASELINE });
@@ -106,16 +110,16 @@ pub(super) fn set(form: &mut FormState, condition: &Condition) {
 pub(super) fn read(form: &mut FormState) -> String {
     let kind = form.get("when").to_owned();
     let period = match form.get("when.period") {
-        "last" => tr!("last {}", form.duration_text("when.length")),
+        "last" => format!("last {}", form.duration_text("when.length")),
         calendar => calendar.to_owned(),
     };
-    let statistic = tr!("{} of {period}", form.get("when.function"));
+    let statistic = format!("{} of {period}", form.get("when.function"));
     let mut number = |name: &str| {
         let value = form.get(name).to_owned();
-        let error = match Condition::parse(&tr!("above {value}")) {
+        let error = match Condition::parse(&format!("above {value}")) {
             Ok(Condition::Max { .. }) => return value,
             Err(why) if !value.is_empty() => why,
-            _ => tr("enter a number").to_owned(),
+            _ => "enter a number".to_owned(),
         };
         form.add_error(name, &error);
         // The error is at the operand; a valid stand-in avoids a second one at the list.
@@ -141,15 +145,19 @@ fn read_text(form: &mut FormState, kind: &str) -> String {
     // After "is" or "matches", a leading "not" would invert the condition.
     let is_negation = text.to_lowercase().starts_with("not ");
     let error = match kind {
-        _ if text.is_empty() => tr("enter a value"),
-        "matches" if is_negation => return tr!("matches ({text})"),
-        tr("is") if is_negation => {
-            tr("to compare with a text that begins with \"not\", choose \"matches the pattern\"")
+        _ if text.is_empty() => "enter a value",
+        "matches" if is_negation => return format!("matches ({text})"),
+        "is" if is_negation => {
+            "to compare with a text that begins with \"not\", choose \"matches the pattern\""
         }
         _ => return format!("{kind} {text}"),
     };
     form.add_error("when.text", error);
     "always".to_owned()
+}
+
+fn translate<'a>((value, label): (&'a str, &'a str)) -> (&'a str, &'a str) {
+    (value, tr(label))
 }
 
 /// Renders the inputs as part of a sentence.
@@ -160,18 +168,18 @@ pub(super) fn fields(form: &FormState) -> Markup {
     let unknown = Some((current, current))
         .filter(|_| !current.is_empty() && KINDS.iter().all(|(kind, _)| *kind != current));
     html! {
-        (field("when", tr("Condition")).select(KINDS.into_iter().chain(unknown)))
-        (shown_when("when", &[BASELINE], &html! { "the value" (field("when.relation", tr("Comparison with the statistic")).select(COMPARISONS)) }))
+        (field("when", tr("Condition")).select(KINDS.map(translate).into_iter().chain(unknown)))
+        (shown_when("when", &[BASELINE], &html! { "the value" (field("when.relation", tr("Comparison with the statistic")).select(COMPARISONS.map(translate))) }))
         (shown_when("when", &[AGGREGATE, BASELINE], &html! {
-            "its" (field("when.function", tr("Statistic")).select(FUNCTIONS))
-            (field("when.period", tr("Period")).select(PERIODS))
+            "its" (field("when.function", tr("Statistic")).select(FUNCTIONS.map(translate)))
+            (field("when.period", tr("Period")).select(PERIODS.map(translate)))
             (shown_when("when.period", &["last"], &field("when.length", tr("Length of the period")).duration()))
         }))
-        (shown_when("when", &[AGGREGATE], &field("when.comparison", tr("Comparison")).select(COMPARISONS)))
-        (shown_when("when", &[WITH_NUMBER, &[AGGREGATE]].concat(), &html! { span.operand { (field("when.number", tr("Threshold")).placeholder("number").text()) } }))
+        (shown_when("when", &[AGGREGATE], &field("when.comparison", tr("Comparison")).select(COMPARISONS.map(translate))))
+        (shown_when("when", &[WITH_NUMBER, &[AGGREGATE]].concat(), &html! { span.operand { (field("when.number", tr("Threshold")).placeholder(tr("number")).text()) } }))
         (shown_when("when", WITH_RANGE, &html! {
-            span.operand { (field("when.min", tr("Lower bound")).placeholder(tr("from")).text()) } "–"
-            span.operand { (field("when.max", tr("Upper bound")).placeholder(tr("to")).text()) }
+            span.operand { (field("when.min", tr("Lower bound")).placeholder(tr_in("range", "from")).text()) } "–"
+            span.operand { (field("when.max", tr("Upper bound")).placeholder(tr_in("range", "to")).text()) }
         }))
         (shown_when("when", WITH_TEXT, &field("when.text", tr("Value or regular expression")).placeholder(tr("value or pattern")).text()))
     }

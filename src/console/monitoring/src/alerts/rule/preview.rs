@@ -4,7 +4,7 @@ use crate::alerts::service::{coverage_counts, is_same_name, on_call, rule_covera
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, preview_region};
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::alert::{RuleChannel, SpecialDay, Window, seconds_until_open};
 use elpis_monitor::channel::Target;
 use elpis_monitor::time::{Direction, format_duration, offset_at, parse_time};
@@ -45,10 +45,10 @@ fn first_active_time(window: &Window, calendar: &[SpecialDay], start: i64, zone:
 impl Preview {
     pub(super) async fn load(store: &ScopedStore, draft: &RuleSettings) -> Result<Preview, ApiError> {
         let scope = &draft.rule.scope;
-        let values = [("modules", &scope.modules), (tr("agents"), &scope.agents), ("group", &draft.group)];
+        let values = [("modules", &scope.modules), ("agents", &scope.agents), ("group", &draft.group)];
         let values = values.map(|(name, value)| (name.to_owned(), value.clone())).into();
         Ok(Preview {
-            coverage: rule_coverage(store, tr(""), &values).await?,
+            coverage: rule_coverage(store, "", &values).await?,
             channels: store.channels().await?,
             zone: store.time_zone().await?,
             calendar: store.holidays().await?,
@@ -100,8 +100,10 @@ impl Preview {
             "" => Ok(view.now),
             text => parse_time(text, view.now, &view.zone, Direction::Either),
         };
-        let timeline =
-            start.map_or_else(|why| html! { p.note { (why) } }, |start| self.timeline(view, draft, start));
+        let timeline = start.map_or_else(
+            |why| html! { p.note { (localize(&why)) } },
+            |start| self.timeline(view, draft, start),
+        );
         let now = view.format_time(view.now, "%Y-%m-%dT%H:%M");
         html! {
             section.panel.coverage-beside {
@@ -130,7 +132,7 @@ impl Preview {
                 p.muted.small { (coverage.examples.join(", ")) @if more > 0 { " and " (more) " more" } }
             }
             @for entry in &coverage.unmatched { p.note { "Nothing matches “" (entry) "”. Check the spelling." } }
-            @if let Some(advice) = coverage.advice { p.note { "Warning: " (advice) "." } }
+            @if let Some(advice) = coverage.advice { p.note { "Warning: " (localize(advice)) "." } }
         }
     }
 

@@ -1,7 +1,7 @@
 //! The inputs of a rule's escalation steps. Each step is a channel and a delay.
 
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::alert::{RuleChannel, format_rule_channels};
 use elpis_monitor::setting::parse_u32;
 use elpis_store::NotificationChannel;
@@ -26,16 +26,16 @@ fn count(form: &FormState) -> usize {
 /// Sets the inputs from a rule's channels. A rule without channels gets one empty step.
 pub(super) fn set(form: &mut FormState, channels: &[(String, RuleChannel)]) {
     form.set("steps", channels.len().max(1).to_string());
-    form.set(&input(0, tr("after")), "0");
+    form.set(&input(0, "after"), "0");
     let firing = |number: u32| if number == 0 { String::new() } else { number.to_string() };
     for (step, (name, channel)) in channels.iter().enumerate() {
         form.set(&input(step, "channel"), name);
         match channel.after_s {
-            0 => form.set(&input(step, tr("after")), "0"),
-            seconds => form.set_duration(&input(step, tr("after")), seconds),
+            0 => form.set(&input(step, "after"), "0"),
+            seconds => form.set_duration(&input(step, "after"), seconds),
         }
-        form.set(&input(step, tr("from")), firing(channel.from));
-        form.set(&input(step, tr("to")), firing(channel.to));
+        form.set(&input(step, "from"), firing(channel.from));
+        form.set(&input(step, "to"), firing(channel.to));
     }
 }
 
@@ -43,9 +43,9 @@ pub(super) fn set(form: &mut FormState, channels: &[(String, RuleChannel)]) {
 pub(super) fn add_or_remove(form: &mut FormState) -> bool {
     let (action, steps) = (form.get(ACTION_FIELD).to_owned(), count(form));
     if action == "add-step" {
-        let previous = input(steps.saturating_sub(1), tr("after"));
+        let previous = input(steps.saturating_sub(1), "after");
         let delay_s = elpis_monitor::time::parse_duration(&form.duration_text(&previous)).unwrap_or(0);
-        form.set_duration(&input(steps, tr("after")), delay_s.saturating_add(DEFAULT_DELAY_S));
+        form.set_duration(&input(steps, "after"), delay_s.saturating_add(DEFAULT_DELAY_S));
         form.set("steps", (steps + 1).to_string());
         return true;
     }
@@ -77,9 +77,9 @@ fn read_step(form: &mut FormState, step: usize) -> Option<(String, RuleChannel)>
         return None;
     }
     let name = form.check(&input(step, "channel"), name.ok_or_else(|| "choose a channel".to_owned()));
-    let after = input(step, tr("after"));
+    let after = input(step, "after");
     let after_s = if form.get(&after).is_empty() { Some(0) } else { form.duration(&after, 0..=MAX_DELAY_S) };
-    let [from, to] = [tr("from"), tr("to")].map(|bound| {
+    let [from, to] = ["from", "to"].map(|bound| {
         let name = input(step, bound);
         let number = if form.get(&name).is_empty() { Ok(0) } else { parse_u32(form.get(&name), 1, u32::MAX) };
         form.check(&name, number)
@@ -112,9 +112,9 @@ pub(super) fn check_duplicates(form: &mut FormState, channels: &[(String, RuleCh
 pub(super) fn fields(form: &FormState, channels: &[NotificationChannel]) -> Markup {
     let options = || {
         let label = |channel: &NotificationChannel| {
-            format!("{}{}", channel.name, if channel.disabled { " (disabled)" } else { tr("") })
+            format!("{}{}", channel.name, if channel.disabled { tr(" (disabled)") } else { "" })
         };
-        std::iter::once((tr(""), tr("Choose a channel").to_owned()))
+        std::iter::once(("", tr("Choose a channel").to_owned()))
             .chain(channels.iter().map(move |channel| (channel.name.as_str(), label(channel))))
     };
     let steps = count(form).max(1);
@@ -123,7 +123,7 @@ pub(super) fn fields(form: &FormState, channels: &[NotificationChannel]) -> Mark
         @if channels.is_empty() { p.note { "There are no channels yet. " a href="/settings/channel" { "Add a channel" } " first." } }
         ol.steps { @for step in 0..steps { li { div.sentence {
             (form.field(&input(step, "channel"), &tr!("Step {}: channel", step + 1)).inline().select(options()))
-            span.phrase { "after" (form.field(&input(step, tr("after")), &tr!("Step {}: delay", step + 1)).inline().duration()) }
+            span.phrase { "after" (form.field(&input(step, "after"), &tr!("Step {}: delay", step + 1)).inline().duration()) }
             @if steps > 1 {
                 button.button.quiet name=(ACTION_FIELD) value={"remove-step-" (step)} formaction="/settings/rule#steps" formnovalidate {
                     "Remove" span.vh { " step " (step + 1) }
@@ -141,7 +141,7 @@ pub(super) fn fields(form: &FormState, channels: &[NotificationChannel]) -> Mark
 pub(super) fn firing_fields(form: &FormState) -> Markup {
     html! { @for step in 0..count(form).max(1) { div.sentence {
         span.phrase { "Step " (step + 1) " applies from firing"
-            (form.field(&input(step, tr("from")), &tr!("Step {}: first firing", step + 1)).placeholder("first").inline().number()) }
-        span.phrase { "to" (form.field(&input(step, tr("to")), &tr!("Step {}: last firing", step + 1)).placeholder("last").inline().number()) }
+            (form.field(&input(step, "from"), &tr!("Step {}: first firing", step + 1)).placeholder(tr("first")).inline().number()) }
+        span.phrase { (tr_in("range", "to")) (form.field(&input(step, "to"), &tr!("Step {}: last firing", step + 1)).placeholder(tr("last")).inline().number()) }
     } } }
 }

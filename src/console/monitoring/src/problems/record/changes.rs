@@ -5,7 +5,7 @@ use elpis_access::Permission;
 use elpis_api::problems::records::{ModuleDeviation, ModuleText, ProblemStep, RelatedChanges};
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
+use elpis_i18n::{localize, tr};
 use elpis_monitor::ModuleId;
 use elpis_store::problem_records::ProblemRecord;
 use elpis_store::{AuditFilter, ModuleRow, ScopedStore};
@@ -141,7 +141,7 @@ async fn configuration(
     let steps = entries.into_iter().map(|one| ProblemStep {
         at: one.timestamp,
         kind: "configuration".to_owned(),
-        text: one.summary,
+        text: localize(&one.summary),
         detail: tr!("by {}", one.user),
     });
     Ok(steps.collect())

@@ -15,7 +15,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, count_of, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr_in};
+use elpis_monitor::alert::Rule;
 use elpis_monitor::format::group_label;
 use elpis_store::problem_records::{ProblemRecord, RecordKey};
 use elpis_store::{ModuleRow, Problem};
@@ -107,9 +108,9 @@ fn heading(view: &View, record: &ProblemRecord, description: &Description, open:
             a.button href=(if record.ended.is_some() { "/problems/resolved" } else { "/" }) data-close { "Close" }
         }
         div.problem-meta {
-            @if record.ended.is_none() { (labelled_badge(open.map_or(record.status_name(), Problem::status_name), "open")) }
-            @else if record.resolution.is_empty() { (labelled_badge("normal", "resolved")) }
-            @else { (labelled_badge(tr("unknown"), "closed")) }
+            @if record.ended.is_none() { (labelled_badge(open.map_or(record.status_name(), Problem::status_name), tr_in("problem", "open"))) }
+            @else if record.resolution.is_empty() { (labelled_badge("normal", tr_in("problem", "resolved"))) }
+            @else { (labelled_badge("unknown", tr_in("problem", "closed"))) }
             span { (period(view, record)) }
             @if record.ended.is_some() && !record.owner.is_empty() { span { "Owner: " (record.owner) } }
             span.muted { (group_label(&record.group)) }
@@ -127,7 +128,7 @@ fn current_state(view: &View, problem: &Problem, recorded: &Description, connect
     html! {
         dl.facts {
             @if cause != recorded.cause { dt { "Now" } dd { (cause) } }
-            @for alert in &problem.alerts { dt { "Rule" } dd { (alert.rule) " · " (alert.priority) " priority" } }
+            @for alert in &problem.alerts { dt { "Rule" } dd { (alert.rule) " · " (Rule::priority_label(alert.priority)) " priority" } }
             dt { "Notified" } dd { (notified::text(view, problem)) }
             @if !problem.suppressed_by.is_empty() { dt { "Suppressed" } dd { (table::suppression(view, problem)) } }
         }

@@ -2,6 +2,7 @@
 
 use elpis_api::problems::records::ProblemStep;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::{localize, tr};
 use elpis_monitor::format::format_span;
 use elpis_store::problem_records::{ProblemRecord, ProblemUpdate, UpdateKind};
 use elpis_store::{
@@ -32,34 +33,32 @@ fn notification_step(record: &ProblemRecord, row: &NotificationRow) -> Option<Pr
     let fired_at = if is_resolve { row.payload.began } else { queued_at };
     let belongs = (record.opened_at..=record.closed_at.unwrap_or(i64::MAX)).contains(&fired_at)
         && (record.key.module.0 != 0 || row.payload.agent_silent);
-    let channel = if row.channel.is_empty() { "a deleted channel" } else { row.channel.as_str() };
-    let (outcome, at_ms) = match row.state.as_str() {
-        "sent" => ("was sent", row.sent_ms),
-        "failed" => ("failed", row.queued_ms),
-        "held" => ("needs review", row.queued_ms),
-        "dropped" => ("was cancelled", row.queued_ms),
-        _ if row.attempts > 0 => ("is being sent", row.queued_ms),
+    let channel = if row.channel.is_empty() { tr("a deleted channel") } else { row.channel.as_str() };
+    let subject = if is_resolve { tr("Recovery notification") } else { tr("Notification") };
+    let (text, at_ms) = match row.state.as_str() {
+        "sent" => (tr!("{subject} to {channel} was sent"), row.sent_ms),
+        "failed" => (tr!("{subject} to {channel} failed"), row.queued_ms),
+        "held" => (tr!("{subject} to {channel} needs review"), row.queued_ms),
+        "dropped" => (tr!("{subject} to {channel} was cancelled"), row.queued_ms),
+        _ if row.attempts > 0 => (tr!("{subject} to {channel} is being sent"), row.queued_ms),
         // The dispatcher cancels the escalations of a resolved problem only when they are due.
         _ if record.ended.is_some() && !is_resolve => return None,
-        _ => ("is scheduled", row.due_ms),
+        _ => (tr!("{subject} to {channel} is scheduled"), row.due_ms),
     };
-    let text = format!(
-        "{} to {channel} {outcome}",
-        if is_resolve { "Recovery notification" } else { "Notification" }
-    );
+
     let detail = if row.state == "sent" { "" } else { row.result.as_str() };
-    belongs.then(|| step(at_ms.div_euclid(1000), "notification", &text, detail))
+    belongs.then(|| step(at_ms.div_euclid(1000), "notification", &text, &localize(detail)))
 }
 
 fn update_step(update: &ProblemUpdate) -> ProblemStep {
     let ProblemUpdate { at, kind, user, note, until } = update;
     let text = match kind {
         UpdateKind::Acknowledged if *until > 0 => {
-            format!("Snoozed by {user} for {}", format_span(until - at))
+            tr!("Snoozed by {user} for {}", format_span(until - at))
         }
-        UpdateKind::Acknowledged => format!("Acknowledged by {user}"),
-        UpdateKind::Unacknowledged => format!("Unacknowledged by {user}"),
-        UpdateKind::Note => format!("Note by {user}"),
+        UpdateKind::Acknowledged => tr!("Acknowledged by {user}"),
+        UpdateKind::Unacknowledged => tr!("Unacknowledged by {user}"),
+        UpdateKind::Note => tr!("Note by {user}"),
     };
     step(*at, kind.as_str(), &text, note)
 }
@@ -101,15 +100,15 @@ pub(super) async fn load(
     let is_cut = events.rows.len() >= MAX_ROWS as usize
         || oldest_read.is_some_and(|row| row.queued_ms / 1000 >= record.opened_at);
     let omission = match (events.history_unavailable, is_cut) {
-        (true, _) => "The history database is unreachable, so events may be missing.",
-        (false, true) => "Only the latest events and notifications follow.",
+        (true, _) => tr("The history database is unreachable, so events may be missing."),
+        (false, true) => tr("Only the latest events and notifications follow."),
         (false, false) => "",
     };
-    let mut steps = vec![step(key.began, "began", "The problem began", omission)];
+    let mut steps = vec![step(key.began, "began", tr("The problem began"), omission)];
     steps.extend(events.rows.iter().rev().filter_map(|event| event_step(record, event)));
     steps.extend(updates.iter().map(update_step));
-    let end = if record.resolution.is_empty() { "Resolved" } else { "Closed" };
-    steps.extend(record.ended.map(|at| step(at, "ended", end, &record.resolution)));
+    let end = if record.resolution.is_empty() { tr("Resolved") } else { tr("Closed") };
+    steps.extend(record.ended.map(|at| step(at, "ended", end, &localize(&record.resolution))));
     steps.extend(notifications.iter().rev().filter_map(|row| notification_step(record, row)));
     steps.sort_by_key(|one| one.at);
     Ok(steps)

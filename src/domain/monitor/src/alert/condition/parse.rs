@@ -2,11 +2,11 @@
 
 use super::{Comparison, Condition};
 use crate::alert::{Aggregate, PeriodStart};
-use crate::time::{Unit, format_duration, parse_duration_in};
+use crate::time::{Unit, parse_duration_in};
 use crate::{Pattern, parse_number};
+use elpis_i18n::Language;
 
-/// Conditions without arguments. In each of this file's keyword tables, the first spelling of a value is the
-/// one that is displayed and stored.
+/// Conditions without arguments.
 const KEYWORDS: [(&str, Condition); 9] = [
     ("critical", Condition::Critical),
     ("warning", Condition::Warning),
@@ -63,10 +63,6 @@ fn strip_keyword<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
 
 fn split_prefix<'a, T: Copy>(text: &'a str, table: &[(&str, T)]) -> Option<(T, &'a str)> {
     table.iter().find_map(|(prefix, value)| Some((*value, strip_keyword(text, prefix)?)))
-}
-
-fn spelling<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static str {
-    table.iter().find(|(_, one)| one == value).map_or("", |(text, _)| text)
 }
 
 /// Parses a number, ignoring a trailing percent sign.
@@ -183,31 +179,7 @@ impl Condition {
 
     /// Formats the condition in the syntax that [`Condition::parse`] accepts.
     pub fn format(&self) -> String {
-        match self {
-            Condition::Max { limit } => format!("above {limit}"),
-            Condition::Min { limit } => format!("below {limit}"),
-            Condition::GreaterOrEqual { limit } => format!("at least {limit}"),
-            Condition::LessOrEqual { limit } => format!("at most {limit}"),
-            Condition::MaxMin { min, max, inside: true } => format!("within {min}..{max}"),
-            Condition::MaxMin { min, max, .. } => format!("outside {min}..{max}"),
-            Condition::Equal { value } => format!("is {value}"),
-            Condition::NotEqual { value } => format!("is not {value}"),
-            Condition::Regex { pattern, matches: true } => format!("matches {}", pattern.as_str()),
-            Condition::Regex { pattern, .. } => format!("matches not {}", pattern.as_str()),
-            Condition::Complex { of, since, is, value } => {
-                let (function, is) = (spelling(&AGGREGATES, of), spelling(&COMPARISONS, is));
-                let period = match since {
-                    PeriodStart::Last(seconds) => format!("last {}", format_duration(*seconds)),
-                    calendar => spelling(&PERIODS, calendar).to_owned(),
-                };
-                match value {
-                    Some(limit) => format!("{function}{period} {is}{limit}"),
-                    None => format!("{is}{function}{period}"),
-                }
-            }
-            Condition::Invalid { text, .. } => text.clone(),
-            keyword => spelling(&KEYWORDS, keyword).to_owned(),
-        }
+        Language::ENGLISH.with(|| self.describe())
     }
 }
 

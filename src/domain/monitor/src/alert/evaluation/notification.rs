@@ -84,16 +84,21 @@ pub(super) fn event(next: &Transition, inputs: &Inputs<'_>, now: i64) -> Option<
         NoDataRole::Representative => (ModuleId(0), format!("all modules of {}", subject.agent.alias)),
         _ => (subject.id, subject.module.name.clone()),
     };
-    let text = |verb: &str| format!("Alert {verb} ({name}) assigned to ({subject_name})");
+    let fired = || format!("Alert fired ({name}) assigned to ({subject_name})");
+    let recovered = || format!("Alert recovered ({name}) assigned to ({subject_name})");
+    let ceased = || format!("Alert ceased ({name}) assigned to ({subject_name})");
     let (event_type, severity, text) = match (change, next.resolution) {
-        (Change::Fired, _) => (EventType::AlertFired, rule.template.priority, text("fired")),
-        (Change::Ceased, _) => (EventType::AlertCeased, rule.template.priority, text("ceased")),
-        (Change::Resolved, None) => (EventType::AlertRecovered, Severity::Normal, text("recovered")),
-        (Change::Resolved, Some(reason)) => {
-            (EventType::AlertCeased, Severity::Informational, format!("{}: {reason}", text("ceased")))
-        }
+        (Change::Fired, _) => (EventType::AlertFired, rule.template.priority, fired()),
+        (Change::Ceased, _) => (EventType::AlertCeased, rule.template.priority, ceased()),
+        (Change::Resolved, None) => (EventType::AlertRecovered, Severity::Normal, recovered()),
+        (Change::Resolved, Some(reason)) => (
+            EventType::AlertCeased,
+            Severity::Informational,
+            format!("Alert ceased ({name}) assigned to ({subject_name}): {reason}"),
+        ),
         (Change::Withheld, _) => {
-            let text = format!("Alert ({name}) of ({subject_name}) was suppressed: the rule is on standby");
+            let suppression = "the rule is on standby";
+            let text = format!("Alert ({name}) of ({subject_name}) was suppressed: {suppression}");
             (EventType::AlertSuppressed, Severity::Informational, text)
         }
         (Change::Suppressed, _) => {
@@ -164,7 +169,8 @@ pub fn force(
         channels.iter().filter(|_| rule.notifies_recovery).map(|rule_channel| build(rule_channel, true));
     let notifications =
         channels.iter().map(|rule_channel| build(rule_channel, false)).chain(resolves).collect();
-    let text = format!("Alert fired ({}) assigned to ({})", rule.template.name, subject.module.name);
+    let (name, subject_name) = (&rule.template.name, &subject.module.name);
+    let text = format!("Alert fired ({name}) assigned to ({subject_name})");
     let event = alert_event(rule, subject, (EventType::AlertFired, rule.template.priority, text), now);
     (notifications, event.filter(|_| !channels.is_empty()))
 }

@@ -4,6 +4,7 @@ use super::{EmailTransport, Envelope, Headers, SmtpClient, envelope};
 use crate::Outcome;
 use crate::notification::single_line;
 use crate::transport::guard;
+use elpis_i18n::tr;
 use elpis_monitor::channel::Mailbox;
 use lettre::message::header::{ContentTransferEncoding, ContentType};
 use lettre::message::{Attachment, Body, MultiPart, SinglePart};
@@ -42,7 +43,11 @@ impl Document<'_> {
         // Any other encoding would change the line endings of a text file.
         let content = Body::new_with_encoding(self.content.to_vec(), ContentTransferEncoding::Base64);
         let content = content.map_err(|_| "the attachment cannot be encoded".to_owned())?;
-        let notice = if self.is_repeat { "\nThis email may be a duplicate.\n" } else { "" };
+        let notice = if self.is_repeat {
+            format!("\n{}\n", tr("This email may be a duplicate."))
+        } else {
+            String::new()
+        };
         Ok(MultiPart::mixed()
             .singlepart(SinglePart::plain(format!("{}{notice}", self.text)))
             .singlepart(Attachment::new(self.file_name.to_owned()).body(content, content_type)))

@@ -4,7 +4,9 @@
 //! whole message to UCS-2, which holds 70 code units.
 
 use crate::Notification;
-use crate::notification::Entry;
+use crate::body::and_more;
+use crate::notification::{Entry, module_on_agent};
+use elpis_i18n::Language;
 
 const GSM_SEPTETS: usize = 160;
 const UCS2_UNITS: usize = 70;
@@ -18,10 +20,12 @@ const ELLIPSIS: &str = "...";
 pub(super) fn render(notification: &Notification) -> String {
     let entries = notification.summary();
     let Some((first, rest)) = entries.split_first() else { return String::new() };
-    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    let more = if rest.is_empty() { String::new() } else { format!(" {}", and_more(rest.len())) };
     let began = if first.state.is_trigger() { first.began } else { 0 };
     let suffix = more + &notification.format_time(began, " %H:%M").unwrap_or_default();
     let gsm = fit(first, &suffix, GSM_SEPTETS, |c| if GSM_EXTENDED.contains(c) { 2 } else { 1 });
+    // Otherwise a translated word such as "crítico" would cost every message more than half its length.
+    let gsm = if Language::current() == Language::ENGLISH { gsm } else { gsm.chars().map(to_gsm).collect() };
     let is_gsm =
         |c: char| (matches!(c, ' '..='~') && c != '`') || GSM_BASIC.contains(c) || GSM_EXTENDED.contains(c);
     if gsm.chars().all(is_gsm) { gsm } else { fit(first, &suffix, UCS2_UNITS, char::len_utf16) }
@@ -32,9 +36,10 @@ fn fit(entry: &Entry, suffix: &str, limit: usize, width: fn(char) -> usize) -> S
     let length = |text: &str| text.chars().map(width).sum::<usize>();
     let limit = limit.saturating_sub(length(suffix));
     let head = simplify(&format!("{}: {}", entry.state.label(), entry.subject));
-    let text = match head.rsplit_once(" on ") {
+    let on = module_on_agent("", "");
+    let text = match head.rsplit_once(&on) {
         Some((module, agent)) if length(&head) + ELLIPSIS.len() > limit => {
-            let agent = cut(&format!(" on {agent}"), limit / 2, width);
+            let agent = cut(&format!("{on}{agent}"), limit / 2, width);
             cut(module, limit - length(&agent).min(limit), width) + &agent
         }
         _ => cut(&format!("{head}, {}", simplify(&entry.detail)), limit, width),
@@ -53,6 +58,12 @@ fn cut(text: &str, limit: usize, width: fn(char) -> usize) -> String {
     };
     let kept: String = text.chars().take_while(fits).collect();
     format!("{}{ELLIPSIS}", kept.trim_end_matches([' ', ',', ':']))
+}
+
+/// Replaces the accented letters and quotation marks of Western European languages that the GSM alphabet lacks.
+fn to_gsm(c: char) -> char {
+    let mut pairs = "áâãçêëíîïóôõúûÁÀÂÃÈÊÍÓÔÕÚºª«»".chars().zip("aaaceeiiiooouuAAAAEEIOOOUoa\"\"".chars());
+    pairs.find(|(from, _)| *from == c).map_or(c, |(_, to)| to)
 }
 
 /// Replaces typographic characters that would force UCS-2.

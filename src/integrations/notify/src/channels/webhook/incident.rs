@@ -5,6 +5,7 @@ use super::Request;
 use crate::body::{escape_html, join, truncate};
 use crate::notification::{State, single_line};
 use crate::{Item, Notification};
+use elpis_i18n::{Language, tr};
 use jiff::Timestamp;
 use reqwest::Url;
 use serde_json::{Map, Value, json};
@@ -43,10 +44,13 @@ pub(super) fn is_critical(item: &Item) -> bool {
     severity(item) == "critical"
 }
 
+/// The fields that routing rules read, which are the same in every language.
 fn details(notification: &Notification) -> Map<String, Value> {
     let Some(item) = notification.items.first() else { return Map::new() };
     let alert = &item.alert;
-    let began = notification.format_time(item.began(), "%Y-%m-%d %H:%M:%S %Z").unwrap_or_default();
+    let began = Language::ENGLISH
+        .with(|| notification.format_time(item.began(), "%Y-%m-%d %H:%M:%S %Z"))
+        .unwrap_or_default();
     let fields = [
         ("cluster", &notification.cluster),
         ("agent", &alert.agent),
@@ -87,7 +91,7 @@ pub(super) fn pagerduty(notification: &Notification, routing_key: &str, resolve:
         payload["timestamp"] = began.to_string().into();
     }
     let console = item.map_or_else(|| notification.link(0), |item| notification.problem_link(item));
-    let links = [("Open in Elpis", &console), ("Acknowledge in Elpis", &notification.ack_url)];
+    let links = [(tr("Open in Elpis"), &console), (tr("Acknowledge in Elpis"), &notification.ack_url)];
     let links = links
         .iter()
         .filter(|(_, url)| !url.is_empty())

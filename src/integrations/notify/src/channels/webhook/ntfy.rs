@@ -4,6 +4,7 @@ use super::Request;
 use crate::Notification;
 use crate::body::join;
 use crate::notification::State;
+use elpis_i18n::tr;
 use elpis_monitor::channel::Webhook;
 use serde_json::{Value, json};
 
@@ -25,7 +26,7 @@ pub(super) fn request(notification: &Notification, webhook: &Webhook) -> Request
     }
     if !notification.ack_url.is_empty() {
         fields["actions"] =
-            json!([{ "action": "view", "label": "Acknowledge", "url": notification.ack_url }]);
+            json!([{ "action": "view", "label": tr("Acknowledge"), "url": notification.ack_url }]);
     }
     let render = |lines: &[_]| {
         let mut body = fields.clone();

@@ -2,6 +2,7 @@
 
 use crate::Notification;
 use crate::body::Line;
+use elpis_i18n::tr;
 use serde_json::{Value, json};
 
 /// Teams accepts 28 KB. Connectors measure the message in UTF-16, so both encodings must fit.
@@ -23,10 +24,10 @@ fn render(lines: &[Line]) -> Value {
             let mut run = match line {
                 Line::Text(text) if !text.is_empty() => json!({ "type": "TextRun", "text": text }),
                 Line::Link(url) => {
-                    json!({ "type": "TextRun", "text": "Open in Elpis", "selectAction": { "type": "Action.OpenUrl", "url": url } })
+                    json!({ "type": "TextRun", "text": tr("Open in Elpis"), "selectAction": { "type": "Action.OpenUrl", "url": url } })
                 }
                 Line::Acknowledge(url) => {
-                    actions.push(json!({ "type": "Action.OpenUrl", "title": "Acknowledge", "url": url }));
+                    actions.push(json!({ "type": "Action.OpenUrl", "title": tr("Acknowledge"), "url": url }));
                     continue;
                 }
                 Line::Text(_) | Line::Blank => continue,

@@ -9,6 +9,7 @@ pub(crate) fn channel_config(channel: &NotificationChannel) -> Channel {
         service: channel.service.clone(),
         secret: channel.secret.expose().to_owned(),
         expect: channel.expect.clone(),
+        language: channel.language.clone(),
     }
 }
 
