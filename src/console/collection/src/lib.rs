@@ -19,6 +19,7 @@ pub mod push;
 mod recent;
 mod run_history;
 mod snmp;
+mod state_labels;
 mod sync;
 mod templates;
 

@@ -122,17 +122,17 @@ pub(crate) fn split_list(text: &str) -> Result<Vec<String>, InputError> {
 
 fn parse_list(text: &str, hosts_only: bool) -> Result<Vec<Range>, InputError> {
     let parse = |entry: &String| {
-        let refuse = |why: &str| Err(InputError(format!("{:?} {why}", ellipsize(entry, 100))));
+        let (shown, refuse) = (ellipsize(entry, 100), |why| Err(InputError(why)));
         match parse_entry(entry, hosts_only).map(|(first, last)| (first.to_canonical(), last.to_canonical()))
         {
-            None => refuse(
-                "is not a network, address or range; write it like 10.0.0.0/24, 10.0.0.5 or 10.0.0.5-10.0.0.20",
-            ),
+            None => refuse(format!(
+                "{shown:?} is not a network, address or range; write it like 10.0.0.0/24, 10.0.0.5 or 10.0.0.5-10.0.0.20"
+            )),
             Some((first, last)) if first.is_ipv4() != last.is_ipv4() => {
-                refuse("mixes IPv4 and IPv6; enter a separate range for each")
+                refuse(format!("{shown:?} mixes IPv4 and IPv6; enter a separate range for each"))
             }
             Some((first, last)) if first > last => {
-                refuse("ends before it starts; put the lower address first")
+                refuse(format!("{shown:?} ends before it starts; put the lower address first"))
             }
             Some((first, last)) => Ok(Range { first, last }),
         }

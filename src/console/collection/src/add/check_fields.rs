@@ -2,7 +2,7 @@
 
 use crate::checks::line::{DOCUMENTS, Kind, URL, endpoint};
 use elpis_console_core::ui::form::{FormState, advanced, default_input, shown_when};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::check::snmp::V3_PARAMETERS;
 use elpis_monitor::check::{CHECK_TYPES, definition};
 use elpis_monitor::setting::{
@@ -66,7 +66,7 @@ pub(super) fn line(form: &FormState) -> Result<String, String> {
 /// Applies the fields that a line cannot express to a check, or to one that accompanies it.
 pub(super) fn complete(form: &FormState, module: &mut Module, is_companion: bool) -> Result<(), Invalid> {
     let is_web = module.check_type().is_some_and(|one| one.name == "http");
-    let body = (is_web || !is_companion).then_some(("body", "body", tr("")));
+    let body = (is_web || !is_companion).then_some(("body", "body", ""));
     for (field, setting, _) in
         body.into_iter().chain(TIME_THRESHOLDS.into_iter().filter(|_| is_web && is_companion))
     {
@@ -111,8 +111,8 @@ pub(super) fn set_target(form: &mut FormState, kind: &Kind, host: &str, port: u1
         Some("url") if kind.check_type.name == "metrics" => form.set("url", endpoint(host, &port)),
         Some("url") if matches!(port.as_str(), "" | "443") => form.set("url", format!("https://{host}/")),
         Some("url") => form.set("url", format!("http://{}/", endpoint(host, &port))),
-        Some(tr("target")) => {
-            form.set(tr("target"), host);
+        Some("target") => {
+            form.set("target", host);
             form.set("port", if kind.check_type.name == "snmp" { String::new() } else { port });
         }
         _ => {}
@@ -127,14 +127,13 @@ pub(super) fn change_type(form: &FormState, before: Option<&Module>) -> FormStat
         .filter(|old| new.as_ref().is_some_and(|new| new.check_type.name == old.name));
     let mut values = form.values().clone();
     values.retain(|name, _| {
-        ["type", tr("agent"), "group", "name", "interval", "interval.unit"].contains(&name.as_str())
+        ["type", "agent", "group", "name", "interval", "interval.unit"].contains(&name.as_str())
             || same_type.is_some_and(|one| one.has_setting(name))
     });
     let mut changed = FormState::new(values);
     if let (None, Some(new)) = (same_type, new) {
         let check = before.and_then(|module| module.check.as_ref());
-        let (host, port) =
-            check.map_or((form.get(tr("target")), 0), |check| (check.target.as_str(), check.port));
+        let (host, port) = check.map_or((form.get("target"), 0), |check| (check.target.as_str(), check.port));
         set_target(&mut changed, &new, host, port);
     }
     changed
@@ -164,19 +163,25 @@ fn main_settings(kind: &Kind) -> &'static [&'static str] {
 }
 
 fn input(form: &FormState, kind: &Kind, setting: &Setting<Module>) -> Markup {
-    let (default, help) = (kind.default_of(setting), format!("{}.", setting.help));
+    let (default, help) = (kind.default_of(setting), format!("{}.", localize(setting.help)));
     // The help of a setting that several types share describes all of them.
     let (label, hint) = match (setting.name, kind.check_type.name) {
-        (tr("target"), "dns") => (tr("Name server"), tr("Defaults to the node's name servers.")),
-        (tr("target"), "http" | "metrics") => (tr("Connect to"), tr("Defaults to the URL's host.")),
-        (tr("target"), _) => (tr("Host"), tr("A name or an IP address, or auto for the agent's address.")),
-        ("port", "tcp" | "udp") | ("url", _) => (setting.label, tr("")),
-        ("port", _) => (setting.label, tr("Defaults to the standard port.")),
+        ("target", "dns") => (tr("Name server"), tr("Defaults to the node's name servers.")),
+        ("target", "http" | "metrics") => (tr("Connect to"), tr("Defaults to the URL's host.")),
+        ("target", _) => (tr("Host"), tr("A name or an IP address, or auto for the agent's address.")),
+        ("port", "tcp" | "udp") | ("url", _) => (tr(setting.label), ""),
+        ("port", _) => (tr(setting.label), tr("Defaults to the standard port.")),
         ("expect", "tcp" | "udp") => (tr("Expected response"), tr("A regular expression. Optional.")),
+        ("expect", "dns") => (
+            tr("Expected text"),
+            tr(
+                "An address or a name that one record must equal, or text that a TXT, SOA or CAA record must contain. Optional.",
+            ),
+        ),
         ("expect", _) => (tr("Expected text"), tr("The response must contain it, ignoring case. Optional.")),
         ("warning", _) => (tr("Warning"), tr("A regular expression, or none.")),
         ("critical", _) => (tr("Critical"), tr("A regular expression, or none.")),
-        _ => (setting.label, help.as_str()),
+        _ => (tr(setting.label), help.as_str()),
     };
     let field = form.field(setting.name, label).hint(hint);
     let input = match setting.field_type {
@@ -197,7 +202,7 @@ fn input(form: &FormState, kind: &Kind, setting: &Setting<Module>) -> Markup {
 fn time_thresholds(form: &FormState) -> Markup {
     let Some(Kind { example, .. }) = Kind::named("http-time") else { return html! {} };
     let fields = TIME_THRESHOLDS.into_iter().zip([example.warning.format(), example.critical.format()]);
-    html! { div.cols.even { @for ((name, _, label), default) in fields { (form.field(name, label).default(&default).threshold(&example.unit)) } } }
+    html! { div.cols.even { @for ((name, _, label), default) in fields { (form.field(name, tr(label)).default(&default).threshold(&example.unit)) } } }
 }
 
 pub(super) fn render(form: &FormState) -> Markup {
@@ -208,7 +213,9 @@ pub(super) fn render(form: &FormState) -> Markup {
             .find(|(keyword, _)| *keyword == variant.keyword)
             .unwrap_or((variant.keyword, variant.description))
     });
-    let types = [(URL, tr("URL: up, time and certificate"))].into_iter().chain(variants);
+    let types = [(URL, tr("URL: up, time and certificate"))]
+        .into_iter()
+        .chain(variants.map(|(keyword, label)| (keyword, tr(label))));
     let is_main = |name: &'static str| {
         kind.leading_settings().contains(&name)
             || main_settings(&kind).contains(&name)
@@ -229,17 +236,17 @@ pub(super) fn render(form: &FormState) -> Markup {
 
 fn render_text(form: &FormState) -> Markup {
     html! {
-        (form.field("check", tr("Check")).placeholder(tr("tcp mail:25 expect ^220")).required()
+        (form.field("check", tr("Check")).placeholder("tcp mail:25 expect ^220").required()
             .hint(tr("A URL, or a type and a target. For a stored password or SNMP community, write ${credential:NAME}.")).text())
         @if !form.get(TIME_THRESHOLDS[0].0).is_empty() { (time_thresholds(form)) }
         details.advanced open[DOCUMENTS.iter().any(|name| !form.get(name).is_empty())] {
             summary { "Script, body and certificate authorities" }
             @for setting in module_settings().iter().filter(|one| DOCUMENTS.contains(&one.name)) {
-                (form.field(setting.name, setting.label).hint(&format!("{}.", setting.help)).multiline())
+                (form.field(setting.name, tr(setting.label)).hint(&format!("{}.", localize(setting.help))).multiline())
             }
         }
         (advanced(tr("Examples"), &html! { dl.stack.check-examples {
-            @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono { (text) } dd.muted.small { (description) } } }
+            @for (text, description) in CHECK_TYPES.iter().flat_map(|one| one.examples) { div { dt.mono translate="no" { (text) } dd.muted.small { (tr(description)) } } }
         } }))
     }
 }

@@ -15,10 +15,10 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, preview_region};
-use elpis_console_core::ui::format::emphasized_badge;
+use elpis_console_core::ui::format::{emphasized_badge, state_label};
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::check::definition;
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Module, ModuleId, SettingValues, ValueKind};
@@ -50,14 +50,14 @@ pub(super) async fn show_empty(
 ) -> Result<Response, ApiError> {
     let mut form = FormState::default();
     form.set("type", if kind.is_empty() { URL } else { kind });
-    form.set(tr("agent"), agent);
+    form.set("agent", agent);
     if !agent.is_empty()
         && let Some(row) = view.caller.store(app)?.resolve_agent(agent, view.now).await?
     {
         if let Some(kind) = check_fields::kind(&form) {
             check_fields::set_target(&mut form, &kind, &row.agent.address, 0);
         }
-        form.set(tr("agent"), row.agent.name);
+        form.set("agent", row.agent.name);
         form.set("group", row.group);
     }
     show(view, app, form, html! {}).await
@@ -78,16 +78,16 @@ pub(super) async fn show_tested(view: &View, app: &App, line: &str) -> Result<Re
         })
         .collect();
     if let [row] = known[..] {
-        form.set(tr("agent"), &row.agent.name);
+        form.set("agent", &row.agent.name);
         form.set("group", &row.group);
     } else {
-        let usual = if form.get("type") == URL { tr("Web") } else { tr("Servers") };
-        form.set(tr("agent"), &host);
+        let usual = if form.get("type") == URL { "Web" } else { "Servers" };
+        form.set("agent", &host);
         form.set("group", placement::propose(&groups, &agents, &host, usual));
     }
     let request = AddCheckRequest {
         check: line.to_owned(),
-        agent: optional(&form, tr("agent")),
+        agent: optional(&form, "agent"),
         ..AddCheckRequest::default()
     };
     let outcome = Box::pin(test(view, app, &parse_requests(&store, vec![request]).await?)).await?;
@@ -181,7 +181,7 @@ async fn read_checks(
         optional(form, "interval").and_then(|_| form.duration("interval", 1..=definition::MAX_INTERVAL_S));
     let request = request.ok().filter(|_| form.is_valid()).ok_or_else(|| ApiError::bad_request(""))?;
     let request =
-        AddCheckRequest { agent: optional(form, tr("agent")), interval_s: interval_s.into(), ..request };
+        AddCheckRequest { agent: optional(form, "agent"), interval_s: interval_s.into(), ..request };
     // The definition is valid, so only its agent can be wrong.
     let (mut checks, missing) =
         parse_requests(store, vec![request]).await.map_err(|error| match error.status.is_client_error() {
@@ -197,8 +197,7 @@ async fn read_checks(
 async fn add(view: &View, app: &App, form: &FormState, checks: &ParsedChecks) -> Result<Response, ApiError> {
     if checks.1.iter().any(|(name, agent)| agent.may_be_mistyped() && name != form.get(ANNOUNCED_AGENT_FIELD))
     {
-        let why =
-            tr("agent: no agent has this name; correct it, or select Add check again to create the agent");
+        let why = "agent: no agent has this name; correct it, or select Add check again to create the agent";
         return Err(ApiError::new(StatusCode::CONFLICT, why));
     }
     let added = add_parsed(&view.caller, app, checks, form.get("group")).await?;
@@ -219,7 +218,8 @@ fn summary(module: &Module, test: &CheckTest) -> String {
         Some(value) if test.error.is_empty() && module.module_type.kind() == ValueKind::Numeric => {
             module.display_value(value)
         }
-        _ => test.summary.clone(),
+        Some(_) if test.error.is_empty() && module.is_text() => test.summary.clone(),
+        _ => localize(&test.summary),
     }
 }
 
@@ -234,14 +234,16 @@ async fn test(view: &View, app: &App, (checks, missing): &ParsedChecks) -> Resul
     }
     Ok(html! {
         div.note.info[test.status == "normal"].bad[test.status != "normal"] {
-            (emphasized_badge(&test.status, &test.status)) " · " strong { @if let Some(new) = checks.first() { (summary(&new.module, &test)) } }
+            (emphasized_badge(&test.status, state_label(&test.status))) " · " strong { @if let Some(new) = checks.first() { (summary(&new.module, &test)) } }
             @for (module, one) in &companions { div {
-                (emphasized_badge(&one.status, &one.status)) " · " strong { (summary(module, one)) } " · " (module.name)
+                (emphasized_badge(&one.status, state_label(&one.status))) " · " strong { (summary(module, one)) } " · " (module.name)
             } }
             span.under-line {
-                "The test took " (test.duration_ms) " ms" @if !test.node.is_empty() { " on node " (test.node) } ". Nothing was saved."
+                @if test.node.is_empty() { "The test took " (test.duration_ms) " ms." }
+                @else { "The test took " (test.duration_ms) " ms on node " (test.node) "." }
+                " Nothing was saved."
             }
-            @if !test.pin_warning.is_empty() { span.under-line { strong { (test.pin_warning) } } }
+            @if !test.pin_warning.is_empty() { span.under-line { strong { (localize(&test.pin_warning)) } } }
         }
         (series_picker::render(&test))
     })
@@ -260,7 +262,7 @@ async fn consequences(
         }
         Err(_) => Vec::new(),
     };
-    let (key, agents) = (optional(form, tr("agent")), AgentIndex::new(store.agent_names().await?));
+    let (key, agents) = (optional(form, "agent"), AgentIndex::new(store.agent_names().await?));
     let name = match (key.clone(), modules.first()) {
         (key, Some(module)) => agents.resolve_for(key, module),
         (Some(key), None) => agents.resolve(key),
@@ -269,7 +271,9 @@ async fn consequences(
     let name = match name {
         Ok(name) => name,
         Err(error) => {
-            return Ok(html! { @if form.is_valid() { p.muted.sentence-case { (error.message) "." } } });
+            return Ok(
+                html! { @if form.is_valid() { p.muted.sentence-case { (localize(&error.message)) "." } } },
+            );
         }
     };
     let group_name = optional(form, "group").unwrap_or_else(|| placement::UNGROUPED.to_owned());
@@ -281,7 +285,7 @@ async fn consequences(
     };
     Ok(html! {
         @if agents.contains(&name) { p.muted { "The check will be added to the existing agent " (name) "." } } @else {
-            p { (agents.missing(&name, key.is_some()).advance_notice()) }
+            p { (localize(&agents.missing(&name, key.is_some()).advance_notice())) }
             input type="hidden" name=(ANNOUNCED_AGENT_FIELD) value=(name);
         }
         (notified)
@@ -305,7 +309,7 @@ async fn render(view: &View, app: &App, mut form: FormState, outcome: Markup) ->
             div #check-definition .pad { (check_fields::render(&form)) }
             div.pad {
                 div.cols.even {
-                    (form.field(tr("agent"), tr("Agent")).hint(if is_push { tr("The machine that runs the job.") } else { tr("Defaults to the target's name.") }).picker(Picker::Agent))
+                    (form.field("agent", tr("Agent")).hint(if is_push { tr("The machine that runs the job.") } else { tr("Defaults to the target's name.") }).picker(Picker::Agent))
                     (placement::field(&form, &groups))
                     (form.field("name", tr("Name of the check")).hint(tr("Defaults to its type and target.")).text())
                     (form.field("interval", tr("Interval")).hint(interval_hint).duration())
@@ -327,5 +331,5 @@ async fn render(view: &View, app: &App, mut form: FormState, outcome: Markup) ->
         }
     };
     let content = html! { form method="post" action="/checks/add" data-live-preview { (view.csrf()) (form.with_summary(&fields)) } };
-    Ok(super::render(view, tr("Add a check"), tr(""), &content))
+    Ok(super::render(view, tr("Add a check"), "", &content))
 }

@@ -12,8 +12,8 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, preview_button, preview_region};
 use elpis_console_core::ui::layout::View;
-use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, ellipsize, flash, url_encode};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::reformat_value;
 use maud::Markup;
@@ -35,7 +35,7 @@ fn read_choice<'a>(form: &FormState, host: &'a ProbedHost) -> Choice<'a> {
     let templates =
         host.templates.iter().enumerate().filter(|(number, _)| is_selected(template_field(*number)));
     Choice {
-        agent: form.get(tr("agent")).to_owned(),
+        agent: form.get("agent").to_owned(),
         group: form.get("group").to_owned(),
         templates: templates.map(|(_, template)| template).collect(),
         ports: host
@@ -53,12 +53,12 @@ pub(super) async fn show(view: &View, app: &App, mut host: ProbedHost) -> Result
         (FormState::default(), host::propose(&view.caller, app, &host).await?);
     if !known.is_empty() {
         let names = ellipsize(&known.join(", "), 200);
-        host.warnings.push(tr!(
+        host.warnings.push(format!(
             "This address is already monitored as {names}. With the same name, the checks are added to that agent."
         ));
     }
     let host = Arc::new(host);
-    form.set(tr("agent"), agent);
+    form.set("agent", agent);
     form.set("group", group);
     form.set("host", HOSTS.insert(view.caller.name(), host.clone())?);
     render(view, app, &form, &host).await
@@ -102,7 +102,7 @@ fn findings(form: &FormState, host: &ProbedHost) -> Markup {
             (form.field(&template_field(number), &template.name).default("yes").checkbox())
             dl.facts {
                 @for (check, value) in &template.values { dt { (check) } dd { (reformat_value(value.split('\u{a0}').next().unwrap_or_default(), value)) } }
-                @for (check, why) in &template.excluded { dt { (check) } dd.muted { "Left out: " (why) } }
+                @for (check, why) in &template.excluded { dt { (check) } dd.muted { "Left out: " (localize(why)) } }
             }
         } }
         @if !host.device.port_checks.is_empty() { div.pad {
@@ -123,14 +123,14 @@ async fn render(view: &View, app: &App, form: &FormState, host: &ProbedHost) -> 
     let new: HashSet<&String> =
         modules.iter().map(|module| &module.name).filter(|name| !stored.contains(name)).collect();
     let fields = html! {
-        @for warning in &host.warnings { p.note.sentence-case { (warning) } }
+        @for warning in &host.warnings { p.note.sentence-case { (localize(warning)) } }
         div.stack {
             (findings(form, host))
             section.panel.pad {
-                div.cols.even { (form.field(tr("agent"), tr("Name")).required().text()) (placement::field(form, &groups)) }
+                div.cols.even { (form.field("agent", tr("Name")).required().text()) (placement::field(form, &groups)) }
                 (preview_region("notified", &html! {
                     p.muted {
-                        (count_of(new.len(), "check")) " will be added."
+                        (trn!(new.len(), "{count} check will be added.", "{count} checks will be added."))
                         @if host.community.is_some() { " The community is stored as a credential that is sent only to this host." }
                     }
                     (notified)
@@ -153,7 +153,7 @@ async fn render(view: &View, app: &App, form: &FormState, host: &ProbedHost) -> 
         host.device.snmp.as_ref().map(|snmp| ellipsize(&snmp.sys_descr, 120)).unwrap_or_default();
     Ok(super::render(
         view,
-        &tr!("{} at {}", host.device.device_type.label(), host.address),
+        &tr!("{} at {}", tr(host.device.device_type.label()), host.address),
         &description,
         &content,
     ))

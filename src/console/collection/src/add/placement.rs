@@ -4,13 +4,14 @@ use elpis_access::Permission::EditChecks;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
+use elpis_i18n::tr;
 use elpis_monitor::format::group_label;
 use elpis_store::{AgentRow, Group, ScopedStore};
 use maud::Markup;
 use std::net::IpAddr;
 
 /// The name of the default group.
-pub(super) const UNGROUPED: &str = "Unknown";
+pub(crate) const UNGROUPED: &str = "Unknown";
 
 /// Returns the groups to which the caller may add agents.
 pub(crate) async fn writable_groups(caller: &Caller, store: &ScopedStore) -> Result<Vec<Group>, ApiError> {
@@ -52,5 +53,8 @@ pub(crate) fn propose(groups: &[Group], agents: &[AgentRow], address: &str, usua
 
 pub(crate) fn field(form: &FormState, groups: &[Group]) -> Markup {
     let options = groups.iter().map(|group| (group.name.as_str(), group_label(&group.name)));
-    form.field("group", "Group").default(UNGROUPED).hint("An existing agent keeps its group.").select(options)
+    form.field("group", tr("Group"))
+        .default(UNGROUPED)
+        .hint(tr("An existing agent keeps its group."))
+        .select(options)
 }

@@ -10,7 +10,8 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_discovery::{Device, Ports, ScanOptions, SnmpCredential, Targets, scan};
-use elpis_monitor::format::{count_of, ellipsize};
+use elpis_i18n::{localize, tr, trn};
+use elpis_monitor::format::ellipsize;
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Check, Module, SettingValues};
 use elpis_probe::{Limits, ProbeRequest, Prober, credential_refusal};
@@ -199,7 +200,10 @@ async fn describe_templates(
                     probed.modules.extend(modules);
                     summary
                 }
-                Err(why) => format!("not read ({why}); it is read again when the host has been added"),
+                Err(why) => tr!(
+                    "not read ({why}); it is read again when the host has been added",
+                    why = localize(&why)
+                ),
             };
             probed.values.push((table.name.clone(), summary));
         }
@@ -233,12 +237,10 @@ fn summarize(modules: &[Module]) -> String {
         modules.iter().filter_map(|module| Some(module.check.as_ref()?.parameter("row"))).collect();
     rows.retain(|name| !name.is_empty());
     rows.dedup();
-    let separator = if rows.is_empty() { "" } else { " for " };
-    format!(
-        "{}{separator}{}",
-        count_of(modules.len(), "check"),
-        ellipsize(&rows.join(", "), MAX_ROW_NAMES_CHARS)
-    )
+    match ellipsize(&rows.join(", "), MAX_ROW_NAMES_CHARS).as_str() {
+        "" => trn!(modules.len(), "{count} check", "{count} checks"),
+        rows => trn!(modules.len(), "{count} check for {rows}", "{count} checks for {rows}"),
+    }
 }
 
 impl ProbedHost {

@@ -2,7 +2,7 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::time::format_duration;
 use elpis_monitor::{Agent, Module};
 use elpis_store::{Group, ScopedStore};
@@ -35,7 +35,10 @@ pub(super) async fn render(
             let channel = channels.iter().find(|channel| channel.id == recipient.channel);
             if channel.is_none_or(|channel| !channel.disabled) {
                 let name = channel.map_or(tr("a channel of another group"), |channel| channel.name.as_str());
-                conditions.entry((recipient.after_s, name)).or_default().insert(condition.format());
+                conditions
+                    .entry((recipient.after_s, name))
+                    .or_default()
+                    .insert(localize(&condition.format()));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use elpis_api::checks::CheckTest;
 use elpis_console_core::ui::form::FormState;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, trn};
 use maud::Markup;
 
 /// The start of the checkboxes' names. Their values are rules.
@@ -18,7 +18,7 @@ pub(super) fn add_to_definition(form: &mut FormState) {
     let mut check = form.get("check").trim().to_owned();
     let ticked = form.values().iter().filter(|(name, _)| name.starts_with(CHECKBOX_PREFIX));
     let arguments: Vec<String> =
-        ticked.map(|(_, rule)| tr!(" select '{rule}'")).filter(|one| !check.contains(one)).collect();
+        ticked.map(|(_, rule)| format!(" select '{rule}'")).filter(|one| !check.contains(one)).collect();
     if arguments.is_empty() {
         return;
     }
@@ -26,7 +26,7 @@ pub(super) fn add_to_definition(form: &mut FormState) {
     let template =
         form.get(if form.values().contains_key(TEMPLATE_FIELD) { TEMPLATE_FIELD } else { "exporter" });
     if !template.is_empty() && !check.to_lowercase().contains(" exporter ") {
-        check = tr!("{check} exporter {template}");
+        check = format!("{check} exporter {template}");
     }
     form.set("check", check + &arguments.concat());
 }
@@ -53,12 +53,12 @@ pub(super) fn render(test: &CheckTest) -> Markup {
         @if !test.series.is_empty() {
             div.scroll tabindex="0" role="region" aria-label="Series to store" { table {
                 thead { tr { th { "Series to store" } th { "Value" } } }
-                tbody { @for series in &test.series { tr { td.text { (series.name) } td { (series.summary) } } } }
+                tbody { @for series in &test.series { tr { td.text { (series.name) } td { (localize(&series.summary)) } } } }
             } }
         }
         @if !test.metrics.is_empty() {
             details open[test.series.is_empty()] {
-                summary { "Choose from " (test.metrics.len()) " metrics" }
+                summary { (trn!(test.metrics.len(), "Choose from {count} metric", "Choose from {count} metrics")) }
                 p.muted { "Tick the ones to store, and then select Add check or Test now." }
                 input type="hidden" name=(TEMPLATE_FIELD) value=(test.exporter);
                 div.scroll tabindex="0" role="region" aria-label="Metrics" { table {

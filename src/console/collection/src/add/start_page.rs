@@ -41,8 +41,8 @@ pub(super) async fn show(
     State(app): State<Arc<App>>,
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
-    Ok(match (query.get("type"), query.get(tr("agent"))) {
-        (tr(""), tr("")) => render(&view, &app, FormState::default()).await?,
+    Ok(match (query.get("type"), query.get("agent")) {
+        ("", "") => render(&view, &app, FormState::default()).await?,
         (kind, agent) => Box::pin(check_page::show_empty(&view, &app, kind, agent)).await?,
     })
 }
@@ -68,16 +68,14 @@ async fn next_step(view: &View, app: &App, mut input: FormState) -> Result<Respo
     let parts =
         ["snmp_credential", "auth_protocol", "priv_protocol", "priv_credential"].map(|name| input.get(name));
     if parts.windows(2).any(|pair| pair[0].is_empty() && !pair[1].is_empty()) {
-        let why = tr(
-            "SNMPv3 needs a credential and an authentication protocol, and a privacy password needs its protocol",
-        );
+        let why = "SNMPv3 needs a credential and an authentication protocol, and a privacy password needs its protocol";
         return Err(Invalid::field("snmp_credential", why).into());
     }
     let access = parts.join(":").trim_end_matches(':').to_owned();
     input.set("snmp_credential", access);
     let has_options =
         ["community", "snmp_credential", "ports"].iter().any(|name| !input.get(name).is_empty());
-    let (text, mut form) = (input.get(tr("target")), FormState::default());
+    let (text, mut form) = (input.get("target"), FormState::default());
     match Target::parse(text).map_err(|why| Invalid::field("target", why))? {
         Target::Url(url) => check_page::show_tested(view, app, &url).await,
         Target::Host(host, Some(port)) if !has_options => {
@@ -93,7 +91,7 @@ async fn next_step(view: &View, app: &App, mut input: FormState) -> Result<Respo
         }
         Target::Network => {
             for (to, from) in [
-                ("network", tr("target")),
+                ("network", "target"),
                 ("community", "community"),
                 ("snmp_credentials", "snmp_credential"),
                 ("ports", "ports"),
@@ -109,13 +107,13 @@ fn more_options(form: &FormState, credentials: &[&str]) -> Markup {
     let select = |name: &str, label: &str, hint: &str, choices: &[&str]| {
         form.field(name, label)
             .hint(hint)
-            .select([(tr(""), tr("None"))].into_iter().chain(choices.iter().map(|one| (*one, *one))))
+            .select([("", tr("None"))].into_iter().chain(choices.iter().map(|one| (*one, *one))))
     };
     html! {
         div.cols.even {
             (select("snmp_credential", tr("Stored credential"), tr("A community, or an SNMPv3 user and password."), credentials))
-            (select("auth_protocol", tr("SNMPv3 authentication"), tr(""), AuthProtocol::NAMES))
-            (select("priv_protocol", tr("SNMPv3 privacy"), tr(""), PrivProtocol::NAMES))
+            (select("auth_protocol", tr("SNMPv3 authentication"), "", AuthProtocol::NAMES))
+            (select("priv_protocol", tr("SNMPv3 privacy"), "", PrivProtocol::NAMES))
             (select("priv_credential", tr("Privacy password"), tr("Its credential, if it differs."), credentials))
         }
         (form.field("ports", tr("TCP ports to try")).placeholder("22, 80, 8000-8010").hint(tr("Defaults to those of common services.")).text())
@@ -131,7 +129,7 @@ pub(super) async fn render(view: &View, app: &App, mut form: FormState) -> Resul
         .map(|row| row.credential.name.as_str())
         .collect();
     let fields = html! {
-        (form.field(tr("target"), tr("URL, host or network")).required()
+        (form.field("target", tr("URL, host or network")).required()
             .hint(tr("For example https://shop.example/, 10.0.0.2, mail.example:25 or 10.0.0.0/24.")).text())
         @if view.may(&credentials::ADD) {
             (form.field("community", tr("SNMP community (optional)")).hint(tr("For a switch, router or other device. It is stored as a credential.")).secret())
@@ -147,7 +145,7 @@ pub(super) async fn render(view: &View, app: &App, mut form: FormState) -> Resul
         h2.alternatives-title { "Or start with" }
         ul.alternatives {
             @for (url, label, description) in ALTERNATIVES {
-                @if view.may_open(url.split('?').next().unwrap_or(url)) { li { a.panel href=(url) { strong { (label) } small { (description) } } } }
+                @if view.may_open(url.split('?').next().unwrap_or(url)) { li { a.panel href=(url) { strong { (tr(label)) } small { (tr(description)) } } } }
             }
         }
         @if view.may_open("/import") { p.muted.import-offer { "Moving from Pandora FMS? " a href="/import" { "Import its configuration and history" } "." } }

@@ -13,7 +13,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, trn};
 use elpis_store::agent_review::{Decision, PendingAgentRow, ReviewAgents, ReviewState};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ type Pairs = Vec<(String, String)>;
 struct Wording {
     path: &'static str,
     verb: &'static str,
-    outcome: &'static str,
+    outcome: fn(usize) -> String,
     effect: &'static str,
 }
 
@@ -33,7 +33,7 @@ fn wording(decision: &Decision) -> Wording {
         Decision::Approve { .. } => Wording {
             path: "approve",
             verb: tr("Approve"),
-            outcome: "approved",
+            outcome: |count| trn!(count, "{count} agent approved.", "{count} agents approved."),
             effect: tr(
                 "An approved agent is created, and its held reports are processed in order. It is not \
                      authenticated: any sender can report in its name until it is enrolled.",
@@ -42,7 +42,7 @@ fn wording(decision: &Decision) -> Wording {
         Decision::Reject => Wording {
             path: "reject",
             verb: tr("Reject"),
-            outcome: "rejected",
+            outcome: |count| trn!(count, "{count} agent rejected.", "{count} agents rejected."),
             effect: tr(
                 "The held reports will be deleted, and further reports will be refused. You can still approve a \
                      rejected agent later.",
@@ -51,7 +51,7 @@ fn wording(decision: &Decision) -> Wording {
         Decision::Forget => Wording {
             path: "forget",
             verb: tr("Forget"),
-            outcome: "forgotten",
+            outcome: |count| trn!(count, "{count} agent forgotten.", "{count} agents forgotten."),
             effect: tr(
                 "The held reports and any earlier decision will be deleted. An agent that reports again is \
                      treated as new.",
@@ -82,7 +82,7 @@ fn selected(
     mut rows: Vec<PendingAgentRow>,
     pairs: &Pairs,
 ) -> Result<Vec<PendingAgentRow>, ApiError> {
-    if values(pairs, tr("all")).any(|value| value == "yes") {
+    if values(pairs, "all").any(|value| value == "yes") {
         // The query of an export selects all pages.
         let params = [("q", values(pairs, "q").last().unwrap_or_default()), ("format", "csv")];
         let query =
@@ -113,10 +113,17 @@ pub(super) async fn show(
     let (rows, groups) = (selected(&view, rows, &pairs)?, GroupTree::new(groups));
     let Wording { path, verb, effect, .. } = wording(&decision(&view, &pairs));
     let is_approval = view.caller.performs(&APPROVE);
-    let title = match rows.as_slice() {
-        [only] => format!("{verb} {}?", ellipsize(&only.name, 60)),
-        _ => format!("{verb} {}?", count_of(rows.len(), "agent")),
+    let agents = match rows.as_slice() {
+        [only] => ellipsize(&only.name, 60),
+        _ => count_of(rows.len(), "agent"),
     };
+    let title = match decision(&view, &pairs) {
+        Decision::Approve { .. } => tr!("Approve {agents}?"),
+        Decision::Reject => tr!("Reject {agents}?"),
+        Decision::Forget => tr!("Forget {agents}?"),
+    };
+    let [rejected, approved] = [ReviewState::Rejected, ReviewState::Approved]
+        .map(|state| rows.iter().filter(|row| row.state == state).count());
     let options = groups.rows().iter().map(|(group, _)| (group.name.as_str(), groups.label(group.id)));
     let form = FormState::default();
     let body = html! {
@@ -126,15 +133,17 @@ pub(super) async fn show(
                 (view.csrf())
                 @for row in &rows { input type="hidden" name="id" value=(row.name); }
                 p { (effect) }
-                @for state in [ReviewState::Rejected, ReviewState::Approved] {
-                    @let count = rows.iter().filter(|row| row.state == state).count();
-                    @if count > 0 { p.note { "The selection includes " (count_of(count, "agent")) " already " (state.name()) "." } }
+                @if rejected > 0 {
+                    p.note { (trn!(rejected, "The selection includes {count} agent already rejected.", "The selection includes {count} agents already rejected.")) }
+                }
+                @if approved > 0 {
+                    p.note { (trn!(approved, "The selection includes {count} agent already approved.", "The selection includes {count} agents already approved.")) }
                 }
                 dl.facts {
                     dt { "Agents" } dd.mono { (rows.iter().map(|row| row.name.as_str()).collect::<Vec<_>>().join(", ")) }
                     dt { "Held reports" } dd { (rows.iter().map(|row| row.reports).sum::<u64>()) }
                 }
-                @if is_approval { (form.field("group", tr("Group")).select(std::iter::once((tr(""), tr("As reported"))).chain(options))) }
+                @if is_approval { (form.field("group", tr("Group")).select(std::iter::once(("", tr("As reported"))).chain(options))) }
                 div.tools {
                     button.button.main[is_approval].danger[!is_approval] disabled[!view.writable] { (verb) }
                     a.button.quiet href=(PATH) data-close { "Cancel" }
@@ -153,6 +162,6 @@ pub(super) async fn submit(
     let names = values(&pairs, "id").map(str::to_owned).collect();
     let command = ReviewAgents { names, decision: decision(&view, &pairs) };
     let changed = view.caller.execute(&app, &command).await?.affected.len();
-    let text = format!("{} {}.", count_of(changed, "agent"), wording(&command.decision).outcome);
+    let text = (wording(&command.decision).outcome)(changed);
     Ok(flash::redirect_with_text(&view, PATH, &text))
 }

@@ -1,13 +1,14 @@
 //! The list of pending agents.
 
 use super::PATH;
+use crate::state_labels;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge, url_encode};
+use elpis_i18n::{countable, html, tr, trn};
 use elpis_monitor::NewAgentPolicy;
 use elpis_reports::labels::group_label;
 use elpis_store::agent_review::{PendingAgentRow as Row, ReviewState};
@@ -18,7 +19,7 @@ use std::sync::Arc;
 pub fn pending_notice(count: u64) -> Markup {
     html! { @if count > 0 {
         p.note {
-            strong { (count_of(count, "agent")) @if count == 1 { " is" } @else { " are" } " waiting for approval. " }
+            strong { (trn!(count, "{count} agent is waiting for approval.", "{count} agents are waiting for approval.")) " " }
             "Held reports are not evaluated and raise no alerts. " a href=(PATH) { "Review pending agents" }
         }
     } }
@@ -26,12 +27,12 @@ pub fn pending_notice(count: u64) -> Markup {
 
 fn state_cell(row: &Row) -> Markup {
     let (class, detail) = match row.state {
-        ReviewState::Pending => ("warning", tr("")),
-        ReviewState::Approved if row.reports > 0 => (tr("unknown"), tr("processing its reports")),
-        ReviewState::Approved => (tr("unknown"), tr("waiting for its next report")),
-        ReviewState::Rejected => ("not_init", tr("")),
+        ReviewState::Pending => ("warning", ""),
+        ReviewState::Approved if row.reports > 0 => ("unknown", tr("processing its reports")),
+        ReviewState::Approved => ("unknown", tr("waiting for its next report")),
+        ReviewState::Rejected => ("not_init", ""),
     };
-    html! { (labelled_badge(class, row.state.name())) @if !detail.is_empty() { span.under-line { (detail) } } }
+    html! { (labelled_badge(class, state_labels::pending_agent(row.state.name()))) @if !detail.is_empty() { span.under-line { (detail) } } }
 }
 
 fn group(row: &Row) -> String {
@@ -55,7 +56,7 @@ fn actions(row: &Row) -> Markup {
 /// Describes the list. The confirmation pages use it to apply the same filters.
 pub(super) fn list(view: &View) -> List<'_, Row> {
     let mut columns = vec![
-        Column::new("state", tr("Status"), |row: &Row| row.state.name().to_owned()).markup(state_cell),
+        Column::new("state", tr("Status"), |row: &Row| state_labels::pending_agent(row.state.name()).to_owned()).markup(state_cell),
         Column::new("name", tr("Agent"), |row: &Row| row.name.clone()).primary().class("reason").markup(|row| {
             html! { (row.name) @if !row.alias.is_empty() && row.alias != row.name { span.under-line { (ellipsize(&row.alias, 80)) } } }
         }),
@@ -75,7 +76,7 @@ pub(super) fn list(view: &View) -> List<'_, Row> {
     if view.caller.may_in_all_groups(&super::APPROVE) {
         columns.push(Column::actions(actions));
     }
-    List::new(tr("agent"), columns)
+    List::new(countable("agent"), columns)
 }
 
 pub(super) async fn show(
@@ -105,13 +106,13 @@ pub(super) async fn show(
         return Ok(list.csv(&page)?);
     }
     let policy = match settings.monitoring.new_agents {
-        NewAgentPolicy::Accept => tr("accepted without approval"),
-        NewAgentPolicy::Hold => tr("held for approval"),
-        NewAgentPolicy::Refuse => "refused",
+        NewAgentPolicy::Accept => tr("New agents that are not enrolled are accepted without approval."),
+        NewAgentPolicy::Hold => tr("New agents that are not enrolled are held for approval."),
+        NewAgentPolicy::Refuse => tr("New agents that are not enrolled are refused."),
     };
     let body = html! {
         div.head {
-            h1 { "Pending agents" } span.sub { "New agents that are not enrolled are " (policy) "." }
+            h1 { "Pending agents" } span.sub { (policy) }
             @if view.caller.access().has(elpis_access::Permission::ManageCluster) { div.tools.end { a.button href="/settings/general#f-new_agents" { "Change the policy" } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }

@@ -14,7 +14,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, count_of, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_store::AgentRow;
 use maud::Markup;
@@ -37,20 +37,20 @@ fn url(row: &AgentRow) -> String {
 
 fn status_panel(view: &View, url: &str, config: &AgentConfig, may_edit: bool) -> Markup {
     let (class, label) = match config.state.as_str() {
-        "running" => ("normal", "running"),
-        "stale" => (tr("unknown"), "stale"),
-        "failed" => ("critical", "failed"),
-        "withheld" => ("warning", "withheld"),
-        "pending" => (tr("unknown"), tr("not confirmed")),
-        "served" => (tr("unknown"), "served"),
-        "none" => ("not_init", tr("none")),
-        _ => ("not_init", tr("switched off")),
+        "running" => ("normal", tr_in("configuration", "running")),
+        "stale" => ("unknown", tr_in("configuration", "stale")),
+        "failed" => ("critical", tr_in("configuration", "failed")),
+        "withheld" => ("warning", tr_in("configuration", "withheld")),
+        "pending" => ("unknown", tr("not confirmed")),
+        "served" => ("unknown", tr_in("configuration", "served")),
+        "none" => ("not_init", tr_in("configuration", "none")),
+        _ => ("not_init", tr_in("configuration", "switched off")),
     };
     html! { section.panel.form-panel {
         header { h2 { "Remote configuration" } }
         div.pad {
-            p { (labelled_badge(class, label)) " · " (with_code(&config.summary)) }
-            @if !config.failure.is_empty() { p.note.bad { strong { "Last failure: " } (config.failure) } }
+            p { (labelled_badge(class, label)) " · " (with_code(&localize(&config.summary))) }
+            @if !config.failure.is_empty() { p.note.bad { strong { "Last failure: " } (localize(&config.failure)) } }
             @if config.reported_at > 0 { p { "The agent last reported a change of its status " (view.relative_time(config.reported_at)) " ago." } }
             @if may_edit && (config.version > 0 || !config.enabled) {
                 form.tools method="post" action={(url) (if config.enabled { "/disable" } else { "/enable" })} {
@@ -82,14 +82,14 @@ fn upload_panel(view: &View, url: &str, upload: &ConfigUpload) -> Markup {
 }
 
 fn message_list<'a>(messages: impl Iterator<Item = &'a str>) -> Markup {
-    html! { ul { @for message in messages { li { (with_code(message)) } } } }
+    html! { ul { @for message in messages { li { (with_code(&localize(message))) } } } }
 }
 
 fn editor(view: &View, url: &str, config: &AgentConfig, draft: Option<&Draft>) -> Markup {
     let request = draft.map(|draft| &draft.request);
     let text = request.map(|request| request.text.as_str()).or(config.text.as_deref()).unwrap_or_default();
     let mut form = FormState::default();
-    form.set("comment", request.map_or(tr(""), |request| request.comment.as_str()));
+    form.set("comment", request.map_or("", |request| request.comment.as_str()));
     html! { section.panel.form-panel {
         header { h2 { "Edit" } }
         form.pad method="post" action=(url) {
@@ -142,7 +142,7 @@ fn history_panel(
             dd {
                 (view.timestamp(one.saved_at)) " · " (one.author)
                 @if !one.comment.is_empty() { " · " (one.comment) }
-                @if config.running_version == Some(one.version) { " · " strong { (if config.state == "running" { "running" } else { tr("last confirmed") }) } }
+                @if config.running_version == Some(one.version) { " · " strong { (if config.state == "running" { tr_in("configuration", "running") } else { tr("last confirmed") }) } }
             }
         } }
     } }
@@ -199,7 +199,7 @@ pub(super) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let row = service::find_agent(&view.caller, &app, &key).await?;
-    let field = |name: &str| input.get(name).map_or(tr(""), String::as_str);
+    let field = |name: &str| input.get(name).map_or("", String::as_str);
     let request = SetConfigRequest {
         // Browsers submit every line break as CR LF.
         text: field("text").replace("\r\n", "\n"),
@@ -271,7 +271,7 @@ pub(super) async fn approve(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let row = service::find_agent(&view.caller, &app, &key).await?;
-    let sha256 = input.get("sha256").map_or(tr(""), String::as_str);
+    let sha256 = input.get("sha256").map_or("", String::as_str);
     let saved = service::approve(&view.caller, &app, &row.agent.name, sha256).await?;
     Ok(redirect_saved(&view, &row, &saved))
 }

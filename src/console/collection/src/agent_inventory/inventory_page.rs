@@ -8,7 +8,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use std::sync::Arc;
 
 /// The sort key and the label of each column, because reports do not name them. The last one takes all further values.
@@ -29,7 +29,7 @@ fn columns(items: &[String]) -> Vec<Column<'static, String>> {
     let count = items.iter().map(|item| values(item).count()).max().unwrap_or(1);
     let column = |(index, (key, label)): (usize, (&'static str, &'static str))| {
         let text = move |item: &String| values(item).nth(index).unwrap_or_default().to_owned();
-        Column::new(key, label, text).class("reason")
+        Column::new(key, tr(label), text).class("reason")
     };
     COLUMNS.into_iter().take(count).enumerate().map(column).collect()
 }
@@ -47,7 +47,7 @@ pub(super) async fn show(
     let wanted = query.get("section");
     let Some(section) = sections.iter().find(|one| wanted.is_empty() || one.name == wanted) else {
         if !wanted.is_empty() {
-            let text = tr!(
+            let text = format!(
                 "The agent has no inventory section {wanted:?}. Open its Inventory tab to see its sections."
             );
             return Err(ApiError::not_found(text).into());
@@ -62,7 +62,7 @@ pub(super) async fn show(
     };
     let items = store.inventory_items(row.agent.id, &section.name).await?.unwrap_or_default();
     let options = sections.iter().map(|one| (one.name.as_str(), format!("{} ({})", one.name, one.items)));
-    let list = List::new("item", columns(&items)).filters(html! {
+    let list = List::new(countable("item"), columns(&items)).filters(html! {
         select name="section" aria-label="Section" {
             @for (name, label) in options { option value=(name) selected[name == section.name] { (label) } }
         }

@@ -7,7 +7,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_store::agent_review::{LogFilter, LogLineRow};
 use std::sync::Arc;
 
@@ -29,14 +29,14 @@ pub(super) async fn show(
     let (rows, total) = store.agent_log_lines(row.agent.id, &filter).await?;
     let page = ListPage { rows, total };
     let columns = vec![
-        Column::new(tr(""), tr("Time"), |row: &LogLineRow| view.export_time(row.timestamp))
+        Column::new("", tr("Time"), |row: &LogLineRow| view.export_time(row.timestamp))
             .markup(|row| view.exact_time(row.timestamp)),
-        Column::new(tr(""), tr("Source"), |row: &LogLineRow| row.source.clone()).class("name").markup(|row| {
+        Column::new("", tr("Source"), |row: &LogLineRow| row.source.clone()).class("name").markup(|row| {
             html! { @if !row.source.is_empty() { a href=(query.url_with("source", &row.source)) { (row.source) } } }
         }),
-        Column::new(tr(""), tr("Line"), |row: &LogLineRow| row.line.clone()).class("text mono").markup(|row| html! { (row.line) }),
+        Column::new("", tr("Line"), |row: &LogLineRow| row.line.clone()).class("text mono").markup(|row| html! { (row.line) }),
     ];
-    let list = List::new(tr("log line"), columns)
+    let list = List::new(countable("log line"), columns)
         .filters(html! { input type="text" name="source" value=(filter.source) placeholder="Any source" aria-label="Source" maxlength="100"; })
         .empty(html! {
             strong { "No log lines" } "Lines appear here when the agent's reports contain a " code { "log_module" } " section."

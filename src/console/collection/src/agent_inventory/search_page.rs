@@ -6,7 +6,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, trn};
 use elpis_store::agent_review::{FoundRecord, MAX_FOUND_RECORDS, SEARCHED_LOG_LINES};
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(super) async fn inventory(
     let texts = Texts {
         title: tr("Inventory"),
         subtitle: tr("find the agents that have a package, version or part"),
-        noun: "section",
+        noun: countable("section"),
         columns: [
             tr("Section"),
             if query.search().is_empty() { tr("First item") } else { tr("First match") },
@@ -49,12 +49,15 @@ pub(super) async fn logs(
     view: View,
 ) -> Result<Response, ErrorPage> {
     let records = view.caller.store(&app)?.find_log_lines(query.search()).await?;
-    let subtitle =
-        tr!("searches the last {}; older ones are on each agent's tab", count_of(SEARCHED_LOG_LINES, "line"));
+    let subtitle = trn!(
+        SEARCHED_LOG_LINES,
+        "searches the last {count} line; older ones are on each agent's tab",
+        "searches the last {count} lines; older ones are on each agent's tab"
+    );
     let texts = Texts {
         title: tr("Logs"),
         subtitle: &subtitle,
-        noun: tr("log line"),
+        noun: countable("log line"),
         columns: [tr("Source"), tr("Line")],
         tab: "logs?source=",
         element: "log_module",
@@ -69,12 +72,12 @@ fn render(
     records: Vec<FoundRecord>,
 ) -> Result<Response, ErrorPage> {
     let columns = vec![
-        Column::new(tr(""), tr("Reported"), |row: &FoundRecord| view.export_time(row.timestamp)).markup(|row| view.exact_time(row.timestamp)),
-        Column::new(tr(""), tr("Agent"), |row: &FoundRecord| row.alias.clone()).class("name").markup(|row| html! {
+        Column::new("", tr("Reported"), |row: &FoundRecord| view.export_time(row.timestamp)).markup(|row| view.exact_time(row.timestamp)),
+        Column::new("", tr("Agent"), |row: &FoundRecord| row.alias.clone()).class("name").markup(|row| html! {
             a href={"/agents/id:" (row.agent) "/" (texts.tab) (url_encode(&row.source)) "&q=" (url_encode(query.search()))} { (row.alias) }
         }),
-        Column::new(tr(""), texts.columns[0], |row: &FoundRecord| row.source.clone()),
-        Column::new(tr(""), texts.columns[1], |row: &FoundRecord| row.text.clone()).class("text mono").markup(|row| html! { (row.text) }),
+        Column::new("", texts.columns[0], |row: &FoundRecord| row.source.clone()),
+        Column::new("", texts.columns[1], |row: &FoundRecord| row.text.clone()).class("text mono").markup(|row| html! { (row.text) }),
     ];
     let list = List::new(texts.noun, columns).empty(html! {
         strong { "Nothing reported" } "This page fills when the reports of agents contain the element " code { (texts.element) } "."

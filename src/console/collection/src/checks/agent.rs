@@ -91,20 +91,28 @@ impl MissingAgent {
     }
 
     pub(crate) fn advance_notice(&self) -> String {
-        self.describe("does not exist and will be created when you add the check")
+        self.with_suggestion(&format!(
+            "Agent {:?} does not exist and will be created when you add the check.",
+            self.name
+        ))
     }
 
     pub(crate) fn created_notice(&self) -> String {
-        self.describe("did not exist and was created")
+        self.with_suggestion(&format!("Agent {:?} did not exist and was created.", self.name))
     }
 
     pub(crate) fn not_found(&self) -> ApiError {
-        ApiError::not_found(self.describe("does not exist, so the check was not added"))
+        ApiError::not_found(
+            self.with_suggestion(&format!(
+                "Agent {:?} does not exist, so the check was not added.",
+                self.name
+            )),
+        )
     }
 
-    fn describe(&self, predicate: &str) -> String {
+    fn with_suggestion(&self, notice: &str) -> String {
         let suggestion =
             self.similar.as_ref().map(|name| format!(" Did you mean {name:?}?")).unwrap_or_default();
-        format!("Agent {:?} {predicate}.{suggestion}", self.name)
+        format!("{notice}{suggestion}")
     }
 }

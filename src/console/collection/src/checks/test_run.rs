@@ -11,6 +11,7 @@ use elpis_console_admin::pinning;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::tr;
 use elpis_monitor::check::metrics::{Series, series_module};
 use elpis_monitor::check::plugin;
 use elpis_monitor::format::ellipsize;
@@ -149,7 +150,7 @@ fn describe_series(check: &Module, series: &Series, now: i64) -> TestedSeries {
             let shown = module.display_value(&value.to_string());
             match evaluate(&module, value.to_string(), None, "", now).status {
                 status if status == Status::Normal.as_str() => shown,
-                status => format!("{shown} ({status})"),
+                status => format!("{shown} ({})", tr(&status)),
             }
         }
         (None, _) => "a rate needs two runs".to_owned(),

@@ -2,13 +2,14 @@
 
 use super::api::state_name;
 use super::{REJECT, UPLOAD, service};
+use crate::state_labels;
 use axum::extract::multipart::MultipartError;
 use axum::extract::{Multipart, Path, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
-use elpis_api::collections::CollectionFileQuery;
+use elpis_api::collections::{CollectionFileQuery, FileUsage};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::{EmptyForm, check_csrf};
@@ -20,7 +21,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
 use elpis_store::agent_config::{
@@ -37,13 +38,21 @@ fn file_url(collection: &str, name: &str) -> String {
     format!("{PAGE}/{}/files/{}", url_encode(collection), url_encode(name))
 }
 
+fn describe_users(usage: &FileUsage) -> String {
+    let (agents, names) = (count_of(usage.agents, "agent"), usage.agent_names.join(", "));
+    match usage.agents.saturating_sub(usage.agent_names.len() as u64) {
+        0 => format!("{agents} ({names})"),
+        more => tr!("{agents} ({names} and {more} more)"),
+    }
+}
+
 fn may_manage(view: &View) -> bool {
     view.caller.may_in_all_groups(&UPLOAD)
 }
 
 fn actions(file: &StoredFile) -> Markup {
     let url = file_url(&file.collection, &file.name);
-    let subject = html! { span.vh { " " (state_name(file)) " " (file.collection) "/" (file.name) } };
+    let subject = html! { span.vh { " " (state_labels::file(state_name(file))) " " (file.collection) "/" (file.name) } };
     html! {
         a.button href={(url) @if file.is_pending { "?pending=true" }} download { "Download" (subject) }
         @if file.is_pending {
@@ -56,13 +65,13 @@ fn actions(file: &StoredFile) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, StoredFile>> {
     let mut columns = vec![
-        Column::new("state", tr("Status"), |file: &StoredFile| state_name(file).to_owned())
-            .markup(|file| labelled_badge(if file.is_pending { "warning" } else { "normal" }, state_name(file))),
+        Column::new("state", tr("Status"), |file: &StoredFile| state_labels::file(state_name(file)).to_owned())
+            .markup(|file| labelled_badge(if file.is_pending { "warning" } else { "normal" }, state_labels::file(state_name(file)))),
         Column::new("name", tr("File"), |file: &StoredFile| format!("{}/{}", file.collection, file.name)).primary().markup(|file| html! {
             (file.collection) "/" (file.name)
             span.under-line { (format_size(f64::from(file.size))) " · used by " (count_of(file.agents, "agent")) }
         }),
-        Column::new("sha256", tr("SHA-256"), |file: &StoredFile| file.sha256.clone()).markup(|file| html! {
+        Column::new("sha256", "SHA-256", |file: &StoredFile| file.sha256.clone()).markup(|file| html! {
             span.mono title=(file.sha256) { (file.sha256.chars().take(SHORT_HASH_CHARS).collect::<String>()) "…" }
         }),
         Column::new("uploader", tr("Uploaded by"), |file: &StoredFile| file.uploader.clone()).markup(move |file| html! {
@@ -86,17 +95,17 @@ struct RefusedUpload {
 
 fn upload_panel(view: &View, refused: Option<&RefusedUpload>) -> Markup {
     let mut form = FormState::default();
-    form.set("collection", refused.map_or(tr(""), |upload| upload.collection.as_str()));
-    form.set("directory", refused.map_or(tr(""), |upload| upload.directory.as_str()));
+    form.set("collection", refused.map_or("", |upload| upload.collection.as_str()));
+    form.set("directory", refused.map_or("", |upload| upload.directory.as_str()));
     html! { section.panel.form-panel {
         header { h2 { "Upload a file" } }
         form.pad method="post" action=(PAGE) enctype="multipart/form-data" {
             (view.csrf())
-            @if let Some(upload) = refused { p.note.bad role="alert" { strong { "Nothing was uploaded: " } (upload.reason) } }
+            @if let Some(upload) = refused { p.note.bad role="alert" { strong { "Nothing was uploaded: " } (localize(&upload.reason)) } }
             (form.field("collection", tr("Collection")).hint(tr("An existing or a new name: letters, digits, _ and -.")).required().text())
             (form.field("directory", tr("Directory")).hint(tr("A path within the collection, such as lib/Net. Leave empty for its top level.")).text())
             div.field {
-                label for="config-upload" { "File, up to " (MAX_FILE_BYTES >> 20) " MiB" }
+                label for="config-upload" { (tr!("File, up to {size} MiB", size = MAX_FILE_BYTES >> 20)) }
                 input #config-upload type="file" name="file" required;
             }
             div.tools { button.button.main disabled[!view.writable] { "Upload" } }
@@ -120,7 +129,7 @@ async fn render(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(app)?;
     let (files, policy) = (store.collection_files().await?, store.approval_policy(Collections).await?);
-    let list = List::new("file", columns(view)).empty(html! {
+    let list = List::new(countable("file"), columns(view)).empty(html! {
         strong { "No collections" }
         "An agent installs a collection's files when its remote configuration has the line " code { "file_collection NAME" } "."
     });
@@ -162,8 +171,10 @@ async fn store_upload(
     RefusedUpload { collection, directory, .. }: &mut RefusedUpload,
 ) -> Result<&'static str, ApiError> {
     let invalid = |error: MultipartError| {
-        let text =
-            tr!("cannot read the upload ({error}); choose a file of at most {} MiB", MAX_FILE_BYTES >> 20);
+        let text = format!(
+            "cannot read the upload ({error}); choose a file of at most {} MiB",
+            MAX_FILE_BYTES >> 20
+        );
         ApiError::new(error.status(), text)
     };
     let (mut token, mut name, mut content) = (String::new(), String::new(), Vec::new());
@@ -237,14 +248,16 @@ pub(super) async fn confirm_deletion(
     Path((collection, name)): Path<(String, String)>,
 ) -> Result<Response, ErrorPage> {
     let usage = service::usage(&view.caller, &app, &collection, &name).await?;
-    let effect = if usage.agents > 0 {
-        tr(" Agents will remove it, and modules that need it will fail.")
-    } else {
-        tr("")
+    let consequence = match usage.agents {
+        0 => tr("This file is used by no agent.").to_owned(),
+        _ => tr!(
+            "This file is used by {agents}. Agents will remove it, and modules that need it will fail.",
+            agents = describe_users(&usage)
+        ),
     };
     let dialog = DeletionDialog {
         title: &tr!("Delete {collection}/{name}?"),
-        consequence: &tr!("This file is used by {}.{effect}", usage.describe()),
+        consequence: &consequence,
         button: tr("Delete file"),
         action: &format!("{}/delete", file_url(&collection, &name)),
         back: PAGE,

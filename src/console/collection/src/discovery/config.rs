@@ -4,7 +4,6 @@ use super::service;
 use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_store::discovery::{TASK_SETTINGS, Task, TaskSettings};
 use serde_json::Value;
@@ -24,7 +23,7 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let (tasks, defaults) = (exporter.store.discovery_tasks().await?, TaskSettings::default());
     let item = |Task { settings, .. }: &Task| {
         Value::Object(exporter.settings(
-            &[tr("discovery task"), &settings.name],
+            &["discovery task", &settings.name],
             TASK_SETTINGS,
             settings,
             &defaults,
@@ -42,7 +41,7 @@ async fn plan_tasks(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
                 *value = items.iter().map(text).collect::<Vec<_>>().join(", ").into();
             }
         }
-        let subject = tr!("discovery task {name}");
+        let subject = format!("discovery task {name}");
         let stored =
             tasks.iter().find(|task| normalize_name(&task.settings.name) == normalize_name(name.trim()));
         let mut values = plan.values(&subject, TASK_SETTINGS, stored.map(|task| &task.settings), object);

@@ -2,6 +2,7 @@
 
 use super::task_page::breadcrumbs;
 use super::{NEW_PAGE, PAGE, page_url, service};
+use crate::add::placement::UNGROUPED;
 use crate::held_secrets;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -13,8 +14,9 @@ use elpis_console_core::ui::form::{FormState, advanced, default_input, shown_whe
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_discovery::Targets;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
+use elpis_monitor::format::group_label;
 use elpis_store::credentials::{AllowedTargets, SaveCredential, find_credential};
 use elpis_store::discovery::{SaveTask, TASK_SETTINGS, TaskSettings};
 use elpis_store::{SaveMode, StoreError};
@@ -49,12 +51,13 @@ pub(super) fn require_all_groups(view: &View) -> Result<(), ApiError> {
 /// Renders the fields of these settings.
 fn fields(form: &FormState, settings: &TaskSettings, names: &[&str]) -> Markup {
     html! { @for setting in TASK_SETTINGS.iter().filter(|setting| names.contains(&setting.name)) {
-        @let (hint, current) = (format!("{}.", setting.help), (setting.get)(settings));
-        @let field = form.field(setting.name, setting.label).hint(&hint).default(&current);
+        @let (hint, current) = (format!("{}.", localize(setting.help)), (setting.get)(settings));
+        @let field = form.field(setting.name, tr(setting.label)).hint(&hint).default(&current);
         @match setting.name {
             "network" => (field.placeholder("192.168.1.0/24").required().text()),
             "name" if current.is_empty() => (field.hint(tr("Optional. By default, the task is named after the network.")).text()),
-            _ => (default_input(setting, field)),
+            "group" if ["", UNGROUPED].contains(&current.as_str()) => (default_input(setting, field.default("").placeholder(group_label(UNGROUPED)))),
+                _ => (default_input(setting, field)),
         }
     } }
 }
@@ -68,7 +71,7 @@ fn render(view: &View, stored: Option<&TaskSettings>, form: &FormState) -> Respo
     };
     let inputs = html! {
         (fields(form, &settings, &["network"]))
-        @if view.caller.may_in_all_groups(&credentials::ADD) { (form.field(COMMUNITY, tr("SNMP community")).hint(COMMUNITY_HINT).secret()) }
+        @if view.caller.may_in_all_groups(&credentials::ADD) { (form.field(COMMUNITY, tr("SNMP community")).hint(tr(COMMUNITY_HINT)).secret()) }
         (fields(form, &settings, &["name", "group"]))
         @if stored.is_some() { (more) } @else { (advanced(tr("Ports, exclusions, schedule and automatic acceptance"), &more)) }
     };
@@ -119,7 +122,7 @@ fn covering_prefixes(mut addresses: &[IpAddr]) -> Vec<String> {
 /// Returns a credential's allowed targets for a task's networks.
 fn allowed_targets(network: &str) -> Result<String, ApiError> {
     let targets =
-        Targets::parse(network, tr("")).map_err(|why| ApiError::bad_request(format!("network: {why}")))?;
+        Targets::parse(network, "").map_err(|why| ApiError::bad_request(format!("network: {why}")))?;
     Ok(match AllowedTargets::parse(network) {
         Ok(_) => network.to_owned(),
         // Allowed targets have no syntax for a range such as 10.0.0.5-20.
@@ -139,12 +142,12 @@ async fn add_community(
     let stored = caller.store(app)?.credentials().await?;
     let mut names = (1..=stored.len() + 1).map(|number| format!("snmp-community-{number}"));
     let name = names.find(|name| find_credential(&stored, name).is_err()).unwrap_or_default();
-    let task = command.values.get("name").map_or(tr(""), |name| name.trim());
+    let task = command.values.get("name").map_or("", |name| name.trim());
     let values = [
         ("secret", secret.to_owned()),
         ("targets", allowed_targets(form.get("network"))?),
         ("group", form.get("group").to_owned()),
-        ("description", tr!("SNMP community of the discovery task {task}")),
+        ("description", format!("SNMP community of the discovery task {task}")),
     ];
     let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     command.credential = Some(SaveCredential::new(&name, values, SaveMode::Add));

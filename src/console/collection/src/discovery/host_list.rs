@@ -1,6 +1,7 @@
 //! The table of a task's hosts, and its bulk actions.
 
 use super::{ACCEPT, IGNORE, page_url, review, service};
+use crate::state_labels;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::discovery::{DiscoveredHost, HostsChanged};
@@ -11,7 +12,7 @@ use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
 use elpis_discovery::DeviceType;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use elpis_store::ScopedStore;
 use elpis_store::discovery::{Host, HostState, ScanState, Task};
 use maud::Markup;
@@ -34,17 +35,17 @@ fn join(items: &[impl ToString]) -> String {
 
 fn type_label(host: &Host) -> String {
     let name = &host.summary.device_type;
-    DeviceType::from_name(name).map_or_else(|| name.clone(), |device_type| device_type.label().to_owned())
+    DeviceType::from_name(name).map_or_else(|| name.clone(), |device_type| tr(device_type.label()).to_owned())
 }
 
 fn state_cell(host: &Host) -> Markup {
     let class = match host.state {
         HostState::New => "not_init",
         HostState::Accepted | HostState::Monitored => "normal",
-        HostState::Ignored => tr("unknown"),
+        HostState::Ignored => "unknown",
         HostState::Gone => "warning",
     };
-    labelled_badge(class, host.state.name())
+    labelled_badge(class, state_labels::host(host.state.name()))
 }
 
 fn name_cell(host: &Host) -> Markup {
@@ -67,19 +68,21 @@ fn templates_cell(host: &DiscoveredHost) -> Markup {
                 summary {
                     (join(&names)) " "
                     span.muted {
-                        "(" @if has_tables { "at least " } (count_of(proposed, "check"))
-                        @if excluded > 0 { ", " (excluded) " excluded" } ")"
+                        "("
+                        @if has_tables { "at least " (count_of(proposed, "check")) } @else { (count_of(proposed, "check")) }
+                        @if excluded > 0 { ", " (trn!(excluded, "{count} excluded", "{count} excluded")) }
+                        ")"
                     }
                 }
                 ul { @for template in &host.templates {
                     @for check in &template.checks { li { (check.name) ": " span.muted { (check.result) } } }
                     @for table in &template.tables { li { (table) ": " span.muted { "added after acceptance, if present" } } }
-                    @for check in &template.excluded { li.muted { s { (check.name) } " is excluded: " (check.result) } }
+                    @for check in &template.excluded { li.muted { s { (check.name) } " is excluded: " (localize(&check.result)) } }
                 } }
             }
         }
         @if !host.port_checks.is_empty() { div { "Port checks: " (join(&host.port_checks)) } }
-        @for note in &host.notes { div.muted { (note) } }
+        @for note in &host.notes { div.muted { (localize(note)) } }
     }
 }
 
@@ -90,8 +93,10 @@ fn list(details: Option<&Details>) -> List<'_, Row<'_>> {
             .primary()
             .class("reason")
             .markup(|row| name_cell(row.host)),
-        Column::new("state", tr("State"), |row: &Row<'_>| row.host.state.name().to_owned())
-            .markup(|row| state_cell(row.host)),
+        Column::new("state", tr("State"), |row: &Row<'_>| {
+            state_labels::host(row.host.state.name()).to_owned()
+        })
+        .markup(|row| state_cell(row.host)),
         Column::new("type", tr("Type"), |row: &Row<'_>| type_label(row.host)),
         Column::new("address", tr("Addresses"), |row: &Row<'_>| join(&row.host.summary.addresses))
             .rank(|row| row.position),
@@ -102,10 +107,12 @@ fn list(details: Option<&Details>) -> List<'_, Row<'_>> {
                 details.and_then(|details| details.get(&row.host.id)).map(templates_cell).unwrap_or_default()
             }),
         Column::new("parent", tr("Parent"), |row: &Row<'_>| row.parent.clone()).hide_when_narrow(),
-        Column::new("changes", tr("Changes"), |row: &Row<'_>| service::changes(row.host).join(", "))
-            .class("reason"),
+        Column::new("changes", tr("Changes"), |row: &Row<'_>| {
+            join(&Vec::from_iter(service::changes(row.host).iter().map(|change| localize(change))))
+        })
+        .class("reason"),
     ];
-    List::new("host", columns)
+    List::new(countable("host"), columns)
 }
 
 /// Returns the rows that the query selects.
@@ -137,7 +144,8 @@ pub(super) async fn render(
     let details: Details = details.into_iter().map(|host| (host.id, host)).collect();
 
     let count = |state: HostState| hosts.iter().filter(|host| host.state == state).count();
-    let states = HostState::ALL.map(|state| (state.name(), format!("{} ({})", state.name(), count(state))));
+    let states = HostState::ALL
+        .map(|state| (state.name(), format!("{} ({})", state_labels::host(state.name()), count(state))));
     let mut actions = vec![
         BulkAction::post(tr("Monitor"), "/discovery/accept"),
         BulkAction::post(tr("Ignore"), "/discovery/ignore"),
@@ -169,11 +177,11 @@ pub(super) async fn review(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<Vec<(String, String)>>,
 ) -> Result<Response, ErrorPage> {
-    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value);
+    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value);
     let store = view.caller.store(&app)?;
     let task = store.discovery_task(value("task")).await?;
     let (name, url) = (&task.settings.name, page_url(&task.settings.name));
-    let ids: Vec<u32> = if value(tr("all")) == "yes" {
+    let ids: Vec<u32> = if value("all") == "yes" {
         // The format of an export selects all pages.
         let filters = [("q", value("q")), ("state", value("state")), ("format", "csv")];
         let query =
@@ -189,13 +197,24 @@ pub(super) async fn review(
     let mut text = match () {
         () if ids.is_empty() => tr("No hosts were selected.").to_owned(),
         () if view.caller.performs(&ACCEPT) => {
-            tr!("{} created. Checks start within seconds.", count_of(changed, "agent"))
+            trn!(
+                changed,
+                "{count} agent created. Checks start within seconds.",
+                "{count} agents created. Checks start within seconds."
+            )
         }
-        () if view.caller.performs(&IGNORE) => tr!("{} ignored.", count_of(changed, "host")),
-        () => tr!("{} no longer ignored.", count_of(changed, "host")),
+        () if view.caller.performs(&IGNORE) => {
+            trn!(changed, "{count} host ignored.", "{count} hosts ignored.")
+        }
+        () => trn!(changed, "{count} host no longer ignored.", "{count} hosts no longer ignored."),
     };
     if skipped > 0 {
-        text += &tr!(" {} skipped because of the state.", count_of(skipped, "host"));
+        text.push(' ');
+        text += &trn!(
+            skipped,
+            "{count} host skipped because of the state.",
+            "{count} hosts skipped because of the state."
+        );
     }
     Ok(flash::redirect_with_text(&view, &url, &text))
 }

@@ -1,6 +1,7 @@
 //! The list of discovery tasks.
 
 use super::{page_url, scan_button, service};
+use crate::state_labels;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::discovery::DiscoveryTask;
@@ -8,20 +9,22 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
+use elpis_monitor::format::group_label;
 use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 5;
 
 pub(super) fn status_badge(task: &DiscoveryTask) -> Markup {
+    let label = state_labels::scan(&task.status);
     match task.status.as_str() {
         "idle" => labelled_badge("not_init", tr("not scanned")),
         "running" => labelled_badge("not_init", &tr!("scanning, {} %", task.percent)),
-        "completed" => labelled_badge("normal", "completed"),
-        status @ ("failed" | "stalled") => labelled_badge("critical", status),
-        status @ ("cancelled" | "paused") => labelled_badge("warning", status),
-        status => labelled_badge("not_init", status),
+        "completed" => labelled_badge("normal", label),
+        "failed" | "stalled" => labelled_badge("critical", label),
+        "cancelled" | "paused" => labelled_badge("warning", label),
+        _ => labelled_badge("not_init", label),
     }
 }
 
@@ -47,19 +50,22 @@ fn list(view: &View) -> List<'_, DiscoveryTask> {
             .primary()
             .class("reason")
             .markup(|row| html! { a href=(page_url(&row.name)) { (row.name) } }),
-        Column::new("status", tr("Status"), |row: &DiscoveryTask| row.status.clone()).markup(status_badge),
+        Column::new("status", tr("Status"), |row: &DiscoveryTask| state_labels::scan(&row.status).to_owned())
+            .markup(status_badge),
         Column::new("network", tr("Network"), |row: &DiscoveryTask| row.network.clone()).class("reason"),
-        Column::new("group", tr("Group"), |row: &DiscoveryTask| row.group.clone()).hide_when_narrow(),
-        count_column(tr("new"), tr("New"), |row| row.new),
-        count_column("monitored", tr("Monitored"), |row| row.accepted + row.monitored),
-        count_column("gone", tr("Gone"), |row| row.gone),
+        Column::new("group", tr("Group"), |row: &DiscoveryTask| row.group.clone())
+            .markup(|row| html! { (group_label(&row.group)) })
+            .hide_when_narrow(),
+        count_column("new", tr_in("hosts", "New"), |row| row.new),
+        count_column("monitored", tr_in("hosts", "Monitored"), |row| row.accepted + row.monitored),
+        count_column("gone", tr_in("hosts", "Gone"), |row| row.gone),
         Column::new("last", tr("Last scan"), move |row: &DiscoveryTask| view.export_time(last_scan(row)))
             .rank(last_scan)
             .markup(|row| html! { @if let Some(at) = row.finished_at { (view.timestamp(at)) } })
             .hide_on_phone(),
     ];
     let empty = html! { strong { "No discovery tasks" } "A task scans a network, and proposes agents and checks for its hosts." };
-    List::new("task", columns).empty(empty)
+    List::new(countable("task"), columns).empty(empty)
 }
 
 pub(super) async fn show(

@@ -6,7 +6,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::http::error::ApiError;
-use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_monitor::format::{count_of, ellipsize};
 use elpis_store::discovery::{AcceptHosts, Host, HostState, IgnoreHosts};
 
 /// Returns the IDs of the hosts that a request selects.

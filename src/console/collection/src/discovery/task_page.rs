@@ -14,7 +14,8 @@ use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
+use elpis_monitor::format::group_label;
 use elpis_store::discovery::{CancelScan, ScanState, TASK_SETTINGS, Task};
 use maud::Markup;
 use std::sync::Arc;
@@ -59,12 +60,12 @@ fn summary_panel(view: &View, task: &Task, described: &DiscoveryTask) -> Markup 
     html! { @if described.new > 0 && view.may_in(&ACCEPT, task.group) {
         form.panel.pad.scan-summary method="post" action="/discovery/accept" {
             (view.csrf())
-            @for (name, value) in [("task", described.name.as_str()), (tr("all"), "yes"), ("state", tr("new"))] {
+            @for (name, value) in [("task", described.name.as_str()), ("all", "yes"), ("state", "new")] {
                 input type="hidden" name=(name) value=(value);
             }
             p {
                 strong { (count_of(described.new, "new host")) ". " }
-                "Monitoring a host creates an agent with the proposed checks in the group " (described.group) "."
+                "Monitoring a host creates an agent with the proposed checks in the group " (group_label(&described.group)) "."
             }
             button.button.main disabled[!view.writable] { "Monitor all" }
         }
@@ -79,7 +80,12 @@ fn settings_panel(view: &View, described: &DiscoveryTask) -> Markup {
             header { h2 { "Settings" } }
             dl.facts.pad {
                 @for (setting, value) in values.filter(|(setting, value)| setting.name != "name" && !value.is_empty()) {
-                    dt { (setting.label) } dd { (value) }
+                    dt { (tr(setting.label)) }
+                    dd { @match setting.name {
+                        "group" => (group_label(value)),
+                        "interval" | "resolve_names" | "acceptance" => (tr(value)),
+                        _ => (value),
+                    } }
                 }
                 @if let Some(at) = described.finished_at { dt { "Last scan" } dd { (view.timestamp(at)) } }
                 @if let Some(at) = described.next_run_at.filter(|_| !described.active) { dt { "Next scan" } dd { (view.timestamp(at)) } }
@@ -106,9 +112,9 @@ pub(super) async fn show(
         (breadcrumbs())
         div.head { h1 { (described.name) } (status_badge(&described)) (actions(&view, &task, described.active)) }
         @if !described.error.is_empty() {
-            p.note.bad { @if described.status == "failed" { "The scan failed: " } (with_code(&described.error)) }
+            p.note.bad { @if described.status == "failed" { "The scan failed: " } (with_code(&localize(&described.error))) }
         }
-        @for warning in &described.warnings { p.note { (with_code(warning)) } }
+        @for warning in &described.warnings { p.note { (with_code(&localize(warning))) } }
         div.stack {
             @if described.active { (progress_panel(&view, &task)) } @else { (summary_panel(&view, &task, &described)) }
             @if !described.active || !hosts.is_empty() { section.panel.stacked-list.discovered-hosts { (results) } }

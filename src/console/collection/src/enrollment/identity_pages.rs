@@ -11,7 +11,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_reports::labels::group_label;
 use elpis_store::enrollment::{IdentityFilter, RevokeIdentity};
 use maud::Markup;
@@ -19,13 +19,21 @@ use std::sync::Arc;
 
 const PATH: &str = "/agents/identities";
 
+struct Confirmation<'a> {
+    /// The last segment of the form's URL.
+    action: &'a str,
+    title: String,
+    button: &'a str,
+    consequence: &'a str,
+}
+
 /// Returns the class and the label of an identity's status.
 fn status(identity: &AgentIdentity) -> (&'static str, &str) {
     match (identity.state.as_str(), identity.last_report) {
-        ("active", Some(_)) if identity.reporting => ("normal", "reporting"),
-        ("active", Some(_)) => (tr("unknown"), tr("not reporting")),
+        ("active", Some(_)) if identity.reporting => ("normal", tr_in("identity", "reporting")),
+        ("active", Some(_)) => ("unknown", tr("not reporting")),
         ("active", None) => ("not_init", tr("no data yet")),
-        (state, _) => ("critical", state),
+        _ => ("critical", tr_in("identity", "revoked")),
     }
 }
 
@@ -57,17 +65,17 @@ pub async fn identity_line(view: &View, app: &App, name: &str) -> Result<Markup,
 fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, AgentIdentity>> {
     let time = move |at: i64| view.format_time(at, "%Y-%m-%d %H:%M %Z");
     let mut columns = vec![
-        Column::new(tr(""), tr("Status"), |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
+        Column::new("", tr("Status"), |one: &AgentIdentity| status(one).1.to_owned()).markup(move |one| html! {
             (state_badge(one))
             @if let Some(at) = one.last_report { span.under-line { "last report " (view.relative_time(at)) " ago" } }
         }),
-        Column::new(tr(""), tr("Agent"), |one: &AgentIdentity| one.name.clone()).primary().markup(agent_link),
-        Column::new(tr(""), tr("Group"), |one: &AgentIdentity| group_label(&one.group).to_owned()).hide_on_phone(),
-        Column::new(tr(""), tr("Program"), |one: &AgentIdentity| format!("{} {}", one.version, one.platform)),
-        Column::new(tr(""), tr("Last check-in"), move |one: &AgentIdentity| time(one.last_check_in)).markup(move |one| {
+        Column::new("", tr("Agent"), |one: &AgentIdentity| one.name.clone()).primary().markup(agent_link),
+        Column::new("", tr("Group"), |one: &AgentIdentity| group_label(&one.group).to_owned()).hide_on_phone(),
+        Column::new("", tr("Program"), |one: &AgentIdentity| format!("{} {}", one.version, one.platform)),
+        Column::new("", tr("Last check-in"), move |one: &AgentIdentity| time(one.last_check_in)).markup(move |one| {
             html! { span.phone-label { "Last check-in " } span.nowrap { (view.relative_time(one.last_check_in)) " ago" } }
         }),
-        Column::new(tr(""), tr("Certificate expires"), move |one: &AgentIdentity| time(one.certificate_expires)).hide_when_narrow(),
+        Column::new("", tr("Certificate expires"), move |one: &AgentIdentity| time(one.certificate_expires)).hide_when_narrow(),
     ];
     if view.may(&super::CREATE_TOKEN) {
         columns.push(Column::actions(move |one: &AgentIdentity| {
@@ -101,7 +109,7 @@ pub(super) async fn list(
     };
     let (rows, total) = service::identities(&view.caller, &app, &filter).await?;
     let enrollable = service::enrollable_groups(&view.caller, &app).await?;
-    let list = List::new(tr("enrolled agent"), columns(&view, &enrollable)).filters(query.hidden("token")).empty(html! {
+    let list = List::new(countable("enrolled agent"), columns(&view, &enrollable)).filters(query.hidden("token")).empty(html! {
         strong { "No enrolled agents" }
         "An enrolled agent has its own key and signs its reports, so that nobody else can send data in its name."
     });
@@ -125,21 +133,20 @@ async fn confirm(
     view: &View,
     app: &App,
     name: &str,
-    verb: &str,
-    consequence: &str,
+    dialog: Confirmation<'_>,
 ) -> Result<Response, ErrorPage> {
     if view.caller.store(app)?.identity(name).await?.is_none() {
         return Err(ApiError::not_found(format!("No agent named {name:?} is enrolled.")).into());
     }
-    let title = tr!("{verb} the identity of {name}?");
+    let Confirmation { action, title, button, consequence } = dialog;
     let body = html! {
-        form.panel.sheet method="post" action={(PATH) "/" (url_encode(name)) "/" (verb.to_lowercase())} aria-labelledby="sheet-title" {
+        form.panel.sheet method="post" action={(PATH) "/" (url_encode(name)) "/" (action)} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
             div.pad {
                 (view.csrf())
                 p { (consequence) " The agent's stored data remains." }
                 div.tools {
-                    button.button.danger disabled[!view.writable] { (verb) " identity" }
+                    button.button.danger disabled[!view.writable] { (button) }
                     a.button.quiet href=(PATH) data-close { "Cancel" }
                 }
             }
@@ -154,7 +161,9 @@ pub(super) async fn confirm_revocation(
     Path(name): Path<String>,
 ) -> Result<Response, ErrorPage> {
     let consequence = tr("All reports in this name will be refused until a machine enrolls with it again.");
-    confirm(&view, &app, &name, tr("Revoke"), consequence).await
+    let title = tr!("Revoke the identity of {name}?");
+    let dialog = Confirmation { action: "revoke", title, button: tr("Revoke identity"), consequence };
+    confirm(&view, &app, &name, dialog).await
 }
 
 pub(super) async fn confirm_deletion(
@@ -164,7 +173,9 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let consequence =
         tr("Its key will stop working, and unsigned reports in this name will be accepted again.");
-    confirm(&view, &app, &name, tr("Delete"), consequence).await
+    let title = tr!("Delete the identity of {name}?");
+    let dialog = Confirmation { action: "delete", title, button: tr("Delete identity"), consequence };
+    confirm(&view, &app, &name, dialog).await
 }
 
 pub(super) async fn revoke(

@@ -21,8 +21,8 @@ use std::sync::Arc;
 async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, ErrorPage> {
     let groups = super::service::enrollable_groups(&view.caller, app).await?;
     let groups = groups.iter().map(|group| (group.as_str(), group_label(group)));
-    let all = view.caller.may_in_all_groups(&super::CREATE_TOKEN).then_some((tr("All"), tr("All groups")));
-    let takeover_groups = [(tr(""), tr("Only the group above"))].into_iter().chain(all).chain(groups.clone());
+    let all = view.caller.may_in_all_groups(&super::CREATE_TOKEN).then_some(("All", tr("All groups")));
+    let takeover_groups = [("", tr("Only the group above"))].into_iter().chain(all).chain(groups.clone());
     let (available, missing) = packages::list(app).await;
     let body = html! {
         div.head {
@@ -64,7 +64,7 @@ pub(super) async fn show(
     Query(preset): Query<Preset>,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::default();
-    form.set("group", tr("Unknown"));
+    form.set("group", "Unknown");
     form.set("take_over", preset.take_over);
     form.set("uses", "1");
     form.set("server", service::default_server(&app));

@@ -2,6 +2,7 @@
 
 use super::recent_commands::RecentCommands;
 use super::{identity_pages, packages, service};
+use crate::state_labels;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_api::enrollment::{AgentIdentity, CreatedEnrollmentToken, EnrollmentToken};
@@ -12,7 +13,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_reports::labels::group_label;
 use elpis_store::enrollment::{IdentityFilter, RevokeToken};
 use maud::Markup;
@@ -25,7 +26,7 @@ const TIME_FORMAT: &str = "%Y-%m-%d %H:%M %Z";
 fn state_badge(token: &EnrollmentToken) -> Markup {
     labelled_badge(
         if token.state == "active" { "normal" } else { "not_init" },
-        &token.state.replace('_', " "),
+        state_labels::token(&token.state),
     )
 }
 
@@ -58,7 +59,7 @@ fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, Enrol
             html! { a href={"/agents/tokens/" (token.id)} { "Token " (token.id) } span.under-line { (token.description) } }
         }),
         Column::new("scope", tr("Group and names"), scope),
-        Column::new("used", tr("Enrolled"), |token: &EnrollmentToken| tr!("{} of {}", token.used, token.uses)),
+        Column::new("used", tr_in("agents", "Enrolled"), |token: &EnrollmentToken| tr!("{} of {}", token.used, token.uses)),
         Column::new("expires", tr("Expires"), move |token: &EnrollmentToken| view.format_time(token.expires_at, TIME_FORMAT))
             .rank(|token| token.expires_at)
             .hide_on_phone(),
@@ -77,7 +78,7 @@ pub(super) async fn list(
 ) -> Result<Response, ErrorPage> {
     let tokens = service::tokens(&view.caller, &app).await?;
     let enrollable = service::enrollable_groups(&view.caller, &app).await?;
-    let list = List::new("token", columns(&view, &enrollable)).empty(html! {
+    let list = List::new(countable("token"), columns(&view, &enrollable)).empty(html! {
         strong { "No enrollment tokens" }
         "Each install command contains a token that lets a limited number of machines enroll."
     });
@@ -143,7 +144,7 @@ fn progress(view: &View, token: &EnrollmentToken, agents: &[AgentIdentity], tota
             }
         }
         @if agents.is_empty() && token.state == "active" {
-            p { (labelled_badge("not_init", "waiting")) " No machine has enrolled yet. If none appears, read the command's output:" }
+            p { (labelled_badge("not_init", tr("waiting"))) " No machine has enrolled yet. If none appears, read the command's output:" }
             ul.bullets {
                 li { "A connection error or timeout: the machine must reach the cluster address on the console's port. Check firewalls." }
                 li { "The public key does not match: a proxy is intercepting TLS, or the address is not this cluster's." }

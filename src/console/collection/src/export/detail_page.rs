@@ -13,7 +13,7 @@ use elpis_console_core::resource::find;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::format::format_size;
 use elpis_monitor::time::format_duration;
 use elpis_store::export::ExportTarget as Settings;
@@ -37,17 +37,16 @@ fn actions(view: &View, settings: &Settings) -> Markup {
 
 fn status(view: &View, target: &ExportTarget) -> Markup {
     let ago = |at: i64| html! { @if at == 0 { "never" } @else { (view.relative_time(at)) " ago" } };
-    let message =
-        |text: &str, at: i64| html! { @if at == 0 { "none" } @else { (ago(at)) ": " (with_code(text)) } };
+    let message = |text: &str, at: i64| html! { @if at == 0 { "none" } @else { (ago(at)) ": " (with_code(&localize(text))) } };
     let lost = |count: u64, why: &str| html! { (count) @if count > 0 { span.under-line { (why) } } };
     html! { dl.facts.pad {
-        dt { "Status" } dd { (state_badge(target)) " " (with_code(&target.problem)) }
+        dt { "Status" } dd { (state_badge(target)) " " (with_code(&localize(&target.problem))) }
         dt { "Lag" } dd { (format_lag(target)) }
         dt { "Queue" } dd { (count_of(target.queued, "sample")) ", " (format_size(target.queued_bytes as f64)) }
-        dt { "Sent" } dd { (target.sent) @if target.last_sent > 0 { ", most recently " (ago(target.last_sent)) } }
-        dt { "Refused" } dd { (lost(target.refused, tr("The target will never accept them."))) }
-        dt { "Dropped" } dd { (lost(target.dropped, tr("The queue was too large or too old."))) }
-        dt { "Skipped" } dd { (lost(target.skipped, tr("The protocol cannot carry them, or their module was deleted."))) }
+        dt { (tr_in("samples", "Sent")) } dd { (target.sent) @if target.last_sent > 0 { ", most recently " (ago(target.last_sent)) } }
+        dt { (tr_in("samples", "Refused")) } dd { (lost(target.refused, tr("The target will never accept them."))) }
+        dt { (tr_in("samples", "Dropped")) } dd { (lost(target.dropped, tr("The queue was too large or too old."))) }
+        dt { (tr_in("samples", "Skipped")) } dd { (lost(target.skipped, tr("The protocol cannot carry them, or their module was deleted."))) }
         dt { "Last error" } dd { (message(&target.last_error, target.last_error_at)) }
         dt { "Last refusal" } dd { (message(&target.last_refusal, target.last_refusal_at)) }
         @if !target.node.is_empty() { dt { "Sent by node" } dd { (target.node) } }
@@ -59,7 +58,7 @@ fn selection(settings: &Settings) -> Markup {
         @for (label, list) in [(tr("Groups"), &settings.groups), (tr("Agents"), &settings.agents), (tr("Modules"), &settings.modules)] {
             dt { (label) } dd { @if list.is_empty() { "all" } @else { (list) } }
         }
-        dt { "Queue limits" } dd { (settings.max_size_mib) " MiB, " (format_duration(settings.max_age_s)) }
+        dt { "Queue limits" } dd { (format!("{} MiB", settings.max_size_mib)) ", " (format_duration(settings.max_age_s)) }
     } }
 }
 
@@ -95,7 +94,7 @@ pub(super) async fn test(
         section.panel.sheet {
             header { h1 { (title) } }
             div.pad {
-                p { (labelled_badge(class, &name)) } p { "Node " (test.node) ": " (with_code(&test.summary)) "." }
+                p { (labelled_badge(class, &name)) } p { "Node " (test.node) ": " (with_code(&localize(&test.summary))) "." }
                 div.tools {
                     a.button.main href=(target_path(&name)) { "Back to the target" }
                     a.button href={(target_path(&name)) "/edit"} { "Edit" }
@@ -114,9 +113,9 @@ pub(super) async fn set_paused<const PAUSED: bool>(
 ) -> Result<Response, ErrorPage> {
     view.caller.execute(&app, &service::pause_command(&name, PAUSED)).await?;
     let text = if PAUSED {
-        "Paused. Samples are queued, but not sent."
+        tr("Paused. Samples are queued, but not sent.")
     } else {
-        "Resumed. The queue is being sent."
+        tr("Resumed. The queue is being sent.")
     };
     Ok(flash::redirect_with_text(&view, &target_path(&name), text))
 }

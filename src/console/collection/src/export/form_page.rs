@@ -60,7 +60,7 @@ fn fields(form: &FormState, target: &ExportTarget, example: &'static str, names:
             "agents" => (form.setting_with(setting, &current, |field| field.placeholder(tr("All agents")).selector(Picker::Agent))),
             "modules" => {
                 (form.setting_with(setting, &current, |field| field.placeholder(tr("All modules")).selector(Picker::ModuleName)))
-                (selector_count(tr("agents"), "modules", "groups"))
+                (selector_count("agents", "modules", "groups"))
             },
             _ => (form.setting(setting, target)),
         }
@@ -74,14 +74,14 @@ pub(super) fn content(form: &FormState, target: &ExportTarget) -> FormContent {
     let fields = |names: &[&str]| fields(form, target, example, names);
     FormContent {
         above: html! { @if is_new { nav.tabs.wrapping aria-label="Protocol" { @for (one, label, ..) in PROTOCOLS {
-            a href={"/export/new?protocol=" (one.name())} aria-current=[(one == protocol).then_some("page")] { (label) }
+            a href={"/export/new?protocol=" (one.name())} aria-current=[(one == protocol).then_some("page")] { (tr(label)) }
         } } } },
         intro: html! {
-            @if is_new { input type="hidden" name="protocol" value=(protocol.name()); p { (requirement) } }
-            @else { p { "Protocol: " (label) } }
+            @if is_new { input type="hidden" name="protocol" value=(protocol.name()); p { (tr(requirement)) } }
+            @else { p { "Protocol: " (tr(label)) } }
         },
         fields: html! {
-            (fields(&["address", "database", "organization", "user", "secret", "prefix", "time_zone", "groups", tr("agents"), "modules"]))
+            (fields(&["address", "database", "organization", "user", "secret", "prefix", "time_zone", "groups", "agents", "modules"]))
             (form::advanced(tr("Connection"), &fields(&["header", "tls", "ca", "timeout"])))
             (form::advanced(tr("Queue"), &fields(&["max_size", "max_age"])))
         },

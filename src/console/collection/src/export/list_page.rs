@@ -1,10 +1,11 @@
 //! The columns of the list of export targets.
 
+use crate::state_labels;
 use elpis_api::export::ExportTarget;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::time::format_duration;
 use maud::Markup;
 
@@ -20,9 +21,9 @@ pub(super) fn state_badge(target: &ExportTarget) -> Markup {
         "behind" => "warning",
         "failing" => "critical",
         "paused" | "waiting" => "not_init",
-        _ => tr("unknown"),
+        _ => "unknown",
     };
-    labelled_badge(class, &target.state)
+    labelled_badge(class, state_labels::export_target(&target.state))
 }
 
 pub(super) fn format_lag(target: &ExportTarget) -> String {
@@ -44,7 +45,7 @@ fn count_column<'a>(
 
 pub(super) fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
     vec![
-        Column::new("state", tr("Status"), |target: &ExportTarget| target.state.clone()).markup(state_badge),
+        Column::new("state", tr("Status"), |target: &ExportTarget| state_labels::export_target(&target.state).to_owned()).markup(state_badge),
         Column::new("name", tr("Target"), |target: &ExportTarget| target.name.clone()).primary().markup(|target| {
             html! { a href=(target_path(&target.name)) { (target.name) } span.under-line { (target.protocol) " · " (target.address) } }
         }),
@@ -52,11 +53,11 @@ pub(super) fn columns<'a>() -> Vec<Column<'a, ExportTarget>> {
             .rank(|target| target.lag_s.cast_signed())
             .markup(|target| html! { span.phone-label { "Lag " } span.nowrap { (format_lag(target)) } }),
         count_column("queued", tr("Queued"), |target| target.queued),
-        count_column("sent", tr("Sent"), |target| target.sent).hide_when_narrow(),
-        count_column("refused", tr("Refused"), |target| target.refused).hide_when_narrow(),
-        count_column("dropped", tr("Dropped"), |target| target.dropped).hide_when_narrow(),
+        count_column("sent", tr_in("samples", "Sent"), |target| target.sent).hide_when_narrow(),
+        count_column("refused", tr_in("samples", "Refused"), |target| target.refused).hide_when_narrow(),
+        count_column("dropped", tr_in("samples", "Dropped"), |target| target.dropped).hide_when_narrow(),
         Column::new("problem", tr("Problem"), |target: &ExportTarget| target.problem.clone())
             .class("reason")
-            .markup(|target| with_code(&target.problem)),
+            .markup(|target| with_code(&localize(&target.problem))),
     ]
 }

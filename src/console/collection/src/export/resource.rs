@@ -10,7 +10,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, count_of};
 use elpis_export::Sender;
-use elpis_i18n::html;
+use elpis_i18n::{countable, html};
 use elpis_monitor::SettingValues;
 use elpis_monitor::export::Protocol;
 use elpis_monitor::setting::{Invalid, Setting};
@@ -27,13 +27,13 @@ impl Resource for Targets {
     type Response = api::ExportTarget;
 
     const DESCRIPTION: Description = Description {
-        short_noun: "target",
+        short_noun: countable("target"),
         subtitle: "samples sent to other servers",
         purpose: "An export target gets every sample of the modules that you select: Prometheus, InfluxDB, or another Elpis or Pandora FMS server.",
         name_hint: "Identifies the target in lists and alerts.",
         saved: "Saved. The status follows within seconds.",
         refresh_s: list_page::REFRESH_S,
-        ..Description::new("export target", "Export")
+        ..Description::new(countable("export target"), "Export")
     };
     const OPERATIONS: Operations = Operations { list: &LIST, add: &ADD, set: &SET, delete: &DELETE };
     const ROUTES: Routes =

@@ -6,7 +6,6 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema, take_text};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::MAX_BODY_BYTES;
-use elpis_i18n::tr;
 use elpis_mib::{MibIndex, decode_text};
 use elpis_monitor::setting::FieldType;
 use elpis_store::mibs::SaveMibFiles;
@@ -34,9 +33,8 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
             remaining -= content.len();
             items.push(json!({ "name": name, "content": decode_text(&content) }));
         } else {
-            let why =
-                tr("it does not fit into the file; copy it with `elpis mib download` and `elpis mib add`");
-            exporter.omit(&[tr("MIB file"), &name], why);
+            let why = "it does not fit into the file; copy it with `elpis mib download` and `elpis mib add`";
+            exporter.omit(&["MIB file", &name], why);
         }
     }
     Ok(items.into())
@@ -58,14 +56,16 @@ async fn plan_files(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     for (number, mut object) in (1..).zip(Plan::items(value)?) {
         match (take_text(&mut object, "name"), take_text(&mut object, "content")) {
             (Some(name), _) if files.iter().any(|(other, _)| *other == name) => {
-                plan.errors.push(tr!("mibs: {name} appears twice in the file"));
+                plan.errors.push(format!("mibs: {name} appears twice in the file"));
             }
             (Some(name), Some(content)) if object.is_empty() => files.push((name, content.into_bytes())),
-            _ => plan.errors.push(tr!("mibs: item {number} needs the keys name and content, and no others")),
+            _ => plan
+                .errors
+                .push(format!("mibs: item {number} needs the keys name and content, and no others")),
         }
     }
     let (files, errors) = service::validate(files).await?;
-    plan.errors.extend(errors.iter().map(|error| tr!("mibs: {error}")));
+    plan.errors.extend(errors.iter().map(|error| format!("mibs: {error}")));
     let stored = plan.store.mib_files().await?;
     if let Some((changed, index)) = run_blocking(move || merge(stored, files)).await? {
         plan.step("mibs", SaveMibFiles(changed));

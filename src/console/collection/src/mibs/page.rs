@@ -2,6 +2,7 @@
 
 use super::service::{self, Upload};
 use super::{ADD, MAX_FORM_BYTES, index};
+use crate::state_labels;
 use axum::extract::multipart::MultipartError;
 use axum::extract::{Multipart, Path, State};
 use axum::http::StatusCode;
@@ -16,7 +17,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use elpis_mib::MAX_FILE_BYTES;
 use elpis_monitor::format::format_size;
 use elpis_store::mibs::SaveMibFiles;
@@ -34,14 +35,14 @@ fn is_complete(file: &MibFile) -> bool {
     file.missing_imports.is_empty() && file.problems.is_empty()
 }
 
-fn status_name(file: &MibFile) -> &'static str {
-    if is_complete(file) { "complete" } else { "incomplete" }
+fn status_label(file: &MibFile) -> &'static str {
+    state_labels::file(if is_complete(file) { "complete" } else { "incomplete" })
 }
 
 fn columns(view: &View) -> Vec<Column<'_, MibFile>> {
     vec![
-        Column::new("state", tr("Status"), |file: &MibFile| status_name(file).to_owned())
-            .markup(|file| labelled_badge(if is_complete(file) { "normal" } else { "warning" }, status_name(file))),
+        Column::new("state", tr("Status"), |file: &MibFile| status_label(file).to_owned())
+            .markup(|file| labelled_badge(if is_complete(file) { "normal" } else { "warning" }, status_label(file))),
         Column::new("name", tr("File"), |file: &MibFile| file.name.clone()).primary().markup(move |file| html! {
             (file.name)
             span.under-line { (format_size(f64::from(file.size))) " · " (view.timestamp(file.uploaded_at)) }
@@ -54,7 +55,7 @@ fn columns(view: &View) -> Vec<Column<'_, MibFile>> {
         }),
         Column::new("missing", tr("Missing imports and problems"), |file: &MibFile| file.missing_imports.join(", ")).markup(|file| html! {
             @if !file.missing_imports.is_empty() { "Missing: " (file.missing_imports.join(", ")) }
-            @for problem in &file.problems { span.under-line { (problem) } }
+            @for problem in &file.problems { span.under-line { (localize(problem)) } }
         }),
         Column::actions(move |file: &MibFile| html! {
             a.button href=(file_url(&file.name)) download { "Download" span.vh { " " (file.name) } }
@@ -71,9 +72,9 @@ fn upload_panel(view: &View, errors: &[String]) -> Markup {
         header { h2 { "Upload files" } }
         form.pad method="post" action=(PAGE) enctype="multipart/form-data" {
             (view.csrf())
-            @if !errors.is_empty() { div.note.bad role="alert" { @for error in errors { p { (error) } } } }
+            @if !errors.is_empty() { div.note.bad role="alert" { @for error in errors { p { (localize(error)) } } } }
             div.field {
-                label for="mib-upload" { "MIB files, up to " (MAX_FILE_BYTES >> 20) " MiB each. A file replaces the one with its name." }
+                label for="mib-upload" { (tr!("MIB files, up to {size} MiB each. A file replaces the one with its name.", size = MAX_FILE_BYTES >> 20)) }
                 input #mib-upload type="file" name="file" multiple required;
             }
             div.tools { button.button.main disabled[!view.writable] { "Upload" } }
@@ -114,7 +115,7 @@ pub(super) async fn show(
 async fn render(view: &View, app: &App, query: &ListQuery, errors: &[String]) -> Result<Response, ErrorPage> {
     let files = service::list(&view.caller, app).await?;
     let lookup = lookup_panel(view, app, query.get("oid")).await?;
-    let list = List::new("file", columns(view)).empty(html! {
+    let list = List::new(countable("file"), columns(view)).empty(html! {
         strong { "No MIB files" }
         "Standard names such as " code { "sysUpTime.0" } " are built in. Upload a vendor's files to use its names."
     });
@@ -132,8 +133,10 @@ async fn render(view: &View, app: &App, query: &ListQuery, errors: &[String]) ->
 }
 
 async fn read_uploads(view: &View, mut form: Multipart) -> Result<Vec<Upload>, ApiError> {
-    let advice =
-        tr!("choose 1 to {MAX_FILES_PER_UPLOAD} files with at most {} MiB together", MAX_FORM_BYTES >> 20);
+    let advice = format!(
+        "choose 1 to {MAX_FILES_PER_UPLOAD} files with at most {} MiB together",
+        MAX_FORM_BYTES >> 20
+    );
     let invalid = |error: MultipartError| {
         ApiError::new(error.status(), format!("cannot read the upload ({error}); {advice}"))
     };
@@ -173,7 +176,7 @@ pub(super) async fn upload(
 ) -> Result<Response, ErrorPage> {
     let (status, errors) = match store_uploads(&view, &app, form).await {
         Ok((count, mut errors)) => {
-            let confirmation = tr!("Uploaded {}.", count_of(count, "file"));
+            let confirmation = trn!(count, "Uploaded {count} file.", "Uploaded {count} files.");
             if errors.is_empty() {
                 return Ok(flash::redirect_with_text(&view, PAGE, &confirmation));
             }

@@ -7,7 +7,6 @@ use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::item_input::to_text;
 use elpis_console_core::http::json::parse_settings;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{FieldType, parse_bool};
@@ -64,15 +63,14 @@ fn section_schema() -> Value {
     let mut item = schema::object([schema::NAME]);
     item["properties"]["variables"] = json!({ "type": "object", "additionalProperties": { "type": "string" }, "description": "The values of variables, by name" });
     let mut policy = schema::object(KEYS.into_iter().chain([schema::NAME]));
-    policy["properties"]["templates"] =
-        list(&item, tr("The templates, each as a name or with its variables"));
-    item["properties"]["excluded"] = names(tr("The checks and tables that this agent does not get"));
-    policy["properties"][tr("agents")] =
-        list(&item, tr("Individually selected agents, each as a name or with its variables"));
-    policy["properties"]["agent_groups"] = names(tr("Select the agents in these groups and their subgroups"));
+    policy["properties"]["templates"] = list(&item, "The templates, each as a name or with its variables");
+    item["properties"]["excluded"] = names("The checks and tables that this agent does not get");
+    policy["properties"]["agents"] =
+        list(&item, "Individually selected agents, each as a name or with its variables");
+    policy["properties"]["agent_groups"] = names("Select the agents in these groups and their subgroups");
     let mut change = schema::object(OVERRIDE_KEYS);
     change["properties"]["settings"] = json!({ "type": "object", "additionalProperties": { "type": "string" }, "description": "The module settings that differ from the template, by name" });
-    policy["properties"]["overrides"] = schema::list(change, &[tr("agent"), "check"]);
+    policy["properties"]["overrides"] = schema::list(change, &["agent", "check"]);
     policy["properties"]["overrides"]["description"] =
         json!("Local changes to the checks that the policy creates");
     schema::list(policy, &["name"])
@@ -90,8 +88,8 @@ fn shorten(item: &mut Value) {
 fn export_override(exporter: &mut Exporter, stored: &ExportedOverride) -> Option<Value> {
     let CheckOverride { agent, check, settings, is_deleted } = &stored.changes;
     for name in &stored.withheld {
-        let why = tr!("the override of {} may contain a secret or refer to one", current_name(name));
-        exporter.omit(&[tr("agent"), agent, "module", check], &why);
+        let why = format!("the override of {} may contain a secret or refer to one", current_name(name));
+        exporter.omit(&["agent", agent, "module", check], &why);
     }
     let settings: Object =
         settings.iter().map(|(name, value)| (current_name(name).to_owned(), json!(value))).collect();
@@ -158,10 +156,10 @@ fn take_overrides(object: &mut Object) -> Result<Vec<CheckOverride>, ApiError> {
     let parse_item = |item: Value| {
         let mut item = Plan::object(item)?;
         let settings = item.remove("settings").map(|value| parse_settings(&value)).transpose()?;
-        let mut values = Plan::texts(item, &[tr("agent"), "check", "settings", "deleted"])?;
+        let mut values = Plan::texts(item, &["agent", "check", "settings", "deleted"])?;
         let is_deleted = values.get("deleted").map_or(Ok(false), |text| parse_bool(text));
         let is_deleted = is_deleted.map_err(|why| ApiError::bad_request(format!("deleted: {why}")))?;
-        match (values.remove(tr("agent")), values.remove("check")) {
+        match (values.remove("agent"), values.remove("check")) {
             (Some(agent), Some(check)) => {
                 Ok(CheckOverride { agent, check, settings: settings.unwrap_or_default(), is_deleted })
             }
@@ -174,10 +172,10 @@ fn take_overrides(object: &mut Object) -> Result<Vec<CheckOverride>, ApiError> {
 fn parse(name: &str, mut object: Object) -> Result<SavePolicyRequest, ApiError> {
     let to_template = |PolicyMember { name, variables, .. }| PolicyTemplate { name, variables };
     let templates = take_items(&mut object, "templates", &["name", "variables"])?;
-    let agents = take_items(&mut object, tr("agents"), &["name", "variables", "excluded"])?;
+    let agents = take_items(&mut object, "agents", &["name", "variables", "excluded"])?;
     let agent_groups = take_names(&mut object, "agent_groups")?;
     let mut values = Plan::texts(object, &[KEYS.map(|key| key.0).as_slice(), &LISTS].concat())?;
-    let [adopt, enabled] = ["adopt", tr("enabled")].map(|key| {
+    let [adopt, enabled] = ["adopt", "enabled"].map(|key| {
         let flag = values.get(key).map(|text| parse_bool(text)).transpose();
         flag.map_err(|why| ApiError::bad_request(format!("{key}: {why}")))
     });
@@ -201,20 +199,20 @@ fn parse(name: &str, mut object: Object) -> Result<SavePolicyRequest, ApiError> 
 async fn plan_policies(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let rows = plan.store.policies().await?;
     for (name, mut object) in Plan::named_items(value)? {
-        let subject = tr!("policy {name}");
+        let subject = format!("policy {name}");
         let stored =
             rows.iter().map(|row| &row.spec).find(|one| normalize_name(&one.name) == normalize_name(&name));
         let overrides = plan.check(&subject, take_overrides(&mut object)).unwrap_or_default();
         let merged = parse(&name, object).and_then(|request| spec::merge(stored, request));
         if let Some((spec, removal)) = plan.check(&subject, merged).filter(|(spec, _)| Some(spec) != stored) {
             for member in &spec.members {
-                plan.refer_to(&member.agent, tr(""));
+                plan.refer_to(&member.agent, "");
             }
             plan.step(&subject, SavePolicy { spec, removal, create_only: false });
         }
         if !overrides.is_empty() {
             for one in &overrides {
-                plan.refer_to(&one.agent, tr(""));
+                plan.refer_to(&one.agent, "");
             }
             plan.step(&subject, ImportOverrides { policy: name, overrides });
         }

@@ -12,7 +12,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, count_of, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_store::policies::{DeletePolicy, RefreshPolicy, RestorePolicyItems};
@@ -23,13 +23,17 @@ use std::sync::Arc;
 const REFRESH_S: u32 = 5;
 
 /// The choices for the modules of a removed policy or template.
-pub(super) const REMOVAL_OPTIONS: [(&str, &str); 2] = [
-    ("keep", "Keep the modules and their history, as manually configured ones"),
-    (
-        "delete",
-        "Delete the checks and their history. Modules that agents report get their earlier settings back",
-    ),
-];
+pub(super) fn removal_options() -> [(&'static str, &'static str); 2] {
+    [
+        ("keep", tr("Keep the modules and their history, as manually configured ones")),
+        (
+            "delete",
+            tr(
+                "Delete the checks and their history. Modules that agents report get their earlier settings back",
+            ),
+        ),
+    ]
+}
 
 fn variable_lines(variables: Option<&Variables>) -> Markup {
     html! { @for (name, value) in variables.into_iter().flatten() { span.under-line.mono { (name) " = " (value) } } }
@@ -91,7 +95,7 @@ fn exception_row(view: &View, restore_url: Option<&str>, item: &PolicyItem) -> M
         td.reason { a href={"/agents/id:" (item.agent_id)} { (item.agent) } }
         td { (item_badge(if item.state == "active" { "overridden" } else { &item.state })) }
         td.reason {
-            (item.detail)
+            (localize(&item.detail))
             @if !item.overridden.is_empty() { div { "Changed locally: " (item.overridden.join(", ")) } }
             @if let Some(url) = restore_url.filter(|_| item.state == "deleted") { form method="post" action=(url) {
                 (view.csrf())
@@ -139,8 +143,8 @@ pub(super) async fn show(
         }
         @if !summary.description.is_empty() { p.lead { (summary.description) } }
         @match summary.state.as_str() {
-            "failed" => p.note.bad { strong { "The policy could not be applied. " } (summary.error) },
-            "incomplete" if !summary.error.is_empty() => p.note { strong { "Some items could not be applied. " } (summary.error) },
+            "failed" => p.note.bad { strong { "The policy could not be applied. " } (localize(&summary.error)) },
+            "incomplete" if !summary.error.is_empty() => p.note { strong { "Some items could not be applied. " } (localize(&summary.error)) },
             "pending" => p.note.info {
                 "The latest changes are being applied. If this takes more than a minute, check the " code { "policies" } " job under Cluster, Jobs."
             },
@@ -173,10 +177,13 @@ pub(super) async fn restore(
     CsrfForm(mut input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let url = page_url(&policy);
-    let command =
-        RestorePolicyItems { policy, agent: input.remove(tr("agent")), item: input.remove("check") };
+    let command = RestorePolicyItems { policy, agent: input.remove("agent"), item: input.remove("check") };
     let count = view.caller.execute(&app, &command).await?.output;
-    Ok(flash::redirect_with_text(&view, &url, &tr!("{} will be created again.", count_of(count, "check"))))
+    Ok(flash::redirect_with_text(
+        &view,
+        &url,
+        &trn!(count, "{count} check will be created again.", "{count} checks will be created again."),
+    ))
 }
 
 pub(super) async fn confirm_deletion(
@@ -195,7 +202,7 @@ pub(super) async fn confirm_deletion(
             div.pad {
                 (view.csrf())
                 p { "It manages " (count_of(modules, "module")) " on " (count_of(row.agents as usize, "agent")) "." }
-                (FormState::default().field("modules", tr("Modules")).default("keep").radios(REMOVAL_OPTIONS))
+                (FormState::default().field("modules", tr("Modules")).default("keep").radios(removal_options()))
                 div.tools {
                     button.button.danger disabled[!view.writable] { "Delete policy" }
                     a.button.quiet href=(url) data-close { "Cancel" }

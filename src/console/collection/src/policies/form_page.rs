@@ -1,6 +1,7 @@
 //! The form that adds and changes a policy, with a preview before it is applied.
 
-use super::detail_page::REMOVAL_OPTIONS;
+use super::detail_page::removal_options;
+use super::template_links::{describe, describe_variable};
 use super::{ADD, ADD_PAGE, PAGE, SET, breadcrumbs, owner, page_url, preview, revision, service, spec};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +15,7 @@ use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::policies::PolicySpec;
 use elpis_store::templates::TemplateRow;
@@ -90,10 +91,10 @@ fn to_request(
         templates: Some(templates),
         agent_groups: changed_list(form, "agent_groups", &old.groups),
         agent_patterns: Some(form.get("agent_patterns").to_owned()),
-        agents: changed_list(form, tr("agents"), &member_names(&old))
+        agents: changed_list(form, "agents", &member_names(&old))
             .map(|names| names.into_iter().map(member).collect()),
         adopt: Some(form.is_checked("adopt")),
-        enabled: Some(form.is_checked(tr("enabled"))),
+        enabled: Some(form.is_checked("enabled")),
         removed_modules: Some(form.get("removed_modules").to_owned()).filter(|choice| !choice.is_empty()),
         version: form.version(),
         ..SavePolicyRequest::default()
@@ -106,9 +107,9 @@ fn to_form(spec: &PolicySpec) -> FormState {
     form.set("group", &spec.group);
     form.set("agent_groups", spec.groups.join(", "));
     form.set("agent_patterns", &spec.agent_patterns);
-    form.set(tr("agents"), member_names(spec).join(", "));
+    form.set("agents", member_names(spec).join(", "));
     form.set("priority", spec.priority.to_string());
-    for (field, is_checked) in [("adopt", spec.adopt), (tr("enabled"), !spec.disabled)] {
+    for (field, is_checked) in [("adopt", spec.adopt), ("enabled", !spec.disabled)] {
         form.set(field, if is_checked { "yes" } else { "no" });
     }
     for assignment in &spec.templates {
@@ -123,15 +124,15 @@ fn to_form(spec: &PolicySpec) -> FormState {
 
 pub(crate) fn variable_input(
     form: &FormState,
-    template: &str,
+    template: &TemplateRow,
     variable: &Variable,
     credentials: &[String],
 ) -> Markup {
-    let name = variable_field(template, &variable.name);
+    let name = variable_field(&template.name, &variable.name);
     let label =
-        format!("{}{}", variable.name, if variable.default.is_none() { " (required)" } else { tr("") });
+        if variable.default.is_none() { tr!("{} (required)", variable.name) } else { variable.name.clone() };
     let default = variable.default.as_deref().unwrap_or_default();
-    let field = form.field(&name, &label).hint(&variable.description);
+    let field = form.field(&name, &label).hint(describe_variable(template, variable));
     if variable.kind != VariableKind::Credential {
         return field.placeholder(default).text();
     }
@@ -139,22 +140,24 @@ pub(crate) fn variable_input(
         Some(form.get(&name)).filter(|value| !value.is_empty() && credentials.iter().all(|one| one != value));
     let names = credentials.iter().map(String::as_str).chain(hidden).map(|name| (name, name));
     field.select(
-        [(tr(""), if default.is_empty() { tr("No credential") } else { default })].into_iter().chain(names),
+        [("", if default.is_empty() { tr("No credential") } else { default })].into_iter().chain(names),
     )
 }
 
 fn template_inputs(form: &FormState, row: &TemplateRow, credentials: &[String]) -> Markup {
     let field = template_field(&row.name);
-    let description =
-        row.template.as_ref().map_or_else(String::as_str, |template| template.description.as_str());
+    let description = row
+        .template
+        .as_ref()
+        .map_or_else(|why| localize(why), |template| describe(row.shipped, &template.description).to_owned());
     let (required, optional): (Vec<_>, Vec<_>) = row
         .template
         .iter()
         .flat_map(Template::all_variables)
         .partition(|variable| variable.default.is_none());
-    let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, &row.name, variable, credentials)) } };
+    let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, row, variable, credentials)) } };
     html! { div.policy-template {
-        (form.field(&field, &row.name).hint(description).checkbox())
+        (form.field(&field, &row.name).hint(&description).checkbox())
         (shown_when(&field, &["yes"], &html! {
             (inputs(&required))
             @if !optional.is_empty() { (advanced(&tr!("Variables of {}", row.name), &inputs(&optional))) }
@@ -163,17 +166,20 @@ fn template_inputs(form: &FormState, row: &TemplateRow, credentials: &[String]) 
 }
 
 fn agent_inputs(form: &FormState, stored: Option<&PolicySpec>) -> Markup {
-    let patterns_hint =
-        tr!("{SELECTOR_HINT} Enter * for all agents. If you also enter groups, an agent must match both.");
+    let patterns_hint = format!(
+        "{} {}",
+        tr(SELECTOR_HINT),
+        tr("Enter * for all agents. If you also enter groups, an agent must match both.")
+    );
     html! {
         (form.field("agent_groups", tr("Agent groups")).hint(tr("Includes subgroups, and agents that are added later.")).list_picker(Picker::Group))
         (form.field("agent_patterns", tr("Agent names or tags")).hint(&patterns_hint).pattern_picker(Picker::Agent))
-        (selector_count("agent_patterns", tr(""), "agent_groups"))
+        (selector_count("agent_patterns", "", "agent_groups"))
         @match stored.map(|spec| spec.members.len()).filter(|count| *count > MAX_LISTED_AGENTS) {
             Some(count) => p.muted {
                 "The policy also has " (count) " individual agents. Change them with " code { "elpis policy set --add-agent" } " and " code { "--remove-agent" } "."
             },
-            None => (form.field(tr("agents"), tr("Individual agents")).hint(tr("Selected in addition to the above.")).list_picker(Picker::Agent)),
+            None => (form.field("agents", tr("Individual agents")).hint(tr("Selected in addition to the above.")).list_picker(Picker::Agent)),
         }
     }
 }
@@ -203,12 +209,12 @@ async fn render(
         (agent_inputs(form, stored))
         h2 { "Templates" }
         @for row in &templates { (template_inputs(form, row, &credentials)) }
-        @if stored.is_some() { (advanced(tr("If you remove a template"), &form.field("removed_modules", tr("Its modules")).radios(REMOVAL_OPTIONS))) }
+        @if stored.is_some() { (advanced(tr("If you remove a template"), &form.field("removed_modules", tr("Its modules")).radios(removal_options()))) }
         (advanced(tr("Advanced"), &html! {
             (form.field("group", tr("Owner group")).hint(tr("Its users can change the policy, which reaches only agents in this group and its subgroups.")).select(groups))
             (form.field("priority", tr("Priority")).default("0").hint(tr("If two policies define a module of the same name, the higher priority wins.")).number())
             (form.field("adopt", tr("Take over manual checks of the same name")).hint(tr("Otherwise they stay unchanged and are listed as conflicts.")).checkbox())
-            (form.field(tr("enabled"), tr("Enabled")).default("yes").hint(tr("The modules of a disabled policy stay as they are.")).checkbox())
+            (form.field("enabled", tr("Enabled")).default("yes").hint(tr("The modules of a disabled policy stay as they are.")).checkbox())
         }))
     };
     let (effect, fingerprint) = effect.unzip();

@@ -1,6 +1,7 @@
 //! The list of policies.
 
 use super::{ADD, ADD_PAGE, link, link_list, service};
+use crate::state_labels;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::policies::{PolicyItemCounts, PolicySummary};
@@ -8,7 +9,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub(super) fn item_badge(state: &str) -> Markup {
         "paused" | "overridden" => "held",
         _ => "not_init",
     };
-    labelled_badge(status, state)
+    labelled_badge(status, state_labels::policy(state))
 }
 
 /// Renders the worst status of a policy's agents.
@@ -34,14 +35,13 @@ pub(super) fn status_badge(policy: &PolicySummary) -> Markup {
 /// Formats the counts of the items that differ from their templates, such as `2 failed, 1 overridden`.
 pub(super) fn format_exceptions(items: &PolicyItemCounts) -> String {
     let counts = [
-        (items.failed, "failed"),
-        (items.conflicts, tr("in conflict")),
-        (items.overridden, "overridden"),
-        (items.retired, tr("retired")),
-        (items.deleted, "deleted"),
+        (items.failed, trn!(items.failed, "{count} failed", "{count} failed")),
+        (items.conflicts, trn!(items.conflicts, "{count} in conflict", "{count} in conflict")),
+        (items.overridden, trn!(items.overridden, "{count} overridden", "{count} overridden")),
+        (items.retired, trn!(items.retired, "{count} retired", "{count} retired")),
+        (items.deleted, trn!(items.deleted, "{count} deleted", "{count} deleted")),
     ];
-    let parts =
-        counts.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
+    let parts = counts.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| text);
     parts.collect::<Vec<_>>().join(", ")
 }
 
@@ -49,19 +49,19 @@ fn list() -> List<'static, PolicySummary> {
     let columns = vec![
         Column::new("name", tr("Name"), |row: &PolicySummary| row.name.clone()).primary().class("reason").markup(|row| link(&row.name)),
         Column::new("status", tr("Worst status"), |row: &PolicySummary| row.status.clone()).markup(status_badge),
-        Column::new(tr("agents"), tr("Agents"), |row: &PolicySummary| row.agent_count.to_string())
+        Column::new("agents", tr("Agents"), |row: &PolicySummary| row.agent_count.to_string())
             .rank(|row| row.agent_count.into())
             .numeric()
             .markup(|row| html! { span.phone-label { "Agents" } (row.agent_count) }),
         Column::new("templates", tr("Templates"), |row: &PolicySummary| row.template_names.join(", "))
             .class("reason")
             .markup(|row| link_list(&row.template_names, super::template_links::link)),
-        Column::new("state", tr("State"), |row: &PolicySummary| row.state.clone()).class("reason").markup(|row| html! {
+        Column::new("state", tr("State"), |row: &PolicySummary| state_labels::policy(&row.state).to_owned()).class("reason").markup(|row| html! {
             (item_badge(&row.state))
-            small { @if row.error.is_empty() { (format_exceptions(&row.items)) } @else { (ellipsize(&row.error, 200)) } }
+            small { @if row.error.is_empty() { (format_exceptions(&row.items)) } @else { (ellipsize(&localize(&row.error), 200)) } }
         }),
     ];
-    List::new("policy", columns).empty(html! {
+    List::new(countable("policy"), columns).empty(html! {
         strong { "No policies" }
         "A policy applies " a href=(super::template_links::PAGE) { "templates" } " to agents, including those that are added later."
     })

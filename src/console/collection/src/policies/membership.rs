@@ -3,6 +3,7 @@
 use elpis_access::Permission::EditChecks;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::Language;
 use elpis_monitor::alert::Scope;
 use elpis_monitor::format::{ellipsize, group_label};
 use elpis_monitor::setting::Invalid;
@@ -104,7 +105,12 @@ impl Policies {
         template: &str,
         owner: &str,
     ) -> (String, Option<&'a PolicySpec>) {
-        let suffix = if owner.is_empty() { String::new() } else { format!(" ({})", group_label(owner)) };
+        // The name is stored, so it must not depend on the user's language.
+        let suffix = if owner.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", Language::ENGLISH.with(|| group_label(owner)))
+        };
         let stem = ellipsize(&format!("{template}{suffix}"), MAX_STEM_CHARS);
         let (mut name, mut number) = (stem.clone(), 1);
         loop {

@@ -1,6 +1,7 @@
 //! Shows which policies apply to an agent, and where a module's settings come from.
 
 use super::list_page::item_badge;
+use super::template_links;
 use super::{RESET, link, link_list};
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -11,7 +12,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::lookup::parse_module_id;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
-use elpis_i18n::html;
+use elpis_i18n::{html, localize};
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_store::policies::{self, ResetOverrides};
@@ -49,6 +50,7 @@ fn setting_value(value: &str) -> Markup {
 pub async fn module_panel(view: &View, store: &ScopedStore, row: &ModuleRow) -> Result<Markup, ApiError> {
     let Some(origin) = store.module_origin(row.module.id).await? else { return Ok(html! {}) };
     let (is_policy_visible, origin) = (origin.is_policy_visible, describe(origin));
+    let is_shipped = elpis_templates::shipped().iter().any(|template| template.name == origin.template);
     let (overridden, inherited): (Vec<_>, Vec<_>) =
         origin.settings.iter().partition(|setting| setting.overridden);
     let inherited =
@@ -58,12 +60,12 @@ pub async fn module_panel(view: &View, store: &ScopedStore, row: &ModuleRow) -> 
         header { h2 { "Policy" } @if origin.state != "active" { (item_badge(&origin.state)) } }
         form.pad method="post" action={"/modules/" (row.module.id) "/reset-overrides"} {
             (view.csrf())
-            @if !origin.detail.is_empty() { p { (origin.detail) } }
+            @if !origin.detail.is_empty() { p { (localize(&origin.detail)) } }
             dl.facts {
                 dt { "Policy" } dd { @if is_policy_visible { (link(&origin.policy)) } @else { (origin.policy) } }
-                dt { "Template" } dd { (super::template_links::link(&origin.template)) }
-                @if !inherited.is_empty() { dt { "Inherited" } dd { (inherited) } }
-                @if !origin.reason.is_empty() { dt { "Reason" } dd { (origin.reason) } }
+                dt { "Template" } dd { (template_links::link(&origin.template)) }
+                @if !inherited.is_empty() { dt { "Inherited" } dd translate="no" { (inherited) } }
+                @if !origin.reason.is_empty() { dt { "Reason" } dd { (template_links::describe(is_shipped, &origin.reason)) } }
                 @for setting in overridden {
                     dt { "Overridden" }
                     dd {

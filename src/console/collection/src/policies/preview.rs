@@ -4,7 +4,7 @@ use elpis_api::policies::{PolicyPreview, PreviewAction, PreviewModule};
 use elpis_console_core::ui::count_of;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, trn};
 use elpis_store::policies::{Preview, PreviewGroup, PreviewItem};
 use maud::Markup;
 
@@ -21,7 +21,7 @@ pub(crate) fn describe(preview: Preview) -> PolicyPreview {
     };
     let groups = [
         ("deleted", deleted),
-        (tr("retired"), retired),
+        ("retired", retired),
         ("skipped", skipped),
         ("changed", changed),
         ("added", added),
@@ -36,18 +36,26 @@ pub(crate) fn is_confirmed(form: &FormState, fingerprint: &str) -> bool {
 }
 
 fn render_action(PreviewAction { action, count, examples }: &PreviewAction) -> Markup {
+    let heading = match action.as_str() {
+        "deleted" => trn!(
+            count,
+            "{count} module will be deleted, including history",
+            "{count} modules will be deleted, including history"
+        ),
+        "retired" => trn!(
+            count,
+            "{count} module will be retired: disabled, with history kept",
+            "{count} modules will be retired: disabled, with history kept"
+        ),
+        "skipped" => trn!(count, "{count} module will be skipped", "{count} modules will be skipped"),
+        "changed" => trn!(count, "{count} module will be changed", "{count} modules will be changed"),
+        _ => trn!(count, "{count} module will be added", "{count} modules will be added"),
+    };
     let unlisted = (*count as usize).saturating_sub(examples.len());
     html! {
-        h3 {
-            (count_of(*count as usize, "module")) " will be " (action)
-            @match action.as_str() {
-                "deleted" => ", including history",
-                "retired" => ": disabled, with history kept",
-                _ => {},
-            }
-        }
+        h3 { (heading) }
         ul {
-            @for one in examples { li { strong { (one.module) } " on " (one.agent) @if !one.detail.is_empty() { small { (one.detail) } } } }
+            @for one in examples { li { strong { (one.module) } " on " (one.agent) @if !one.detail.is_empty() { small { (localize(&one.detail)) } } } }
             @if unlisted > 0 { li { "and " (unlisted) " more" } }
         }
     }
@@ -58,8 +66,9 @@ pub(crate) fn changes(preview: &PolicyPreview) -> Markup {
         @if preview.actions.is_empty() { p { "No modules will change now." } }
         @for action in &preview.actions { (render_action(action)) }
         @if preview.pending_tables > 0 { p {
-            (count_of(preview.pending_tables as usize, "SNMP table")) " will be read after you apply this. Checks for the rows are not listed here."
-        } }
+                (trn!(preview.pending_tables, "{count} SNMP table will be read after you apply this.", "{count} SNMP tables will be read after you apply this."))
+                " Checks for the rows are not listed here."
+            } }
     }
 }
 

@@ -2,8 +2,9 @@
 
 use super::offers::{Category, Offer};
 use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::labelled_badge;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::Threshold;
 use maud::Markup;
 
@@ -25,7 +26,7 @@ pub(super) fn preselect(form: &mut FormState, offers: &[Offer], limit: usize) ->
     let recommended: Vec<_> =
         offers.iter().enumerate().filter(|(_, offer)| offer.is_recommended && !offer.is_monitored).collect();
     for (count, (number, offer)) in recommended.iter().enumerate() {
-        form.set(&checkbox_name(*number, offer), if count < limit { tr("on") } else { tr("") });
+        form.set(&checkbox_name(*number, offer), if count < limit { "on" } else { "" });
     }
     recommended.len() <= limit
 }
@@ -46,24 +47,27 @@ fn thresholds(offer: &Offer) -> String {
     let describe = |level: &str| {
         let threshold =
             Threshold::parse(&offer.setting(level), &unit, false).ok().filter(Threshold::is_enabled)?;
-        Some(format!("{level} {}", threshold.describe(&unit)))
+        Some(format!("{} {}", state_label(level), threshold.describe(&unit)))
     };
     ["warning", "critical"].into_iter().filter_map(describe).collect::<Vec<_>>().join(", ")
 }
 
 fn row(form: &FormState, number: usize, offer: &Offer) -> Markup {
+    // An interface's description is its alias on the device.
+    let description =
+        if offer.interface.is_some() { offer.description.clone() } else { localize(&offer.description) };
     let (name, label) =
         (checkbox_name(number, offer), offer.interface.as_ref().map_or(&offer.name, |one| &one.label));
     html! { tr {
         td.mark { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (label)}; }
-        td.name { (label) @if offer.is_monitored { " " span.muted.small { "· Monitored" } } small.phone-only { (offer.description) } }
+        td.name { (label) @if offer.is_monitored { " " span.muted.small { "· Monitored" } } small.phone-only { (description) } }
         @if offer.interface.is_some() {
-            td { (labelled_badge(if offer.value == "up" { "normal" } else { tr("unknown") }, &offer.value)) }
+            td { @if offer.value == "up" { (labelled_badge("normal", tr_in("interface", "up"))) } @else { (labelled_badge("unknown", tr_in("interface", "down"))) } }
         } @else {
             td { (offer.format_value()) }
             td.text.muted.less { (thresholds(offer)) }
         }
-        td.text.muted.less { (offer.description) }
+        td.text.muted.less { (description) }
     } }
 }
 
@@ -79,7 +83,7 @@ pub(super) fn panel(form: &FormState, offers: &[Offer], category: Category) -> M
             span.muted { (rows.len()) }
             @if has_interfaces { div.tools.end role="group" aria-label="Checks of each selected interface" {
                 span.muted { "Monitor" }
-                @for (name, label) in MEASURES { (form.field(name, label).inline().checkbox()) }
+                @for (name, label) in MEASURES { (form.field(name, tr(label)).inline().checkbox()) }
             } }
         }
         div.scroll tabindex="0" role="region" aria-label=(heading) { table {

@@ -8,7 +8,7 @@ mod table;
 mod tests;
 
 use elpis_api::snmp::OfferedCheck;
-use elpis_i18n::tr;
+use elpis_i18n::{tr, tr_in};
 use elpis_monitor::format::{ellipsize, format_quantity, plain_number};
 use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Module, ModuleType, SettingValues, normalize_name};
@@ -109,8 +109,11 @@ impl Offer {
 
     /// Formats the current value for the page.
     pub(super) fn format_value(&self) -> String {
-        self.number
-            .map_or_else(|| self.value.clone(), |number| format_quantity(number, &self.setting("unit")))
+        match self.number {
+            Some(number) => format_quantity(number, &self.setting("unit")),
+            None if self.value == "working" => tr_in("sensor", "working").to_owned(),
+            None => self.value.clone(),
+        }
     }
 
     pub(super) fn describe(&self) -> OfferedCheck {

@@ -18,10 +18,9 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_monitor::SettingValues;
 use elpis_monitor::check::definition::MAX_INTERVAL_S;
-use elpis_monitor::format::count_of;
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::usm::{AuthProtocol, PrivProtocol};
 use elpis_store::{AddChecks, Group};
@@ -61,12 +60,12 @@ pub(super) async fn show(
             snmp.and_then(|module| Some(Kind::of(module)?.values_of(module))).unwrap_or_default();
         values.retain(|name, value| !SECRET_FIELDS.contains(&name.as_str()) || !may_contain_secret(value));
         form = FormState::new(values);
-        form.set(tr("agent"), name);
-        let host = Some(form.get(tr("target"))).filter(|host| !matches!(*host, "" | "auto"));
+        form.set("agent", name);
+        let host = Some(form.get("target")).filter(|host| !matches!(*host, "" | "auto"));
         let target = endpoint(host.unwrap_or(&address), form.get("port"));
-        form.set(tr("target"), target);
+        form.set("target", target);
     }
-    Ok(render_form(&view, &form, tr("")))
+    Ok(render_form(&view, &form, ""))
 }
 
 pub(super) async fn browse(
@@ -78,14 +77,14 @@ pub(super) async fn browse(
     let parsed = service::parse_device(&read_device(&form));
     for name in SECRET_FIELDS {
         if may_contain_secret(form.get(name)) {
-            form.set(name, tr(""));
+            form.set(name, "");
         }
     }
     let template = match parsed {
         Ok(template) => template,
         Err(why) => {
             return Ok(
-                (StatusCode::BAD_REQUEST, render_form(&view, &form.with_errors(why), tr(""))).into_response()
+                (StatusCode::BAD_REQUEST, render_form(&view, &form.with_errors(why), "")).into_response()
             );
         }
     };
@@ -96,16 +95,16 @@ pub(super) async fn browse(
     let store = view.caller.store(&app)?;
     let (groups, agents) =
         (placement::writable_groups(&view.caller, &store).await?, store.agents(view.now).await?);
-    form.set("group", placement::propose(&groups, &agents, device.host(), tr("")));
-    if form.get(tr("agent")).is_empty() {
-        form.set(tr("agent"), service::propose_agent(&store, &device).await?);
+    form.set("group", placement::propose(&groups, &agents, device.host(), ""));
+    if form.get("agent").is_empty() {
+        form.set("agent", service::propose_agent(&store, &device).await?);
     }
-    let monitored = service::monitored(&store, &device, form.get(tr("agent"))).await?;
+    let monitored = service::monitored(&store, &device, form.get("agent")).await?;
     for (offer, is_monitored) in device.offers.iter_mut().zip(monitored) {
         offer.is_monitored = is_monitored;
     }
     if !offer_list::preselect(&mut form, &device.offers, AddChecks::MAX_CHECKS) {
-        device.warnings.push(tr!(
+        device.warnings.push(format!(
             "only the first {} checks are preselected, the most that can be added at once",
             AddChecks::MAX_CHECKS
         ));
@@ -122,11 +121,8 @@ pub(super) async fn add(
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(input);
     let Some(device) = DEVICES.find(form.get("device"), view.caller.name()) else {
-        let page = render_form(
-            &view,
-            &form,
-            tr("the list has expired, so no check was added; browse the device again"),
-        );
+        let page =
+            render_form(&view, &form, "the list has expired, so no check was added; browse the device again");
         return Ok((StatusCode::CONFLICT, page).into_response());
     };
     let groups = placement::writable_groups(&view.caller, &view.caller.store(&app)?).await?;
@@ -136,20 +132,20 @@ pub(super) async fn add(
         return Ok((StatusCode::BAD_REQUEST, render_offers(&view, &groups, &form, &device)).into_response());
     }
     let (mut is_selected, mut skipped) = (offer_list::selection(&form, &device.offers), 0);
-    let monitored = service::monitored(&view.caller.store(&app)?, &device, form.get(tr("agent"))).await?;
+    let monitored = service::monitored(&view.caller.store(&app)?, &device, form.get("agent")).await?;
     for (is_selected, is_monitored) in is_selected.iter_mut().zip(monitored) {
         skipped += usize::from(*is_selected && is_monitored);
         *is_selected &= !is_monitored;
     }
     if skipped > 0 && !is_selected.contains(&true) {
-        let url = format!("/agents/{}", url_encode(form.get(tr("agent"))));
+        let url = format!("/agents/{}", url_encode(form.get("agent")));
         return Ok(flash::redirect_with_text(
             &view,
             &url,
             tr("Nothing changed: the selected values are already monitored."),
         ));
     }
-    let agent = Some(form.get(tr("agent")).to_owned()).filter(|agent| !agent.is_empty());
+    let agent = Some(form.get("agent").to_owned()).filter(|agent| !agent.is_empty());
     Ok(
         match service::add(
             &view.caller,
@@ -162,13 +158,15 @@ pub(super) async fn add(
         .await
         {
             Ok(added) => {
-                let existing = if added.unchanged + skipped > 0 {
-                    tr!("; {} already existed", added.unchanged + skipped)
-                } else {
-                    String::new()
-                };
-                let text =
-                    tr!("Added {}{existing}. {}", count_of(added.created.len(), "check"), added.notice);
+                let mut text = trn!(added.created.len(), "Added {count} check", "Added {count} checks");
+                let existing = added.unchanged + skipped;
+                if existing > 0 {
+                    text = format!(
+                        "{text}; {}",
+                        trn!(existing, "{count} already existed", "{count} already existed")
+                    );
+                }
+                let text = format!("{text}. {}", localize(&added.notice));
                 flash::redirect_with_text(
                     &view,
                     &format!("/agents/{}", url_encode(&added.agent)),
@@ -185,7 +183,7 @@ pub(super) async fn add(
 fn read_device(form: &FormState) -> SnmpDevice {
     let text = |name: &str| form.get(name).to_owned();
     let common = SnmpDevice {
-        target: text(tr("target")),
+        target: text("target"),
         snmp_version: text("snmp_version"),
         timeout: text("timeout"),
         ..SnmpDevice::default()
@@ -205,13 +203,14 @@ fn read_device(form: &FormState) -> SnmpDevice {
 }
 
 fn render_form(view: &View, form: &FormState, failure: &str) -> Response {
-    let protocols =
-        |names: &'static [&'static str]| [tr("none")].iter().chain(names).map(|name| (*name, *name));
+    let protocols = |names: &'static [&'static str]| {
+        [("none", tr("none"))].into_iter().chain(names.iter().map(|name| (*name, *name)))
+    };
     let fields = html! {
         (view.csrf())
-        input type="hidden" name="agent" value=(form.get(tr("agent")));
-        @if !failure.is_empty() { div.note.bad role="alert" { strong { "Cannot browse the device: " } (failure) } }
-        (form.field(tr("target"), tr("Device")).placeholder("10.0.0.1").required().hint(tr("Host name or IP address, with :PORT unless it is 161.")).text())
+        input type="hidden" name="agent" value=(form.get("agent"));
+        @if !failure.is_empty() { div.note.bad role="alert" { strong { "Cannot browse the device: " } (localize(failure)) } }
+        (form.field("target", tr("Device")).placeholder("10.0.0.1").required().hint(tr("Host name or IP address, with :PORT unless it is 161.")).text())
         (form.field("snmp_version", tr("SNMP version")).default("2c").select([("1", "1"), ("2c", "2c"), ("3", "3")]))
         (shown_when("snmp_version", &["1", "2c"], &form.field("community", tr("Community"))
             .hint(tr("Defaults to public. For a stored credential, write ${credential:NAME}.")).secret()))
@@ -237,12 +236,12 @@ fn render_form(view: &View, form: &FormState, failure: &str) -> Response {
 
 fn render_offers(view: &View, groups: &[Group], form: &FormState, device: &Device) -> Response {
     let fields = html! { div.cols.thirds {
-        (form.field(tr("agent"), tr("Agent")).placeholder(device.host()).hint(tr("It is created if necessary.")).picker(Picker::Agent))
+        (form.field("agent", tr("Agent")).placeholder(device.host()).hint(tr("It is created if necessary.")).picker(Picker::Agent))
         (placement::field(form, groups))
         (form.field("interval", tr("Interval")).hint(tr("Leave empty for the agent's interval.")).duration())
     } };
     let body = html! {
-        @for warning in &device.warnings { p.note { "The list may be incomplete: " (warning) } }
+        @for warning in &device.warnings { p.note { "The list may be incomplete: " (localize(warning)) } }
         @if device.offers.is_empty() {
             div.panel.empty {
                 strong { "The device offers no standard values" }
@@ -267,9 +266,9 @@ fn render_offers(view: &View, groups: &[Group], form: &FormState, device: &Devic
 
 fn render(view: &View, subtitle: &str, content: &Markup) -> Response {
     let body = html! {
-        div.head { h1 { (TITLE) } span.sub { (subtitle) } }
+        div.head { h1 { (tr(TITLE)) } span.sub { (subtitle) } }
         (content)
     };
     // No auto-refresh: it would discard form input.
-    view.render(TITLE, &LiveUpdate::Refresh(0), &body)
+    view.render(tr(TITLE), &LiveUpdate::Refresh(0), &body)
 }

@@ -7,6 +7,7 @@ use elpis_api::snmp::{AddedOfferedChecks, BrowsedDevice, SnmpDevice};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::Language;
 use elpis_monitor::check::definition::{self, parse_host_port};
 use elpis_monitor::setting::{apply_changes, module_settings};
 use elpis_monitor::{Check, Module, SettingValues};
@@ -87,7 +88,9 @@ pub(super) async fn browse(caller: &Caller, app: &App, template: Module) -> Resu
     let request = ProbeRequest { check: &resolved, kind: template.module_type, target: &check.target };
     let walk =
         Box::pin(prober.walk_snmp(request, &roots, BROWSE_TIMEOUT)).await.map_err(ApiError::bad_request)?;
-    let (mut offers, (name, description)) = (offers::offer_checks(&walk), offers::identify(&walk));
+    // An offer's name and description are stored in its module.
+    let mut offers = Language::ENGLISH.with(|| offers::offer_checks(&walk));
+    let (name, description) = offers::identify(&walk);
     let mut warnings = [walk.errors, walk.warnings].concat();
     if warnings.len() > MAX_WARNINGS {
         let others = warnings.split_off(MAX_WARNINGS).len();

@@ -12,8 +12,7 @@ use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::resource::find;
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::{ErrorPage, View, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
-use elpis_monitor::format::count_of;
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_store::SyncRemote;
 use elpis_tentacle::client::{ClientConfig, describe_error};
 use elpis_tentacle::sync::inspect;
@@ -52,10 +51,15 @@ async fn run(caller: &Caller, app: &App, name: &str) -> Result<SyncTest, ApiErro
             };
             (
                 Some(reports as u64),
-                tr!("connected to {} {security}; {} waiting", config.address, count_of(reports, "report")),
+                trn!(
+                    reports,
+                    "connected to {address} {security}; {count} report waiting",
+                    "connected to {address} {security}; {count} reports waiting",
+                    address = config.address
+                ),
             )
         }
-        Ok(Err(error)) => (None, describe_error(&error)),
+        Ok(Err(error)) => (None, localize(&describe_error(&error))),
         Err(_) => {
             let seconds = TEST_TIMEOUT.as_secs();
             (

@@ -2,6 +2,7 @@
 
 use super::connection_test::client_tls;
 use super::{ADD, DELETE, LIST, SET};
+use crate::state_labels;
 use elpis_api::sync as api;
 use elpis_console_core::app::App;
 use elpis_console_core::config::{Exporter, Object};
@@ -9,8 +10,8 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{Description, FormContent, Operations, Resource, Routes, Save};
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::list::Column;
-use elpis_console_core::ui::{View, count_of, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{View, labelled_badge, url_encode};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::{
     AnyCommand, DeleteSyncRemote, SYNC_SETTINGS, SaveMode, SaveSyncRemote, ScopedStore, SyncHealth,
@@ -26,13 +27,13 @@ impl Resource for Remotes {
     type Response = api::SyncRemote;
 
     const DESCRIPTION: Description = Description {
-        short_noun: "remote",
+        short_noun: countable("remote"),
         subtitle: "collection points in isolated networks",
         purpose: "A sync remote collects the reports of a network that may not connect to this cluster. The cluster fetches them from there.",
         name_hint: "Such as the site or the network.",
         saved: "Saved. The status follows within seconds.",
         refresh_s: 3,
-        ..Description::new("sync remote", "Sync remotes")
+        ..Description::new(countable("sync remote"), "Sync remotes")
     };
     const OPERATIONS: Operations = Operations { list: &LIST, add: &ADD, set: &SET, delete: &DELETE };
     const ROUTES: Routes = Routes::new("/sync", "/sync/new", "/sync/{name}/edit", "/sync/{name}/delete");
@@ -49,16 +50,14 @@ impl Resource for Remotes {
     fn describe(row: &SyncRemoteRow, app: &App) -> api::SyncRemote {
         let SyncRemoteRow { remote, status, .. } = row;
         let (state, reachable, problem) = match row.health(app.now()) {
-            SyncHealth::Disabled => (tr("disabled"), None, tr("")),
+            SyncHealth::Disabled => ("disabled", None, ""),
             SyncHealth::Unknown if status.last_contact + status.last_error_at == 0 => {
-                (tr("unknown"), None, tr("it has not been polled yet"))
+                ("unknown", None, "it has not been polled yet")
             }
-            SyncHealth::Unknown => (
-                tr("unknown"),
-                None,
-                tr("it has not been polled recently; check the sync job on the Cluster page"),
-            ),
-            SyncHealth::Reachable => ("reachable", Some(true), tr("")),
+            SyncHealth::Unknown => {
+                ("unknown", None, "it has not been polled recently; check the sync job on the Cluster page")
+            }
+            SyncHealth::Reachable => ("reachable", Some(true), ""),
             SyncHealth::Degraded => ("degraded", Some(true), status.stuck_files.as_str()),
             SyncHealth::Retrying => ("retrying", Some(false), status.last_error.as_str()),
             SyncHealth::Failed => ("failed", Some(false), status.last_error.as_str()),
@@ -90,7 +89,7 @@ impl Resource for Remotes {
             remote.waiting.map_or_else(|| tr("unknown").to_owned(), |count| count.to_string())
         };
         vec![
-            Column::new("state", tr("Status"), |remote: &api::SyncRemote| remote.state.clone()).markup(state_badge),
+            Column::new("state", tr("Status"), |remote: &api::SyncRemote| state_labels::sync_remote(&remote.state).to_owned()).markup(state_badge),
             Column::new("name", tr("Remote"), |remote: &api::SyncRemote| remote.name.clone()).primary().markup(|remote| {
                 html! { (remote.name) span.under-line { (remote.address) @if remote.encrypted { " · TLS" } } @if !remote.version.is_empty() { span.under-line { (remote.version) } } }
             }),
@@ -106,9 +105,9 @@ impl Resource for Remotes {
             Column::new("node", tr("Polled by"), |remote: &api::SyncRemote| remote.node.clone()).hide_when_narrow(),
             Column::new("problem", tr("Last error"), |remote: &api::SyncRemote| remote.problem.clone()).class("reason").markup(move |remote| {
                 html! {
-                    (elpis_console_core::ui::format::with_code(&remote.problem))
+                    (elpis_console_core::ui::format::with_code(&localize(&remote.problem)))
                     @if remote.problem.is_empty() && !remote.last_error.is_empty() {
-                        span.under-line { "Resolved; occurred " (ago(remote.last_error_at)) ": " (remote.last_error) }
+                        span.under-line { "Resolved; occurred " (ago(remote.last_error_at)) ": " (localize(&remote.last_error)) }
                     }
                 }
             }),
@@ -158,7 +157,7 @@ impl Resource for Remotes {
         let fields = html! {
             (fields(&["address", "port", "password", "tls"]))
             (form::advanced(tr("Certificates"), &fields(&["ca", "cert", "key", "server_name"])))
-            (form::advanced(tr("Polling"), &fields(&["interval", "retries", "timeout", tr("disabled")])))
+            (form::advanced(tr("Polling"), &fields(&["interval", "retries", "timeout", "disabled"])))
         };
         FormContent { intro, ..fields.into() }
     }
@@ -166,7 +165,7 @@ impl Resource for Remotes {
     fn deletion(row: &SyncRemoteRow, _: &App) -> Result<Markup, Markup> {
         Ok(html! {
             "Reports will no longer be fetched from " (row.remote.socket_address()) ". Its agents and their data remain, and they become unknown."
-            @if row.status.waiting > 0 { " It had " (count_of(row.status.waiting, "report")) " waiting at the last contact." }
+            @if row.status.waiting > 0 { " " (trn!(row.status.waiting, "It had {count} report waiting at the last contact.", "It had {count} reports waiting at the last contact.")) }
         })
     }
 }
@@ -181,7 +180,7 @@ fn state_badge(remote: &api::SyncRemote) -> Markup {
         "degraded" | "retrying" => "warning",
         "failed" => "critical",
         "disabled" => "not_init",
-        _ => tr("unknown"),
+        _ => "unknown",
     };
-    labelled_badge(class, &remote.state)
+    labelled_badge(class, state_labels::sync_remote(&remote.state))
 }

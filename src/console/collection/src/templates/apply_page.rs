@@ -13,7 +13,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, Picker, advanced};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_monitor::setting::Invalid;
 use elpis_monitor::{Agent, SettingValues};
 use elpis_store::ScopedStore;
@@ -81,13 +81,14 @@ async fn save(view: &View, app: &App, form: &FormState) -> Result<Response, ApiE
     };
     let policy = match names[..] {
         [name] => tr!("the policy {name}"),
-        _ => tr!("{} policies", names.len()),
+        _ => trn!(names.len(), "{count} policy", "{count} policies"),
     };
     let text = match result.affected.is_empty() {
         true => tr!("Nothing changed: the template already applies through {policy}."),
-        false => tr!(
-            "Added {} to {policy}. The template takes effect within a minute.",
-            count_of(agents.len(), "agent")
+        false => trn!(
+            agents.len(),
+            "Added {count} agent to {policy}. The template takes effect within a minute.",
+            "Added {count} agents to {policy}. The template takes effect within a minute."
         ),
     };
     Ok(flash::redirect_with_text(view, &url, &text))
@@ -105,7 +106,7 @@ async fn read_command<'a>(
     form: &FormState,
 ) -> Result<(Vec<Agent>, SavePolicies<'a>), ApiError> {
     let agents = match form.get("ids") {
-        "" => apply::find_agents(store, form.get(tr("agents")), tr("")).await?,
+        "" => apply::find_agents(store, form.get("agents"), "").await?,
         ids => apply::find_agents(store, ids, "id:").await?,
     };
     let entered = |variable: Variable| {
@@ -162,11 +163,11 @@ async fn details(
     let policies = Policies::load(&view.caller, store).await?;
     let credentials: Vec<String> =
         store.credentials().await?.into_iter().map(|row| row.credential.name).collect();
-    let has_agents = !(form.get("ids").is_empty() && form.get(tr("agents")).is_empty());
+    let has_agents = !(form.get("ids").is_empty() && form.get("agents").is_empty());
     let effect = match has_agents && form.is_valid() {
         true => effect(store, &policies, row, form)
             .await
-            .unwrap_or_else(|error| html! { p.note { "No preview: " (error.message) } }),
+            .unwrap_or_else(|error| html! { p.note { "No preview: " (localize(&error.message)) } }),
         false => html! {},
     };
     let (main, optional): (Vec<_>, Vec<_>) = row
@@ -174,9 +175,9 @@ async fn details(
         .iter()
         .flat_map(Template::all_variables)
         .partition(|one| one.default.is_none() || one.name == "snmp_community");
-    let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, &row.name, variable, &credentials)) } };
+    let inputs = |variables: &[Variable]| html! { @for variable in variables { (variable_input(form, row, variable, &credentials)) } };
     let others: Vec<&str> = policies.using(&row.name).into_iter().map(|spec| spec.name.as_str()).collect();
-    let choices = [(tr(""), tr("Automatic"))].into_iter().chain(others.iter().map(|name| (*name, *name)));
+    let choices = [("", tr("Automatic"))].into_iter().chain(others.iter().map(|name| (*name, *name)));
     Ok(html! {
         @if policies.using(&row.name).iter().any(|spec| spec.name != row.name || spec.templates.len() > 1) { div data-reload { (form.field(&policy_field(row), tr("Policy")).select(choices)) } }
         (inputs(&main))
@@ -195,17 +196,17 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Ap
         None => html! {},
     };
     let description = selected
-        .and_then(|row| row.template.as_ref().ok())
-        .map_or(tr(""), |template| template.description.as_str());
+        .and_then(|row| Some(template_links::describe(row.shipped, &row.template.as_ref().ok()?.description)))
+        .unwrap_or_default();
     let names =
         templates.iter().filter(|row| row.template.is_ok()).map(|row| (row.name.as_str(), row.name.as_str()));
     let aliases: Vec<&str> = given.iter().map(|agent| agent.alias.as_str()).collect();
     let fields = html! {
-        @if given.is_empty() { (form.field(tr("agents"), tr("Agents")).required().hint(tr("Separate names with commas.")).list_picker(Picker::Agent)) } @else {
+        @if given.is_empty() { (form.field("agents", tr("Agents")).required().hint(tr("Separate names with commas.")).list_picker(Picker::Agent)) } @else {
             p { "To " (count_of(given.len(), "agent")) ": " strong { (ellipsize(&aliases.join(", "), 300)) } }
             input type="hidden" name="ids" value=(form.get("ids"));
         }
-        div data-reload { (form.field("template", tr("Template")).required().hint(description).select([(tr(""), tr("Choose…"))].into_iter().chain(names))) }
+        div data-reload { (form.field("template", tr("Template")).required().hint(description).select([("", tr("Choose…"))].into_iter().chain(names))) }
         (details)
     };
     let back = match &given[..] {
@@ -214,7 +215,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Ap
         _ => "/agents".to_owned(),
     };
     let body = html! { div.add-flow {
-        div.head { h1 { (TITLE) } }
+        div.head { h1 { (tr(TITLE)) } }
         form.panel.pad method="post" action=(APPLY_PAGE) {
             (form.with_summary(&fields))
             (view.csrf())
@@ -229,5 +230,5 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Ap
             }
         }
     } };
-    Ok(view.render(TITLE, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr(TITLE), &LiveUpdate::Refresh(0), &body))
 }

@@ -4,7 +4,6 @@ use super::service;
 use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;
 use elpis_store::templates::{MAX_TEMPLATES, SaveTemplate, TemplateRow};
@@ -60,7 +59,7 @@ async fn plan_templates(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     for (name, object) in items {
         // The request is dropped here if its client has left.
         tokio::task::yield_now().await;
-        let subject = tr!("template {name}");
+        let subject = format!("template {name}");
         let stored = by_name.get(&normalize_name(&name)).copied();
         if let Some(command) = plan.check(&subject, parse(&name, object, stored)) {
             plan.step(&subject, command);

@@ -3,7 +3,7 @@
 use super::list_page::origin_label;
 use super::{ADD, ADD_PAGE, SET, breadcrumbs, service};
 use crate::policies;
-use crate::policies::template_links::page_url;
+use crate::policies::template_links::{describe, describe_variable, page_url};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use elpis_console_core::app::App;
@@ -11,9 +11,10 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::setting::compat::current_name;
-use elpis_templates::{CheckItem, Table, Template, Values};
+use elpis_store::templates::TemplateRow;
+use elpis_templates::{CheckItem, Table, Template, Values, VariableKind};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -25,24 +26,27 @@ fn format_pairs<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -
     pairs.collect::<Vec<_>>().join("; ")
 }
 
-fn item_row(name: &str, definition: &Markup, settings: &Values, reason: &str) -> Markup {
-    let others =
-        format_pairs(settings.iter().filter(|(name, _)| THRESHOLDS.iter().all(|(key, _)| key != name)));
+fn item_row(name: &str, definition: &Markup, settings: &Values, reason: &str, is_shipped: bool) -> Markup {
+    let mut others = settings.clone();
+    others.retain(|name, _| THRESHOLDS.iter().all(|(key, _)| key != name));
+    if let Some(text) = others.get_mut("description") {
+        *text = describe(is_shipped, text).to_owned();
+    }
     html! { tr {
-        td.name { (name) (definition) @if !others.is_empty() { small { (others) } } }
+        td.name { (name) (definition) @if !others.is_empty() { small translate="no" { (format_pairs(&others)) } } }
         @for (key, label) in THRESHOLDS {
-            td { @if let Some(range) = settings.get(key) { span.phone-label { (label) } span.mono { (range) } } }
+            td { @if let Some(range) = settings.get(key) { span.phone-label { (tr(label)) } span.mono { (range) } } }
         }
-        td { (reason) }
+        td { (describe(is_shipped, reason)) }
     } }
 }
 
-fn check_row(check: &CheckItem) -> Markup {
+fn check_row(check: &CheckItem, is_shipped: bool) -> Markup {
     let definition = html! {
-        small.mono { (check.check) }
+        small.mono translate="no" { (check.check) }
         @if !check.filter.is_empty() { small { "Only where " (format_pairs(&check.filter)) } }
     };
-    item_row(&check.name, &definition, &check.settings, &check.reason)
+    item_row(&check.name, &definition, &check.settings, &check.reason, is_shipped)
 }
 
 /// Renders a panel with a table, or nothing if there are no rows.
@@ -66,19 +70,23 @@ fn item_panel(title: &str, note: &str, rows: impl Iterator<Item = Markup>) -> Ma
     )
 }
 
-fn table_panel(table: &Table) -> Markup {
+fn table_panel(table: &Table, is_shipped: bool) -> Markup {
     let mut note = vec![tr("These checks repeat for each row of an SNMP table.").to_owned()];
-    for (label, conditions) in
-        [(tr("Rows must match"), &table.filter), (tr("New rows must also match"), &table.add_when)]
-    {
-        note.extend((!conditions.is_empty()).then(|| format!("{label} {}.", format_pairs(conditions))));
+    if !table.filter.is_empty() {
+        note.push(tr!("Rows must match {}.", format_pairs(&table.filter)));
     }
-    item_panel(&table.name, &note.join(" "), table.checks.iter().map(check_row))
+    if !table.add_when.is_empty() {
+        note.push(tr!("New rows must also match {}.", format_pairs(&table.add_when)));
+    }
+    item_panel(&table.name, &note.join(" "), table.checks.iter().map(|check| check_row(check, is_shipped)))
 }
 
-fn contents(template: &Template) -> Markup {
-    let modules =
-        template.modules.iter().map(|one| item_row(&one.name, &html! {}, &one.settings, &one.reason));
+fn contents(row: &TemplateRow, template: &Template) -> Markup {
+    let is_shipped = row.shipped;
+    let modules = template
+        .modules
+        .iter()
+        .map(|one| item_row(&one.name, &html! {}, &one.settings, &one.reason, is_shipped));
     let rules = template.rules.iter().map(|rule| {
         html! { tr {
             td.name { (rule.name) }
@@ -89,21 +97,21 @@ fn contents(template: &Template) -> Markup {
     let variables = template.all_variables().into_iter().map(|variable| {
         html! { tr {
             td.name.mono { (variable.name) }
-            td { (variable.kind.name()) }
+            td { @match variable.kind { VariableKind::Text => "text", VariableKind::Number => "number", VariableKind::Credential => "credential", } }
             td { span.phone-label { "Default" } @match variable.default.as_deref() {
                 None => strong { "required" },
-                Some(tr("")) => span.muted { "empty" },
+                Some("") => span.muted { "empty" },
                 Some(value) => span.mono { (value) },
             } }
-            td { (variable.description) }
+            td { (describe_variable(row, &variable)) }
         } }
     });
     html! {
-        (item_panel(tr("Checks"), tr(""), template.checks.iter().map(check_row)))
-        @for table in &template.tables { (table_panel(table)) }
+        (item_panel(tr("Checks"), "", template.checks.iter().map(|check| check_row(check, is_shipped))))
+        @for table in &template.tables { (table_panel(table, is_shipped)) }
         (item_panel(tr("Agent modules"), tr("These settings apply to modules that the software agent reports."), modules))
-        (panel(tr("Alert rules"), tr(""), &[tr("Rule"), tr("Applies to"), tr("Settings")], &rules.collect::<Vec<_>>()))
-        (panel(tr("Variables"), tr(""), &[tr("Variable"), tr("Type"), tr("Default"), tr("Description")], &variables.collect::<Vec<_>>()))
+        (panel(tr("Alert rules"), "", &[tr("Rule"), tr("Applies to"), tr("Settings")], &rules.collect::<Vec<_>>()))
+        (panel(tr("Variables"), "", &[tr("Variable"), tr("Type"), tr("Default"), tr("Description")], &variables.collect::<Vec<_>>()))
     }
 }
 
@@ -133,14 +141,14 @@ pub(super) async fn show(
             }
         }
         p.lead {
-            (summary.description) " "
+            (describe(row.shipped, &summary.description)) " "
             @if row.policies.is_empty() { "No policy uses this template." }
             @else { "Used by " (policies::link_list(&row.policies, policies::link)) "." }
         }
         div.stack {
             @match &row.template {
-                Ok(template) => (contents(template)),
-                Err(why) => p.note.bad { strong { "This version of Elpis cannot read the template. " } (why) },
+                Ok(template) => (contents(&row, template)),
+                Err(why) => p.note.bad { strong { "This version of Elpis cannot read the template. " } (localize(why)) },
             }
             section.panel { details.pad.advanced { summary { "Definition in YAML" } pre.template-source { (row.source) } } }
         }
@@ -155,7 +163,7 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let row = service::find_custom(&app, &view.caller, &name).await?;
     if !row.policies.is_empty() {
-        let text = tr!("The template is in use. First remove it from: {}.", row.policies.join(", "));
+        let text = format!("The template is in use. First remove it from: {}.", row.policies.join(", "));
         return Err(ApiError::bad_request(text).into());
     }
     let url = page_url(&row.name);

@@ -14,7 +14,7 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use std::sync::Arc;
@@ -31,18 +31,18 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let (store, mut form) = (view.caller.store(&app)?, FormState::default());
-    form.set(tr("agent"), query.get(tr("agent")));
-    if !form.get(tr("agent")).is_empty() {
-        if let Some(row) = store.resolve_agent(form.get(tr("agent")), view.now).await? {
+    form.set("agent", query.get("agent"));
+    if !form.get("agent").is_empty() {
+        if let Some(row) = store.resolve_agent(form.get("agent"), view.now).await? {
             let candidates = from_agent::candidates(&store, &row.agent).await?;
-            candidates.iter().for_each(|one| form.set(&checkbox_name(one), tr("on")));
-            form.set(tr("agent"), row.agent.name);
+            candidates.iter().for_each(|one| form.set(&checkbox_name(one), "on"));
+            form.set("agent", row.agent.name);
             return Ok(render_selection(&view, &app, &form, &candidates).await?);
         }
         form.add_error("agent", "no agent has this name; choose one of the suggestions");
     }
     let content = html! { form.panel.pad method="get" action=(FROM_AGENT_PAGE) data-submit-on-pick {
-        (form.field(tr("agent"), tr("Agent")).required().hint(tr("Set up one agent as you want it. Its checks and thresholds become the template.")).picker(Picker::Agent))
+        (form.field("agent", tr("Agent")).required().hint(tr("Set up one agent as you want it. Its checks and thresholds become the template.")).picker(Picker::Agent))
         div.tools { button.button.main { "Continue" } a.button.quiet href=(ADD_PAGE) { "Write YAML instead" } }
     } };
     Ok(render(&view, &content))
@@ -54,7 +54,7 @@ pub(super) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let (store, form) = (view.caller.store(&app)?, FormState::new(input));
-    let agent = find_agent(&store, form.get(tr("agent")), view.now).await?.agent;
+    let agent = find_agent(&store, form.get("agent"), view.now).await?.agent;
     let candidates = from_agent::candidates(&store, &agent).await?;
     let selected: Vec<_> = candidates.iter().filter(|one| form.is_checked(&checkbox_name(one))).collect();
     Ok(match Box::pin(service::save_from_agent(&app, &view.caller, &form, &selected)).await {
@@ -76,7 +76,7 @@ fn row(form: &FormState, candidate: &Candidate) -> Markup {
             .map(|(key, value)| format!("{key}: {value}"))
             .collect::<Vec<_>>()
             .join("; "),
-        Err(why) => tr!("Cannot be included: {why}."),
+        Err(why) => tr!("Cannot be included: {why}.", why = localize(why)),
     };
     html! { tr {
         td.mark { @if candidate.item.is_ok() { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (candidate.name)}; } }
@@ -104,11 +104,11 @@ async fn render_selection(
         (form.field("description", tr("Description")).text())
     };
     let content = html! { form.panel method="post" action=(FROM_AGENT_PAGE) {
-        div.pad { (form.with_summary(&fields)) (view.csrf()) input type="hidden" name="agent" value=(form.get(tr("agent"))); }
-        @if candidates.is_empty() { p.pad.muted { (form.get(tr("agent"))) " has no checks, and no modules with thresholds." } } @else { table {
+        div.pad { (form.with_summary(&fields)) (view.csrf()) input type="hidden" name="agent" value=(form.get("agent")); }
+        @if candidates.is_empty() { p.pad.muted { (form.get("agent")) " has no checks, and no modules with thresholds." } } @else { table {
             thead { tr {
                 th.mark { input.needs-script type="checkbox" data-select-page checked aria-label="Select all"; span.vh { "Select" } }
-                th { "Checks and thresholds of " (form.get(tr("agent"))) }
+                th { "Checks and thresholds of " (form.get("agent")) }
             } }
             tbody { @for candidate in candidates { (row(form, candidate)) } }
         } }
@@ -119,8 +119,8 @@ async fn render_selection(
 
 fn render(view: &View, content: &Markup) -> Response {
     view.render(
-        TITLE,
+        tr(TITLE),
         &LiveUpdate::Refresh(0),
-        &html! { div.add-flow { div.head { h1 { (TITLE) } } (content) } },
+        &html! { div.add-flow { div.head { h1 { (tr(TITLE)) } } (content) } },
     )
 }

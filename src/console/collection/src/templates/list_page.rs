@@ -2,7 +2,7 @@
 
 use super::{ADD, FROM_AGENT_PAGE, service};
 use crate::policies;
-use crate::policies::template_links::link;
+use crate::policies::template_links::{describe, link};
 use axum::extract::State;
 use axum::response::Response;
 use elpis_api::templates::TemplateSummary;
@@ -10,15 +10,16 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in};
+use elpis_monitor::format::group_label;
 use std::sync::Arc;
 
 /// Describes who provides a template.
 pub(super) fn origin_label(row: &TemplateSummary) -> String {
     match (row.shipped, row.group.as_str()) {
         (true, _) => tr("Shipped").to_owned(),
-        (false, tr("")) => tr("Custom").to_owned(),
-        (false, group) => tr!("Custom, for {group}"),
+        (false, "") => tr_in("template", "Custom").to_owned(),
+        (false, group) => tr!("Custom, for {group}", group = group_label(group)),
     }
 }
 
@@ -28,14 +29,14 @@ fn list() -> List<'static, TemplateSummary> {
             .primary()
             .class("reason")
             .markup(|row| link(&row.name)),
-        Column::new(tr(""), tr("Description"), |row: &TemplateSummary| {
-            format!("{}{}", row.description, row.error)
+        Column::new("", tr("Description"), |row: &TemplateSummary| {
+            format!("{}{}", describe(row.shipped, &row.description), row.error)
         })
         .class("reason")
         .markup(|row| {
             html! {
-                (row.description)
-                @if !row.error.is_empty() { (labelled_badge("critical", "unreadable")) " " (row.error) }
+                (describe(row.shipped, &row.description))
+                @if !row.error.is_empty() { (labelled_badge("critical", tr("unreadable"))) " " (localize(&row.error)) }
             }
         }),
         Column::new("origin", tr("Origin"), origin_label),
@@ -47,7 +48,7 @@ fn list() -> List<'static, TemplateSummary> {
                 } }
             }),
     ];
-    List::new("template", columns)
+    List::new(countable("template"), columns)
 }
 
 pub(super) async fn show(

@@ -10,6 +10,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{command_changes, list_changes};
 use elpis_console_core::ui::form::FormState;
+use elpis_i18n::mark;
 use elpis_monitor::normalize_name;
 use elpis_store::policies::IfUnchanged;
 use elpis_store::templates::{SaveTemplate, TemplateRow};
@@ -85,7 +86,7 @@ pub(super) async fn save(
     request: SaveTemplateRequest,
 ) -> Result<(String, ChangesWithPreview), ApiError> {
     if let Some(row) = stored {
-        revision::require_unchanged("template", request.version.as_deref(), &version(row))?;
+        revision::require_unchanged(mark("template"), request.version.as_deref(), &version(row))?;
     }
     let source = request
         .source

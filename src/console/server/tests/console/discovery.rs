@@ -298,3 +298,33 @@ async fn the_command_line_and_rules_accept_hosts() {
     assert_eq!(json!([host["name"], host["snmp_version"]]), json!(["secure", "3"]));
     assert_eq!(host["templates"][0]["checks"][0]["name"], "SNMP uptime", "{host}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_default_group_is_shown_as_ungrouped() {
+    let world = start().await;
+    add_task(&world).await;
+    let mut admin = Client::sign_in(&world, "admin", &world.password().await).await;
+    for path in ["/discovery", "/discovery/tasks/office", "/discovery/tasks/office/edit"] {
+        let page = admin.web.get(path).await.text;
+        let content = page.split_once("<h1").unwrap().1;
+        assert!(content.contains("Ungrouped") && !content.contains("Unknown"), "{path}: {content}");
+    }
+    let saved = admin.submit("/discovery/tasks/office/edit", "name=office&network=192.0.2.0/24&group=").await;
+    assert_eq!(saved.status, 303);
+    assert_eq!(ok(&world, "GET", "discovery/tasks/office", Value::Null).await["group"], "Unknown");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_and_shipped_templates_are_translated_except_for_their_names() {
+    let world = start().await;
+    add_task(&world).await;
+    ok(&world, "POST", "templates/Ping/copy", json!({ "name": "Mine" })).await;
+    let mut admin = Client::sign_in(&world, "admin", &world.password().await).await;
+    for (path, expected) in [
+        ("/discovery/tasks/office", ["1 host nuevo", "(1 chequeo, 1 excluido)", "ya no responde"]),
+        ("/templates/Ping", ["<h1>Ping</h1>", "Accesibilidad y latencia", "La latencia entre continentes"]),
+        ("/templates/Mine", ["Personalizada", "<p class=\"lead\">Reachability", "<td>A round trip between"]),
+    ] {
+        assert_contains(&admin.web.send("GET", path, "", &[("accept-language", "es")]).await.text, &expected);
+    }
+}

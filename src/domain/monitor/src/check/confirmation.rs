@@ -6,10 +6,11 @@ use super::http::Transaction;
 use crate::plugin::effective_timeout_s;
 use crate::setting::{FieldType, Setting, parse_bool};
 use crate::{Check, Module, ModuleType};
+use elpis_i18n::mark;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const MODES: &[&str] = &["auto", "on", "off"];
+const MODES: &[&str] = &[mark("auto"), mark("on"), mark("off")];
 
 pub(super) static CONFIRM: Setting<Module> = parameter!(
     "confirm",

@@ -9,13 +9,14 @@ use super::definition::{Definition, OMITTED_TEXT, apply_arguments, invalid, pars
 use super::{CheckType, Variant};
 use crate::setting::{FieldType, Setting};
 use crate::{Check, Module, ModuleType};
+use elpis_i18n::mark;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The ID of the module type that measures the response time.
 pub const RESPONSE_TIME_ID: u16 = 62;
 
 const RECORD_TYPES: &[&str] = &["A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "SRV", "TXT", "CAA"];
-const RESOLVERS: &[&str] = &["target", "system"];
+const RESOLVERS: &[&str] = &[mark("target"), mark("system")];
 const TRANSPORTS: &[&str] = &["udp", "tcp"];
 /// Maximum number of characters of the expected text in a default name.
 const MAX_EXPECT_IN_NAME: usize = 50;

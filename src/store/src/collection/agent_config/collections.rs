@@ -12,6 +12,7 @@ use crate::{Applied, AuditAction, AuditChange, Command, ScopedStore, Store, Stor
 use async_trait::async_trait;
 use elpis_agent_protocol::remote_config::MAX_FILE_BYTES;
 use elpis_agent_protocol::sha256_hex;
+use elpis_i18n::mark;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
 
@@ -155,7 +156,7 @@ fn find<'a>(
 }
 
 fn not_found(collection: &str, name: &str, is_pending: bool) -> StoreError {
-    let kind = if is_pending { "pending" } else { "active" };
+    let kind = if is_pending { mark("pending") } else { mark("active") };
     StoreError::NotFound(format!(
         "{kind} file {collection}/{name}; `elpis agent collection list` lists all files"
     ))

@@ -1,6 +1,7 @@
 //! The settings of a discovery task. Performs no I/O.
 
 use super::{HostSummary, SnmpAccess};
+use elpis_i18n::mark;
 use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::setting::{
     FieldType, Setting, check_length, format_bool, parse_bool, parse_line, parse_u32,
@@ -9,6 +10,8 @@ use elpis_monitor::tags::Tags;
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+
+const ACCEPTANCE_CHOICES: &[&str] = &[mark("review"), mark("all"), mark("matching")];
 
 const MAX_LIST_CHARS: usize = 3_000;
 const MIN_INTERVAL_S: u32 = 300;
@@ -276,7 +279,7 @@ pub static TASK_SETTINGS: &[Setting<TaskSettings>] = &[
             "review (the default) = after you select them; all = automatically; matching = automatically if they meet \
              every condition that is set",
         ],
-        FieldType::Choice(&["review", "all", "matching"]),
+        FieldType::Choice(ACCEPTANCE_CHOICES),
         |task| task.accept.name().to_owned(),
         |task, input| parse_acceptance(input).map(|accept| task.accept = accept),
     ),

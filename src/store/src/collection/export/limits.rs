@@ -6,6 +6,7 @@ use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_i18n::mark;
 use elpis_monitor::{Event, Severity};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -85,7 +86,7 @@ impl Queue {
     }
 
     fn drop_event(&self, now: i64) -> Event {
-        let limit = if self.bytes > self.max_bytes { "size" } else { "age" };
+        let limit = if self.bytes > self.max_bytes { mark("size") } else { mark("age") };
         let text = format!(
             "The queue of the export target {} has reached its maximum {limit}, so its oldest samples are being dropped; \
              see `elpis export list`",

@@ -3,7 +3,6 @@
 
 use super::table::{Column, RowNames};
 use super::{Category, Offer, SYSTEM};
-use elpis_i18n::tr;
 use elpis_monitor::check::snmp::STORAGE_DESCR;
 use elpis_monitor::format::format_size;
 use elpis_probe::SnmpWalk;
@@ -53,11 +52,11 @@ pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
         Some(offer.measuring(unit, factor, column.number(index).filter(|number| *number >= 0.0)?))
     };
     // On a server, `sysUpTime` is only the uptime of the SNMP agent.
-    let uptime = scalar(tr("Uptime"), HOST_UPTIME, &[0], "days", 1.0 / TICKS_PER_DAY)
-        .or_else(|| scalar(tr("Uptime"), SYSTEM, &[3, 0], "days", 1.0 / TICKS_PER_DAY));
-    let charge = scalar(tr("Battery charge"), BATTERY_CHARGE, &[0], "%", 1.0)
+    let uptime = scalar("Uptime", HOST_UPTIME, &[0], "days", 1.0 / TICKS_PER_DAY)
+        .or_else(|| scalar("Uptime", SYSTEM, &[3, 0], "days", 1.0 / TICKS_PER_DAY));
+    let charge = scalar("Battery charge", BATTERY_CHARGE, &[0], "%", 1.0)
         .map(|offer| offer.with("warning", "..50").with("critical", "..25"));
-    let runtime = scalar(tr("Battery runtime"), BATTERY_MINUTES, &[0], tr("min"), 1.0);
+    let runtime = scalar("Battery runtime", BATTERY_MINUTES, &[0], "min", 1.0);
     [uptime, charge, runtime].into_iter().flatten().chain(processors(walk)).chain(storage(walk)).collect()
 }
 
@@ -67,7 +66,7 @@ fn processors(walk: &SnmpWalk) -> Vec<Offer> {
         if standard.numbers().next().is_some() { standard } else { Column::of(walk, CISCO_PROCESSOR_LOAD) };
     let count = loads.numbers().count();
     let offer = |(number, (index, load)): (u32, (&[u32], f64))| {
-        let name = if count == 1 { tr("CPU load").to_owned() } else { tr!("CPU {number} load") };
+        let name = if count == 1 { "CPU load".to_owned() } else { format!("CPU {number} load") };
         let offer = Offer::new(Category::System, name, loads.at(index)).measuring("%", 1.0, load);
         // A short peak is normal.
         let offer = offer.with("warning", "85..").with("critical", "95..").with("values_in_a_row", 3);
@@ -88,17 +87,17 @@ fn storage(walk: &SnmpWalk) -> Vec<Offer> {
         // A size that is less than the use has overflowed, so the percentage would be wrong.
         let Some(size) = size.map(unsigned).filter(|size| *size >= unsigned(used)) else { continue };
         // Windows appends the volume's label and serial number.
-        let label = names.label(index, tr("Storage"));
+        let label = names.label(index, "Storage");
         let label = label.split(" Label:").next().unwrap_or_default();
         let location = names.locate(column(STORAGE_USED), index);
         let total = names.locate(column(STORAGE_SIZE), index).remove("oid").unwrap_or_default();
-        let mut offer = Offer::new(Category::Storage, tr!("{label} used"), location)
+        let mut offer = Offer::new(Category::Storage, format!("{label} used"), location)
             .with("percent_of", total)
             .measuring("%", 1.0, 100.0 * unsigned(used) / size);
         let bytes =
             column(STORAGE_UNIT_BYTES).number(index).filter(|unit| *unit > 0.0).map(|unit| size * unit);
         if let Some(bytes) = bytes {
-            offer.description = tr!("Size: {}", format_size(bytes));
+            offer.description = format!("Size: {}", format_size(bytes));
         }
         let is_disk = [TYPE_FIXED_DISK, TYPE_FLASH].contains(&kind)
             && bytes.is_none_or(|bytes| bytes >= MIN_DISK_BYTES)
@@ -112,7 +111,7 @@ fn storage(walk: &SnmpWalk) -> Vec<Offer> {
 
 fn is_virtual(description: &str) -> bool {
     // Junos writes "DEVICE, mounted on: PATH". Its compressed images end in ".uzip".
-    let path = description.rsplit(tr("mounted on: ")).next().unwrap_or_default();
+    let path = description.rsplit("mounted on: ").next().unwrap_or_default();
     let is_below =
         |mount: &&str| path.strip_prefix(mount).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     VIRTUAL_MOUNTS.iter().any(is_below) || description.contains(".uzip,")

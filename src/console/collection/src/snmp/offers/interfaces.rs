@@ -2,7 +2,6 @@
 
 use super::table::{Column, RowNames};
 use super::{BOOLEAN, Category, Interface, Offer, RATE};
-use elpis_i18n::tr;
 use elpis_monitor::check::snmp::{IF_DESCR, IF_NAME};
 use elpis_probe::SnmpWalk;
 
@@ -37,7 +36,7 @@ pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
     let column = |oid: &'static str| Column::of(walk, oid);
     let (names, mut offers) = (RowNames::new(&[column(IF_NAME), column(IF_DESCR)]), Vec::new());
     for (position, (index, status)) in column(OPER_STATUS).numbers().enumerate() {
-        let (label, is_up) = (names.label(index, tr("Interface")), status == 1.0);
+        let (label, is_up) = (names.label(index, "Interface"), status == 1.0);
         let is_in_use = is_up && column(TYPE).text(index) != SOFTWARE_LOOPBACK;
         let offer = |subject: &'static str, values: Column<'_>, module_type: &'static str| Offer {
             description: column(ALIAS).label(index),
@@ -53,7 +52,7 @@ pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
         let value = if is_up { "up" } else { "down" }.to_owned();
         offers.push(Offer { value, ..offer("status", column(OPER_STATUS), BOOLEAN) });
         for (subject, wide, narrow) in
-            [(tr("traffic in"), HC_IN_OCTETS, IN_OCTETS), (tr("traffic out"), HC_OUT_OCTETS, OUT_OCTETS)]
+            [("traffic in", HC_IN_OCTETS, IN_OCTETS), ("traffic out", HC_OUT_OCTETS, OUT_OCTETS)]
         {
             let mut traffic = match (column(wide).number(index), column(narrow).number(index)) {
                 (None, None) => continue,
@@ -69,9 +68,7 @@ pub(super) fn offers(walk: &SnmpWalk) -> Vec<Offer> {
             }
             offers.push(traffic.with("unit", "bit/s").with("multiply_by", 8));
         }
-        for (subject, errors) in
-            [(tr("errors in"), column(IN_ERRORS)), (tr("errors out"), column(OUT_ERRORS))]
-        {
+        for (subject, errors) in [("errors in", column(IN_ERRORS)), ("errors out", column(OUT_ERRORS))] {
             if errors.number(index).is_some() {
                 offers.push(
                     Offer { is_recommended: false, ..offer(subject, errors, RATE) }

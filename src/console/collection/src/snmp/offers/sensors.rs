@@ -2,7 +2,6 @@
 
 use super::table::{Column, RowNames};
 use super::{BOOLEAN, Category, Offer};
-use elpis_i18n::tr;
 use elpis_probe::SnmpWalk;
 
 const ENTITY_DESCR: &str = "1.3.6.1.2.1.47.1.1.1.1.2";
@@ -77,7 +76,7 @@ fn quantity_and_unit(sensor_type: &str) -> Option<(&'static str, &'static str)> 
         "3" | "4" => ("voltage", "V"),
         "5" => ("current", "A"),
         "6" => ("power", "W"),
-        "7" => ("frequency", tr("Hz")),
+        "7" => ("frequency", "Hz"),
         "8" => ("temperature", "°C"),
         "9" => ("humidity", "%"),
         "10" => ("speed", "rpm"),
@@ -101,9 +100,9 @@ fn entity_sensors(walk: &SnmpWalk, entry: &str) -> Vec<Offer> {
     let names = RowNames::new(&[Column::of(walk, ENTITY_NAME), Column::of(walk, ENTITY_DESCR)]);
     let offer = |(index, value): (&[u32], f64)| {
         let (quantity, unit) = quantity_and_unit(types.text(index))?;
-        let name = sensor_name(names.label(index, tr("Sensor")), quantity);
+        let name = sensor_name(names.label(index, "Sensor"), quantity);
         // A failed sensor may repeat its last value, so only its status reveals the failure.
-        let status = Offer::new(Category::Sensor, tr!("{name} status"), names.locate(statuses, index));
+        let status = Offer::new(Category::Sensor, format!("{name} status"), names.locate(statuses, index));
         let status = Offer { value: "working".to_owned(), module_type: BOOLEAN, ..status };
         let reading = Offer::new(Category::Sensor, name, names.locate(values, index));
         Some([reading.measuring(unit, factor(scales.text(index), precisions.text(index))?, value), status])
@@ -118,7 +117,7 @@ fn simple_sensors(walk: &SnmpWalk, table: &SimpleTable) -> Vec<Offer> {
     let [labels, values] = oids.each_ref().map(|oid| Column::of(walk, oid));
     let names = RowNames::new(&[labels]);
     let offer = |(index, value): (&[u32], f64)| {
-        let mut label = names.label(index, tr("Sensor"));
+        let mut label = names.label(index, "Sensor");
         for state in [", GREEN", ", YELLOW", ", RED"] {
             label = label.replace(state, "");
         }

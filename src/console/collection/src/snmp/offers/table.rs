@@ -1,6 +1,5 @@
 //! PURE: Reads the columns of a walk, and decides how a check addresses a row.
 
-use elpis_i18n::tr;
 use elpis_monitor::check::snmp::parse_row;
 use elpis_monitor::{SettingValues, parse_number};
 use elpis_probe::{SnmpColumn, SnmpWalk};
@@ -21,7 +20,7 @@ impl<'a> Column<'a> {
     }
 
     pub(super) fn text(self, index: &[u32]) -> &'a str {
-        self.values.get(index).map_or(tr(""), String::as_str)
+        self.values.get(index).map_or("", String::as_str)
     }
 
     /// Returns a text as one line.
@@ -46,7 +45,7 @@ impl<'a> Column<'a> {
 }
 
 pub(super) fn format_index(index: &[u32]) -> String {
-    index.iter().map(u32::to_string).collect::<Vec<_>>().join(tr("."))
+    index.iter().map(u32::to_string).collect::<Vec<_>>().join(".")
 }
 
 /// The columns that may name a table's rows, in order of preference, each with the number of rows per name.

@@ -7,11 +7,12 @@ use crate::check::common::{get_parameter, has_setting, parameter, parse_choice, 
 use crate::secret_url::{ENTER_AGAIN, UrlSecrets};
 use crate::setting::{FieldType, Setting, parse_line, parse_u32};
 use crate::{Module, Pattern};
+use elpis_i18n::mark;
 use serde_json_path::JsonPath;
 
 const METHODS: &[&str] = &["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 const AUTH_SCHEMES: &[&str] = &["auto", "digest"];
-const PHASES: &[&str] = &["total", "dns", "connect", "tls", "wait", "transfer"];
+const PHASES: &[&str] = &[mark("total"), "dns", mark("connect"), "tls", mark("wait"), mark("transfer")];
 /// Maximum length of a single-line setting, in characters.
 const MAX_LINE_CHARS: usize = 4_000;
 
