@@ -72,6 +72,7 @@ pub use admin::settings::{BackupSettings, GENERAL_SETTINGS, GeneralSettings, Set
 pub use admin::storage::sample_counts::SampleCounts;
 pub use admin::storage::{DailyGrowth, GrowthModel, PartitionSize, SampleSizes};
 pub use admin::users::commands::{AddUser, DeleteUser, SetPassword, SetUserTimeZone};
+pub use admin::users::language::SetUserLanguage;
 pub use admin::users::{User, UserAccess, UserTimeZones};
 pub use admin::{
     access, api_tokens, approval, audit_integrity, cluster_certificate, credentials, identity_providers,

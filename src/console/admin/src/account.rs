@@ -9,7 +9,7 @@ mod sessions;
 mod totp;
 
 use elpis_access::Permission::{ChangeOwn, SignedIn};
-use elpis_api::users::{AccountTimeZone, ChangePasswordRequest, ChangedPassword};
+use elpis_api::users::{AccountLanguage, AccountTimeZone, ChangePasswordRequest, ChangedPassword};
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::operation::{NO_PARAMS, Operation, op, operations};
 use elpis_console_core::http::routing::{get, post};
@@ -27,6 +27,7 @@ pub(super) static FEATURE: Feature = Feature {
     ],
     forms: &[
         page!("/account", &CHANGE_PASSWORD, post(page::submit)),
+        page!("/account/language", &SET_LANGUAGE, post(page::submit_language)),
         page!("/account/timezone", &SET_TIME_ZONE, post(page::submit_time_zone)),
         page!("/account/factors/totp", &ADD_FACTOR, post(totp::submit)),
         page!("/account/factors/passkey", &ADD_FACTOR, post(passkey::submit)),
@@ -46,6 +47,9 @@ operations! {
     SET_TIME_ZONE = op!("account timezone", PUT "/api/v1/account/timezone", ChangeOwn, api::set_time_zone, NO_PARAMS,
         "Set the time zone in which the console shows times to you")
         .body::<AccountTimeZone>().response::<AccountTimeZone>();
+    SET_LANGUAGE = op!("account language", PUT "/api/v1/account/language", ChangeOwn, api::set_language, NO_PARAMS,
+        "Set your language in the console")
+        .body::<AccountLanguage>().response::<AccountLanguage>();
 }
 
 static SHOW: Operation = Operation::without_api("account", SignedIn);

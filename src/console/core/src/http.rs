@@ -11,6 +11,7 @@ pub mod host;
 pub mod item_input;
 pub mod json;
 pub mod json_limits;
+pub(crate) mod language;
 pub mod openapi;
 pub mod operation;
 pub mod paging;

@@ -20,6 +20,7 @@ use crate::http::error::ApiError;
 use crate::http::json::{parse_body, parse_settings};
 use crate::http::operation::Operation;
 use crate::ui::form::FormState;
+use crate::ui::format::singular_of;
 use crate::ui::layout::View;
 use crate::ui::list::Column;
 use bytes::Bytes;
@@ -154,14 +155,14 @@ pub trait Resource: Sized + 'static {
 
     /// Describes what deleting an object causes, or why it cannot be deleted.
     fn deletion(_: &Self::Row, _: &App) -> Result<Markup, Markup> {
-        Ok(html! { (Self::DESCRIPTION.deletion) })
+        Ok(html! { (tr(Self::DESCRIPTION.deletion)) })
     }
 }
 
 /// Returns the object with this key.
 pub async fn find<R: Resource>(caller: &Caller, app: &App, key: &str) -> Result<R::Row, ApiError> {
     let found = R::load(&caller.store(app)?).await?.into_iter().find(|row| R::is_same(&R::key(row), key));
-    let (noun, list) = (R::DESCRIPTION.noun, R::OPERATIONS.list.name);
+    let (noun, list) = (singular_of(R::DESCRIPTION.noun), R::OPERATIONS.list.name);
     Ok(found.ok_or_else(|| StoreError::NotFound(format!("{noun} {key:?}; `elpis {list}` shows them")))?)
 }
 
@@ -175,7 +176,8 @@ pub async fn save<R: Resource>(
     // The command repeats this check atomically. Here it precedes the validation, because a form that is shown again
     // with an error expects the current values.
     if let Some((name, stored)) = rows.iter().find(|row| R::is_same(&R::key(row), &save.key)).map(R::parts) {
-        ensure_unchanged(&tr!("the {} {name}", R::DESCRIPTION.noun), &expected, R::SETTINGS, stored)?;
+        let noun = singular_of(R::DESCRIPTION.noun);
+        ensure_unchanged(&tr!("the {noun} {name}"), &expected, R::SETTINGS, stored)?;
     }
     R::validate(&save, &rows, app).await?;
     let result = Box::pin(caller.execute(app, &R::save_command(save)?.expecting(expected))).await?;
@@ -198,8 +200,7 @@ fn resolve_times<R: Resource>(
     values: &mut SettingValues,
     parse: impl Fn(&str, &str) -> Result<i64, ApiError>,
 ) -> Result<(), ApiError> {
-    let is_never =
-        |text: &str| [tr(""), tr("never")].iter().any(|word| text.trim().eq_ignore_ascii_case(word));
+    let is_never = |text: &str| ["", "never"].iter().any(|word| text.trim().eq_ignore_ascii_case(word));
     for name in time_settings::<R>() {
         if let Some(value) = values.get_mut(name).filter(|value| !is_never(value)) {
             *value = format_optional_instant(parse(name, value)?);

@@ -28,6 +28,9 @@ pub struct User {
     pub last_sign_in: i64,
     /// The time zone in which the console shows times; empty = the browser's zone. Viewers see only their own.
     pub timezone: String,
+    /// The code of the console's language; empty = the browser's language. Viewers see only their own.
+    #[serde(default)]
+    pub language: String,
 }
 
 /// A request to add a user.
@@ -80,6 +83,9 @@ pub struct SetUserRequest {
     /// IANA name, such as Europe/Madrid; empty = the browser's zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
+    /// The console's language, such as es; empty = the browser's language.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
 }
 
 /// The result of changing a user.
@@ -112,6 +118,14 @@ pub struct ChangePasswordRequest {
 pub struct AccountTimeZone {
     /// IANA name, such as Europe/Madrid; empty = the browser's zone.
     pub timezone: String,
+}
+
+/// Your language in the console.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AccountLanguage {
+    /// A language's code, such as es; empty = the browser's language.
+    pub language: String,
 }
 
 /// The result of changing your own password.

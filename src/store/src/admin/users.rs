@@ -1,6 +1,7 @@
 //! Console users, plus small queries that only the console needs.
 
 pub(crate) mod commands;
+pub(crate) mod language;
 
 use crate::db::pool::read;
 use crate::db::statements::statements;

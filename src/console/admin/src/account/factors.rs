@@ -9,7 +9,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::sign_in::error_line;
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_identity::recovery_codes;
 use elpis_store::sign_in::{
     AddFactor, Factor, FactorType, NewFactor, RemoveFactor, ReplaceRecoveryCodes, UserFactors,
@@ -56,15 +56,20 @@ pub(super) fn panel(view: &View, all: &UserFactors) -> Markup {
     }
 }
 
+/// Users name their passkeys, but not their authenticator app.
+fn factor_name(factor: &Factor) -> &str {
+    if factor.factor_type == FactorType::Totp { tr(&factor.name) } else { &factor.name }
+}
+
 fn factor_item(view: &View, factor: &Factor) -> Markup {
     html! {
         li {
             div {
-                strong { (factor.name) }
+                strong { (factor_name(factor)) }
                 @if factor.factor_type == FactorType::Passkey { small { "Passkey for " (factor.host) } }
                 small { "Added " (view.timestamp(factor.created)) ", last used " (view.timestamp(factor.last_used)) }
             }
-            a.button href={"/account/factors/" (factor.id) "/remove"} { "Remove…" span.vh { " " (factor.name) } }
+            a.button href={"/account/factors/" (factor.id) "/remove"} { "Remove…" span.vh { " " (factor_name(factor)) } }
         }
     }
 }
@@ -86,7 +91,7 @@ pub(super) fn confirmation_fields(view: &View, button: &str) -> Markup {
             input type="hidden" name="username" value=(view.person.name) autocomplete="username";
             label { "Current password" input type="password" name="password" autocomplete="current-password" required; }
         } @else if let Err(error) = check_recent_sign_in(&view.person, view.now) {
-            p.note { (error.message) }
+            p.note { (localize(&error.message)) }
         }
         (view.csrf())
         div.tools {
@@ -151,7 +156,7 @@ fn replacement_page(view: &View, error: &str) -> Response {
 }
 
 pub(super) async fn confirm_replacement(view: View) -> Response {
-    replacement_page(&view, tr(""))
+    replacement_page(&view, "")
 }
 
 pub(super) async fn replace_codes(
@@ -188,7 +193,7 @@ async fn removal_page(view: &View, app: &App, id: u32, error: &str) -> Result<Re
             (confirmation_fields(view, tr("Remove")))
         }
     };
-    Ok(render(view, &tr!("Remove {}?", factor.name), &content))
+    Ok(render(view, &tr!("Remove {name}?", name = factor_name(factor)), &content))
 }
 
 pub(super) async fn confirm_removal(
@@ -196,7 +201,7 @@ pub(super) async fn confirm_removal(
     State(app): State<Arc<App>>,
     Path(id): Path<u32>,
 ) -> Result<Response, ErrorPage> {
-    removal_page(&view, &app, id, tr("")).await
+    removal_page(&view, &app, id, "").await
 }
 
 pub(super) async fn remove(

@@ -1,6 +1,6 @@
-//! The account page of the signed-in user: password, second factor, sessions, time zone and metrics token.
+//! The account page of the signed-in user: password, second factor, sessions, language, time zone and metrics token.
 
-use super::service::{change_password, set_time_zone};
+use super::service::{change_password, set_language, set_time_zone};
 use super::{factors, sessions};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -15,7 +15,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::sign_in::error_line;
 use elpis_console_core::ui::time::zone_options;
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, localize, tr};
 use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Query(query): Query<AccountQuery>,
 ) -> Result<Response, ErrorPage> {
-    render(&view, &app, tr(""), query.changed.is_some()).await
+    render(&view, &app, "", query.changed.is_some()).await
 }
 
 pub(crate) async fn submit(
@@ -67,6 +67,37 @@ pub(crate) async fn submit_time_zone(
 ) -> Result<Response, ErrorPage> {
     set_time_zone(&app, &view.caller, form.timezone).await?;
     Ok(flash::redirect_with("/account", "saved"))
+}
+
+#[derive(Deserialize)]
+pub(crate) struct LanguageForm {
+    language: String,
+}
+
+pub(crate) async fn submit_language(
+    view: View,
+    State(app): State<Arc<App>>,
+    CsrfForm(form): CsrfForm<LanguageForm>,
+) -> Result<Response, ErrorPage> {
+    set_language(&app, &view.caller, form.language).await?;
+    Ok(flash::redirect_with("/account", "saved"))
+}
+
+fn language_panel(view: &View) -> Markup {
+    let current = view.person.language.map_or("", Language::code);
+    let hint = tr(
+        "The translations were made by a language model and may contain mistakes. The manual is in English.",
+    );
+    html! {
+        section.panel.account #language {
+            header { h2 { "Language" } }
+            form.pad method="post" action="/account/language" {
+                (view.csrf())
+                (FormState::default().field("language", tr("Show the console in")).default(current).hint(hint).language(tr("Automatic (from the browser)")))
+                button.button disabled[!view.writable] { "Save language" }
+            }
+        }
+    }
 }
 
 fn time_zone_panel(view: &View) -> Markup {
@@ -103,7 +134,7 @@ fn password_panel(view: &View, policy: &PasswordPolicy, error: &str) -> Markup {
                     label {
                         "New password"
                         input type="password" name="new" autocomplete="new-password" minlength=(policy.min_length) maxlength=(MAX_PASSWORD_CHARS) required;
-                        small.muted { (policy.describe()) }
+                        small.muted { (localize(&policy.describe())) }
                     }
                     label { "Confirm new password" input type="password" name="again" autocomplete="new-password" maxlength=(MAX_PASSWORD_CHARS) required; }
                     button.button.main { "Change password" }
@@ -145,6 +176,7 @@ async fn render(view: &View, app: &App, error: &str, changed: bool) -> Result<Re
             (password)
             (second_factor)
             (sessions::panel(view, &own_sessions))
+            (language_panel(view))
             (time_zone_panel(view))
             @if view.caller.access().has(Permission::ManageCluster) { (metrics_panel(&app.metrics_token)) }
         }

@@ -13,7 +13,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::ApiResult;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::sign_in::{error_line, passkey_fields};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_store::sign_in::NewFactor;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn render(view: &View, headers: &HeaderMap, name: &str, error: &str) -> Response
     let content = match relying_party(headers) {
         Err(error) => html! {
             div.pad {
-                p.note { (error.to_string()) }
+                p.note { (localize(&error.to_string())) }
                 p { "Open the console by its host name, or " a href="/account/factors/totp" { "add an authenticator app" } " instead." }
             }
         },
@@ -50,7 +50,7 @@ fn render(view: &View, headers: &HeaderMap, name: &str, error: &str) -> Response
 }
 
 pub(super) async fn show(view: View, headers: HeaderMap) -> Response {
-    render(&view, &headers, tr(""), tr(""))
+    render(&view, &headers, "", "")
 }
 
 pub(super) async fn challenge(

@@ -6,12 +6,19 @@ use elpis_console_core::auth::password::set_password;
 use elpis_console_core::auth::sign_in::{PasswordOrigin, confirm_identity};
 use elpis_console_core::auth::{Caller, SessionUser};
 use elpis_console_core::http::error::ApiError;
-use elpis_store::SetUserTimeZone;
+use elpis_store::{SetUserLanguage, SetUserTimeZone};
 use std::sync::Arc;
 
 /// Sets the caller's time zone, and returns its name as stored.
 pub(crate) async fn set_time_zone(app: &App, caller: &Caller, timezone: String) -> Result<String, ApiError> {
     let result = caller.execute(app, &SetUserTimeZone { user: caller.name().to_owned(), timezone }).await?;
+    app.sessions.evict_user_except(caller.name(), None);
+    Ok(result.output)
+}
+
+/// Sets the caller's language, and returns its code as stored.
+pub(crate) async fn set_language(app: &App, caller: &Caller, language: String) -> Result<String, ApiError> {
+    let result = caller.execute(app, &SetUserLanguage { user: caller.name().to_owned(), language }).await?;
     app.sessions.evict_user_except(caller.name(), None);
     Ok(result.output)
 }

@@ -6,8 +6,8 @@ use axum::response::Response;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::layout::View;
-use elpis_console_core::ui::{ErrorPage, count_of, flash};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{html, localize, trn};
 use elpis_store::sign_in::{EndSessions, SessionOwner, SessionRow};
 use maud::Markup;
 use serde::Deserialize;
@@ -23,18 +23,18 @@ pub(super) fn panel(view: &View, sessions: &[SessionRow]) -> Markup {
             header { h2 { "Sessions" } (view.csrf()) }
             ul.item-list { @for session in sessions.iter().take(MAX_LISTED) { li {
                 div {
-                    strong { @if session.browser.is_empty() { "Unknown program" } @else { (session.browser) } } " · " (session.address)
+                    strong { @if session.browser.is_empty() { "Unknown program" } @else { (localize(&session.browser)) } } " · " (session.address)
                     small { "Signed in " (view.timestamp(session.created)) " with " (describe_method(session)) }
                     small { "Last activity " (view.timestamp(session.last_activity)) }
                 }
                 @if session.id == current { span.muted { "This session" } } @else {
-                    button.button name="id" value=(session.id) disabled[!view.writable] { "End" span.vh { " session at " (session.address) } }
+                    button.button name="id" value=(session.id) disabled[!view.writable] { (tr_in("session", "End")) span.vh { " session at " (session.address) } }
                 }
             } } }
             @if sessions.len() > 1 {
                 div.pad.tools {
                     button.button disabled[!view.writable] { "End all other sessions" }
-                    @if sessions.len() > MAX_LISTED { span.muted { (sessions.len() - MAX_LISTED) " more are not shown" } }
+                    @if sessions.len() > MAX_LISTED { span.muted { (trn!(sessions.len() - MAX_LISTED, "{count} more is not shown", "{count} more are not shown")) } }
                 }
             }
         }
@@ -56,5 +56,9 @@ pub(super) async fn submit(
     let keep_session = form.id.is_none().then(|| view.person.token.hash());
     let command = EndSessions { owner: SessionOwner::Own(user.clone()), id: form.id, user, keep_session };
     let ended = end(&view.caller, &app, &command).await?.ended;
-    Ok(flash::redirect_with_text(&view, "/account", &tr!("{} ended.", count_of(ended, "session"))))
+    Ok(flash::redirect_with_text(
+        &view,
+        "/account",
+        &trn!(ended, "{count} session ended.", "{count} sessions ended."),
+    ))
 }

@@ -26,8 +26,8 @@ pub(super) struct TotpForm {
 }
 
 fn render(view: &View, secret: &TotpSecret, error: &str) -> Result<Response, ApiError> {
-    let cluster = view.cluster.as_ref().map_or(tr(""), |status| status.cluster.as_str());
-    let url = secret.url(tr!("Elpis {cluster}").trim(), &view.person.name);
+    let cluster = view.cluster.as_ref().map_or("", |status| status.cluster.as_str());
+    let url = secret.url(format!("Elpis {cluster}").trim(), &view.person.name);
     let image = url.as_deref().and_then(QrImage::encode);
     let image = image
         .ok_or_else(|| ApiError::internal("cannot create a QR code for this user name; add a passkey"))?;
@@ -47,7 +47,7 @@ fn render(view: &View, secret: &TotpSecret, error: &str) -> Result<Response, Api
 }
 
 pub(super) async fn show(view: View) -> Result<Response, ErrorPage> {
-    Ok(render(&view, &TotpSecret::generate().ok_or_else(random_failure)?, tr(""))?)
+    Ok(render(&view, &TotpSecret::generate().ok_or_else(random_failure)?, "")?)
 }
 
 pub(super) async fn submit(
@@ -74,5 +74,5 @@ async fn add(
         ApiError::bad_request("The code is incorrect. Enter the current one, and check the clocks of your device and the cluster.")
     })?;
     let factor = NewFactor::Totp { secret: Secret::new(secret.to_base32()), step };
-    factors::add(view, app, tr("Authenticator app"), factor).await
+    factors::add(view, app, "Authenticator app", factor).await
 }

@@ -6,6 +6,7 @@ use crate::http::error::ApiError;
 use crate::http::operation::Operation;
 use axum::http::StatusCode;
 use elpis_access::{Access, Preset};
+use elpis_i18n::Language;
 use elpis_node_api::{LeaseGuard, NodeClient};
 use elpis_store::{CommitError, Endpoint, Routing, Secret, SelfMonitoringState, Store, StoreError, Writer};
 use parking_lot::RwLock;
@@ -145,7 +146,8 @@ impl Db {
         let mut tries = 0;
         loop {
             let (store, writer) = self.writer()?;
-            match work(store, writer).await {
+            // Audit records, events and other stored texts are English, whoever causes them.
+            match Language::ENGLISH.scope(work(store, writer)).await {
                 Ok(value) => return Ok(value),
                 Err(CommitError::Unknown(error)) if tries < MAX_WRITE_RETRIES => {
                     tries += 1;

@@ -142,10 +142,12 @@ pub(super) fn denial(caller: &Caller) -> ApiError {
             if permission.is_cluster_wide() { "" } else { " --group GROUP" }
         ),
     };
-    let place = if permission.is_cluster_wide() { " in all groups" } else { "" };
+    let needed = match permission.is_cluster_wide() {
+        true => format!("{} in all groups", permission.name()),
+        false => permission.name().to_owned(),
+    };
     let text = format!(
-        "Permission denied for {operation}: it needs the permission {}{place}, and {} {state}. {advice}",
-        permission.name(),
+        "Permission denied for {operation}: it needs the permission {needed}, and {} {state}. {advice}",
         caller.principal.label()
     );
     ApiError::new(StatusCode::FORBIDDEN, text)

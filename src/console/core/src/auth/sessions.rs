@@ -7,6 +7,7 @@ use crate::app::App;
 use crate::http::error::ApiError;
 use aws_lc_rs::{constant_time, digest, hmac, rand};
 use elpis_access::Access;
+use elpis_i18n::Language;
 use elpis_store::UserTimeZones;
 use elpis_store::sign_in::SessionTimes;
 use parking_lot::Mutex;
@@ -45,6 +46,8 @@ pub struct SessionUser {
     pub times: SessionTimes,
     pub access: Arc<Access>,
     pub zones: UserTimeZones,
+    /// The language that the user chose; `None` = the browser's.
+    pub language: Option<Language>,
 }
 
 /// A step that restricts a session until the user has taken it.
@@ -189,6 +192,11 @@ pub(super) async fn is_provider_factor_trusted(app: &App, provider: &str) -> Res
     Ok(Box::pin(providers::find(app, provider)).await?.is_some_and(|provider| provider.trusts_second_factor))
 }
 
+/// Returns a session as this process last read it.
+pub(super) fn last_known(app: &App, token: &SessionToken) -> Option<SessionUser> {
+    app.sessions.cached(&token.hash(), app.now(), OUTAGE_CACHE_TTL)
+}
+
 /// Looks a session up in the database, and updates the cache.
 pub async fn find_uncached(app: &App, token: SessionToken) -> Result<Option<SessionUser>, ApiError> {
     let (store, read_at) = (app.db.store()?, Instant::now());
@@ -222,6 +230,7 @@ pub async fn find_uncached(app: &App, token: SessionToken) -> Result<Option<Sess
         times: session.times,
         access: Arc::new(roles.access),
         zones: store.user_time_zones(&session.user).await?,
+        language: Language::find(&store.user_language(&session.user).await?),
         name: session.user,
         token,
     };

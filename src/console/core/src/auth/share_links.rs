@@ -11,6 +11,7 @@ use crate::http::error::ApiError;
 use crate::http::serve::Peer;
 use crate::http::throttle::Throttle;
 use axum::http::Extensions;
+use elpis_i18n::Language;
 use elpis_store::share_links::{ShareLink, SharedObject};
 use elpis_store::{Scope, ScopedStore};
 use maud::Markup;
@@ -59,6 +60,7 @@ pub type RenderFuture<'a> = Pin<Box<dyn Future<Output = Result<SharedContent, Ap
 struct CachedContent {
     /// The groups that the content may contain.
     scope: Scope,
+    language: Language,
     /// `None` = rendering failed.
     content: Option<Arc<SharedContent>>,
     expires_at: Instant,
@@ -68,7 +70,8 @@ struct CachedContent {
 struct Entry {
     /// The link, and when its lookup began. `None` = it has stopped working.
     link: AsyncMutex<(Option<ShareLink>, Instant)>,
-    content: Arc<AsyncMutex<Option<CachedContent>>>,
+    /// At most one for each language.
+    content: Arc<AsyncMutex<Vec<CachedContent>>>,
 }
 
 /// What this process remembers about share links and their clients.
@@ -229,19 +232,21 @@ impl Visitor {
         }
     }
 
-    /// Returns the link's content, which is at most [`CONTENT_TTL`] old.
+    /// Returns the link's content in the current language, which is at most [`CONTENT_TTL`] old.
     pub async fn content(mut self, renderer: Renderer) -> Result<Arc<SharedContent>, ApiError> {
         let unavailable = || ApiError::unavailable("the content of the link cannot be loaded");
         let mut cached = self.entry.content.clone().lock_owned().await;
-        let is_fresh = |one: &&CachedContent| one.scope == self.link.scope && Instant::now() < one.expires_at;
-        if let Some(fresh) = cached.as_ref().filter(is_fresh) {
+        cached.retain(|one| one.scope == self.link.scope && Instant::now() < one.expires_at);
+        let language = Language::current();
+        // A failure applies to all languages, so that changing the language does not repeat a slow rendering.
+        if let Some(fresh) = cached.iter().find(|one| one.language == language || one.content.is_none()) {
             return fresh.content.clone().ok_or_else(unavailable);
         }
         // The task outlives the request, so that a client cannot bypass the cache by disconnecting.
         let task = tokio::spawn(async move {
             let app = self.app.clone();
             let _turn = app.share_links.render_lane.lock().await;
-            let result = tokio::time::timeout(RENDER_TIMEOUT, Box::pin(self.render(renderer))).await;
+            let result = tokio::time::timeout(RENDER_TIMEOUT, language.scope(self.render(renderer))).await;
             // A timeout during an outage says nothing about the link, and must not delay its recovery.
             let is_too_slow = result.is_err() && app.health.check_responsive().is_ok();
             let expires_at = Instant::now() + if is_too_slow { TIMEOUT_TTL } else { CONTENT_TTL };
@@ -251,7 +256,7 @@ impl Visitor {
                 tracing::warn!(id = self.link.id, why = %error.message, "cannot show a share link");
             }
             let content = result.as_ref().ok().cloned();
-            *cached = Some(CachedContent { scope: self.link.scope, content, expires_at });
+            cached.push(CachedContent { scope: self.link.scope, language, content, expires_at });
             result
         });
         task.await.map_err(|_| unavailable())?

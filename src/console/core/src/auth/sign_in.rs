@@ -31,7 +31,7 @@ pub(crate) use hashing::{origin, verify_password};
 pub use imported::{PasswordUse, encode_entities, import_hash};
 pub use initial_admin::ADMIN_USER;
 pub(crate) use initial_admin::bootstrap_admin;
-pub(crate) use middleware::{auth_middleware, optional_user};
+pub(crate) use middleware::{auth_middleware, last_known_user, optional_user};
 pub use passkeys::{credentials_at, issue_challenge, relying_party, take_challenge};
 pub(crate) use password_form::{failure_page, failure_page_with_cause};
 pub use redirects::{redirect, safe_redirect_path};

@@ -4,6 +4,7 @@ use super::retry::TransientFailure;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
+use elpis_i18n::localize;
 use elpis_monitor::setting::Invalid;
 use elpis_node_api::{ErrorResponse, NodeApiError, VERSION};
 use elpis_reports::availability::input::CalculationError;
@@ -153,10 +154,10 @@ impl ApiError {
 #[derive(Clone)]
 pub(crate) struct DenialReason(pub(crate) String);
 
-/// Renders the error as JSON for API clients.
+/// Renders the error as JSON for API clients and for the pages' scripts.
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let payload = ErrorResponse { version: VERSION, error: self.message.clone() };
+        let payload = ErrorResponse { version: VERSION, error: localize(&self.message) };
         let body = serde_json::to_string(&payload).unwrap_or_default();
         let retry_after = self.retry_after_s.map(|seconds| [(RETRY_AFTER, seconds.to_string())]);
         self.annotate((self.status, retry_after, [(CONTENT_TYPE, "application/json")], body).into_response())

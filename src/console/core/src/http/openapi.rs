@@ -20,6 +20,7 @@ fn schema(field: &Field) -> Value {
         FieldType::Text
         | FieldType::Multiline
         | FieldType::Range
+        | FieldType::Language
         | FieldType::Url(_)
         | FieldType::Sensitive
         | FieldType::SensitiveMultiline => {

@@ -3,7 +3,7 @@
 use super::error::ApiError;
 use super::json::{MAX_BODY_BYTES, not_found, rejection_as_json};
 use super::routing::{get, post};
-use super::{access_log, api_rate_limit, retry, security_headers};
+use super::{access_log, api_rate_limit, language, retry, security_headers};
 use crate::app::App;
 use crate::auth::{require_permission, sign_in};
 use crate::compat;
@@ -75,6 +75,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .fold(page_routes(&app, pages).method_not_allowed_fallback(method_not_allowed), Router::merge)
         .merge(sign_in::routes())
         .route("/theme", post(set_theme))
+        .route("/localize", post(language::localize_text))
         .route("/dismiss", post(dismiss::dismiss))
         .route(outage::NOTICE_PATH, get(outage::notice))
         .route("/static/{name}", get(assets::serve))
@@ -87,6 +88,7 @@ pub(crate) fn web(app: Arc<App>) -> Router {
         .route("/api/v1/session", get(sign_in::session))
         .route("/api/{*rest}", any(not_found))
         .fallback(page_not_found)
+        .layer(middleware::from_fn_with_state(app.clone(), language::apply))
         .layer(middleware::from_fn_with_state(app.clone(), api_rate_limit::enforce))
         .layer(middleware::from_fn_with_state(app.clone(), sign_in::auth_middleware))
         .layer(middleware::from_fn_with_state(app.clone(), error_page::render_errors))

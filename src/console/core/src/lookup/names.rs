@@ -4,7 +4,9 @@
 use crate::app::App;
 use crate::auth::Caller;
 use crate::http::error::ApiError;
+use crate::ui::format::{plural_of, singular_of};
 use elpis_api::common::{ObjectType, id_digits};
+use elpis_i18n::{countable, tr};
 use elpis_monitor::format::{ellipsize, group_label};
 use elpis_monitor::{ModuleId, normalize_name};
 use elpis_store::ScopedStore;
@@ -118,10 +120,10 @@ fn select(object_type: ObjectType, text: &str, mut matches: Vec<Candidate>) -> R
         several => {
             let listed: Vec<String> =
                 several.iter().take(MAX_LISTED).map(|(id, _, detail)| format!("{id} ({detail})")).collect();
-            Err(ApiError::bad_request(format!(
-                "{} {}s are named {text:?}; use one of their IDs: {}{}",
+            Err(ApiError::bad_request(tr!(
+                "{} {} are named {text:?}; use one of their IDs: {}{}",
                 several.len(),
-                noun_and_command(object_type).0,
+                plural_of(noun_and_command(object_type).0),
                 listed.join(", "),
                 if several.len() > MAX_LISTED { ", …" } else { "" }
             )))
@@ -131,24 +133,25 @@ fn select(object_type: ObjectType, text: &str, mut matches: Vec<Candidate>) -> R
 
 fn not_found(object_type: ObjectType, text: &str) -> ApiError {
     let ((noun, command), text) = (noun_and_command(object_type), ellipsize(text, MAX_QUOTED_CHARS));
-    ApiError::not_found(format!("{noun} {text:?} not found; `elpis {command} list` shows all {noun}s"))
+    let (noun, nouns) = (singular_of(noun), plural_of(noun));
+    ApiError::not_found(tr!("{noun} {text:?} not found; `elpis {command} list` shows all {nouns}"))
 }
 
 fn noun_and_command(object_type: ObjectType) -> (&'static str, &'static str) {
     match object_type {
-        ObjectType::Module => ("module", "module"),
-        ObjectType::Dashboard => ("dashboard", "dashboard"),
-        ObjectType::Downtime => ("downtime", "downtime"),
-        ObjectType::EnrollmentToken => ("enrollment token", "agent token"),
-        ObjectType::Graph => ("saved graph", "graph"),
-        ObjectType::Group => ("group", "group"),
-        ObjectType::Incident => ("incident", "incident"),
-        ObjectType::Map => ("map", "map"),
-        ObjectType::News => ("news item", "news"),
-        ObjectType::Prediction => ("prediction", "prediction"),
-        ObjectType::ReportSchedule => ("report schedule", "report schedule"),
-        ObjectType::Service => ("service", "service"),
-        ObjectType::ShareLink => ("share link", "share"),
-        ObjectType::SyntheticModule => ("synthetic module", "synthetic"),
+        ObjectType::Module => (countable("module"), "module"),
+        ObjectType::Dashboard => (countable("dashboard"), "dashboard"),
+        ObjectType::Downtime => (countable("downtime"), "downtime"),
+        ObjectType::EnrollmentToken => (countable("enrollment token"), "agent token"),
+        ObjectType::Graph => (countable("saved graph"), "graph"),
+        ObjectType::Group => (countable("group"), "group"),
+        ObjectType::Incident => (countable("incident"), "incident"),
+        ObjectType::Map => (countable("map"), "map"),
+        ObjectType::News => (countable("news item"), "news"),
+        ObjectType::Prediction => (countable("prediction"), "prediction"),
+        ObjectType::ReportSchedule => (countable("report schedule"), "report schedule"),
+        ObjectType::Service => (countable("service"), "service"),
+        ObjectType::ShareLink => (countable("share link"), "share"),
+        ObjectType::SyntheticModule => (countable("synthetic module"), "synthetic"),
     }
 }

@@ -7,6 +7,7 @@ use crate::auth::sign_in::EmptyForm;
 use crate::auth::{Caller, CsrfForm};
 use crate::http::json::{ApiResult, json_response};
 use crate::ui::deletion_dialog::DeletionDialog;
+use crate::ui::format::singular_of;
 use crate::ui::{ErrorPage, View, flash};
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -26,6 +27,7 @@ pub(super) async fn confirm<R: Resource>(
     let row = find::<R>(&view.caller, &app, &key).await?;
     R::authorize(&view, R::OPERATIONS.delete, Some(&row))?;
     let (Description { noun, short_noun, .. }, (name, _)) = (R::DESCRIPTION, R::parts(&row));
+    let (noun, short_noun) = (singular_of(noun), singular_of(short_noun));
     let (title, consequence, button) = match R::deletion(&row, &app) {
         Ok(consequence) => (tr!("Delete the {noun} {name}?"), consequence, tr!("Delete {short_noun}")),
         Err(reason) => (tr!("The {noun} {name} is in use"), reason, String::new()),

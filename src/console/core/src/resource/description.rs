@@ -15,7 +15,7 @@ use elpis_monitor::SettingValues;
 use elpis_store::SaveMode;
 use std::sync::Arc;
 
-/// The texts of a resource's pages.
+/// The texts of a resource's pages, which translate them. Both nouns must be [countable](elpis_i18n::countable).
 pub struct Description {
     /// Such as `sync remote`.
     pub noun: &'static str,

@@ -7,13 +7,14 @@ use crate::auth::CsrfForm;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::ui::form::{FormState, ORIGINAL_PREFIX, changed_values, default_input};
+use crate::ui::format::singular_of;
 use crate::ui::layout::LiveUpdate;
 use crate::ui::list::ListQuery;
 use crate::ui::{ErrorPage, View, flash};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Invalid, Setting};
 use elpis_monitor::time::{parse_optional_instant, zone_name};
@@ -59,9 +60,9 @@ pub(super) fn setting_fields<T: Clone>(
 ) -> Markup {
     html! { @for setting in settings {
         @if setting.field_type == FieldType::Time {
-            @let hint = format!("{} ({}).", setting.help, zone_name(&view.zone));
+            @let hint = format!("{} ({}).", localize(setting.help), zone_name(&view.zone));
             (form.setting_with(setting, &(setting.get)(object), |field| field.hint(&hint).date_time()))
-        } @else if (setting.set)(&mut object.clone(), tr("")).is_err() {
+        } @else if (setting.set)(&mut object.clone(), "").is_err() {
             (form.setting_with(setting, &(setting.get)(object), |field| default_input(setting, field.required())))
         } @else { (form.setting(setting, object)) }
     } }
@@ -84,18 +85,19 @@ pub(super) fn render<R: Resource>(
     for setting in R::SETTINGS.iter().filter(|one| one.field_type == FieldType::Time) {
         form.set_default(setting.name, local_time(view, &(setting.get)(object)));
     }
-    let (verb, action, back) = match row.map(R::key) {
-        Some(key) => (tr("Save"), url(routes.edit, &key), routes.back(&key)),
-        None => (tr("Add"), routes.add.to_owned(), routes.list.to_owned()),
+    let noun = singular_of(short_noun);
+    let (button, action, back) = match row.map(R::key) {
+        Some(key) => (tr!("Save {noun}"), url(routes.edit, &key), routes.back(&key)),
+        None => (tr!("Add {noun}"), routes.add.to_owned(), routes.list.to_owned()),
     };
     let needs_name = row.is_none() && R::SETTINGS.iter().all(|setting| setting.name != name_key);
     let FormContent { above, intro, fields } = R::form(view, &form, object, row);
     let markup = html! { form.pad method="post" action=(action) {
         (view.csrf())
         (intro)
-        (form.with_summary(&html! { @if needs_name { (form.field(name_key, tr("Name")).hint(name_hint).required().text()) } (fields) }))
+        (form.with_summary(&html! { @if needs_name { (form.field(name_key, tr("Name")).hint(tr(name_hint)).required().text()) } (fields) }))
         div.tools {
-            button.button.main disabled[!view.writable] { (verb) " " (short_noun) }
+            button.button.main disabled[!view.writable] { (button) }
             @if action != back { a.button.quiet href=(back) { "Cancel" } }
         }
     } };
@@ -108,7 +110,7 @@ fn render_page<R: Resource>(
     draft: &Draft<R::Object>,
     row: Option<&R::Row>,
 ) -> Response {
-    let Description { noun, title: list_title, .. } = R::DESCRIPTION;
+    let (noun, list_title) = (singular_of(R::DESCRIPTION.noun), tr(R::DESCRIPTION.title));
     let (title, object) = match row.map(R::parts) {
         Some((name, object)) => (tr!("Edit {noun} {name}"), object),
         None => (tr!("Add {noun}"), &draft.object),
@@ -165,8 +167,8 @@ async fn save<R: Resource>(
         Err(error) => Err(error),
     };
     match (result, R::DESCRIPTION.saved) {
-        (Ok(result), tr("")) => Ok(flash::redirect_after_save(&R::ROUTES.back(key), &result)),
-        (Ok(_), text) => Ok(flash::redirect_with_text(view, &R::ROUTES.back(key), text)),
+        (Ok(result), "") => Ok(flash::redirect_after_save(&R::ROUTES.back(key), &result)),
+        (Ok(_), text) => Ok(flash::redirect_with_text(view, &R::ROUTES.back(key), tr(text))),
         (Err(error), _) => {
             let mut form = FormState::new(entered).with_errors(&error);
             let secrets = R::SETTINGS.iter().filter(|setting| setting.field_type == FieldType::Secret);

@@ -4,13 +4,13 @@ use super::description::url;
 use super::{Description, Resource, Routes, form};
 use crate::app::App;
 use crate::ui::form::FormState;
-use crate::ui::format::with_code;
+use crate::ui::format::{plural_of, singular_of, with_code};
 use crate::ui::layout::LiveUpdate;
 use crate::ui::list::{Column, List, ListQuery};
 use crate::ui::{ErrorPage, View};
 use axum::extract::State;
 use axum::response::Response;
-use elpis_i18n::html;
+use elpis_i18n::{html, tr};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -32,13 +32,15 @@ pub(super) async fn render<R: Resource>(
 ) -> Result<Response, ErrorPage> {
     let rows = R::load(&view.caller.store(app)?).await?;
     let Description { noun, short_noun, title, subtitle, purpose, refresh_s, .. } = R::DESCRIPTION;
+    let (title, nouns) = (tr(title), plural_of(noun));
+    let add = |noun: &str| tr!("Add {noun}", noun = singular_of(noun));
     let mut columns: Vec<Column<'_, (R::Response, R::Row)>> =
         R::columns(view).into_iter().map(|column| column.project(|(response, _)| response)).collect();
     if R::ROUTES.detail.is_empty() && R::authorize(view, R::OPERATIONS.set, None).is_ok() {
         columns.push(Column::actions(|(_, row)| actions::<R>(view, row)));
     }
     let list =
-        List::new(short_noun, columns).empty(html! { strong { "No " (noun) "s" } (with_code(purpose)) });
+        List::new(short_noun, columns).empty(html! { strong { "No " (nouns) } (with_code(tr(purpose))) });
     let page = list.paginate(query, rows.into_iter().map(|row| (R::describe(&row, app), row)).collect());
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
@@ -47,15 +49,15 @@ pub(super) async fn render<R: Resource>(
         (R::authorize(view, R::OPERATIONS.add, None).is_ok(), R::ROUTES.add == R::ROUTES.list);
     let heading = html! { div.head {
         h1 { (title) }
-        @if !subtitle.is_empty() { span.sub { (subtitle) } }
-        @if may_add && !has_form { div.tools.end { a.button.main href=(R::ROUTES.add) { "Add " (short_noun) } } }
+        @if !subtitle.is_empty() { span.sub { (tr(subtitle)) } }
+        @if may_add && !has_form { div.tools.end { a.button.main href=(R::ROUTES.add) { (add(short_noun)) } } }
     } };
     let body = html! {
         (heading)
         div.stack {
             section.panel.stacked-list { (list.render(view, query, &page)) }
             @if may_add && has_form {
-                section.panel { header { h2 { "Add " (noun) } } (form::render::<R>(view, form, &R::Object::default(), None).1) }
+                section.panel { header { h2 { (add(noun)) } } (form::render::<R>(view, form, &R::Object::default(), None).1) }
             }
         }
     };

@@ -59,7 +59,7 @@ pub fn header(view: &View, row: &AgentRow, active_tab: &str) -> Markup {
         nav.tabs.wrapping aria-label="Agent pages" {
             @for tab in tabs {
                 @let suffix = suffix(tab.path);
-                a href={(agent_url) (suffix)} aria-current=[(suffix == active_tab).then_some("page")] { (tab.label) }
+                a href={(agent_url) (suffix)} aria-current=[(suffix == active_tab).then_some("page")] { (tr(tab.label)) }
             }
         }
     }

@@ -17,9 +17,17 @@ pub fn policy_panel(
     action: Option<&str>,
 ) -> Markup {
     let requester = &policy.disable_requested_by;
-    let effect = match subject {
-        ApprovalSubject::Collections => tr("Agents receive an uploaded file"),
-        ApprovalSubject::Programs => tr("The nodes run a new or changed plugin or alert command"),
+    let effect = match (subject, policy.is_required) {
+        (ApprovalSubject::Collections, true) => {
+            tr("Agents receive an uploaded file only after another user has approved it.")
+        }
+        (ApprovalSubject::Collections, false) => tr("Agents receive an uploaded file without approval."),
+        (ApprovalSubject::Programs, true) => tr(
+            "The nodes run a new or changed plugin or alert command only after another user has approved it.",
+        ),
+        (ApprovalSubject::Programs, false) => {
+            tr("The nodes run a new or changed plugin or alert command without approval.")
+        }
     };
     let button = |required: &str, label: &str| {
         html! { button.button name="required" value=(required) disabled[!view.writable] { (label) } }
@@ -27,11 +35,7 @@ pub fn policy_panel(
     html! { section.panel.form-panel {
         header { h2 { "Approval" } }
         div.pad {
-            p {
-                (effect)
-                @if policy.is_required { " only after another user has approved it. Switching this off takes two users." }
-                @else { " without approval." }
-            }
+            p { (effect) @if policy.is_required { " Switching this off takes two users." } }
             @if !requester.is_empty() { p.note { (requester) " has asked to switch approval off. Another user must confirm." } }
             @if let Some(action) = action { form.tools method="post" action=(action) {
                 (view.csrf())
@@ -48,7 +52,7 @@ pub fn policy_panel(
 
 /// Reads the form of [`policy_panel`].
 pub fn submitted_policy(view: &View, subject: ApprovalSubject, input: &SettingValues) -> SetApproval {
-    let is_required = input.get(tr("required")).is_none_or(|value| value != "no");
+    let is_required = input.get("required").is_none_or(|value| value != "no");
     SetApproval { subject, is_required, user: view.caller.name().to_owned() }
 }
 

@@ -3,13 +3,14 @@
 
 use super::edit::setting_input;
 use super::form::{self, FormState};
+use super::format::plural_of;
 use super::layout::{LiveUpdate, View};
 use super::list::ListQuery;
 use super::{count_of, ellipsize, flash};
 use crate::app::App;
 use crate::http::error::ApiError;
 use axum::response::{IntoResponse, Response};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::{AuditChange, Command};
@@ -37,7 +38,7 @@ pub enum Selector {
 
 impl Selector {
     pub fn parse(pairs: &FormPairs, list_url: &str) -> Result<Selector, ApiError> {
-        if value(pairs, tr("all")) == "yes" {
+        if value(pairs, "all") == "yes" {
             let mut filters: SettingValues = pairs.iter().filter(|(name, _)| name != "id").cloned().collect();
             // An export includes every page.
             filters.insert("format".to_owned(), "csv".to_owned());
@@ -54,7 +55,7 @@ impl Selector {
 }
 
 pub fn value<'a>(pairs: &'a FormPairs, name: &str) -> &'a str {
-    pairs.iter().find(|(of, _)| of == name).map_or(tr(""), |(_, value)| value.trim())
+    pairs.iter().find(|(of, _)| of == name).map_or("", |(_, value)| value.trim())
 }
 
 /// The description of the bulk edit of one type of object.
@@ -74,11 +75,11 @@ impl<T> BulkEdit<T> {
     }
 
     fn check_selection(&self, ids: &[u32]) -> Result<(), ApiError> {
-        let noun = self.noun;
+        let nouns = plural_of(self.noun);
         match ids.len() {
-            0 => Err(ApiError::bad_request(format!("No {noun}s match. Select some in the list first."))),
-            count if count > MAX_SELECTED as usize => Err(ApiError::bad_request(format!(
-                "More than {MAX_SELECTED} {noun}s match, which is too many for one change. Add a filter."
+            0 => Err(ApiError::bad_request(tr!("No {nouns} match. Select some in the list first."))),
+            count if count > MAX_SELECTED as usize => Err(ApiError::bad_request(tr!(
+                "More than {MAX_SELECTED} {nouns} match, which is too many for one change. Add a filter."
             ))),
             _ => Ok(()),
         }
@@ -133,7 +134,7 @@ impl<T> BulkEdit<T> {
         Ok(match outcome {
             Ok(affected) => self.render(view, ids, &form, &self.preview(&affected, ids.len())),
             Err(error) => {
-                let preview = html! { @if form.is_preview() { p.note { (error.message) } } };
+                let preview = html! { @if form.is_preview() { p.note { (localize(&error.message)) } } };
                 (error.status, self.render(view, ids, &form.with_errors(&error), &preview)).into_response()
             }
         })
@@ -173,12 +174,17 @@ impl<T> BulkEdit<T> {
 
     fn preview(&self, affected: &[AuditChange], selected: usize) -> Markup {
         let label =
-            |name: &str| self.settings.iter().find(|one| one.name == name).map_or(tr(""), |one| one.label);
-        let shown = |value: &str| if value.is_empty() { "(empty)".to_owned() } else { ellipsize(value, 60) };
+            |name: &str| self.settings.iter().find(|one| one.name == name).map_or("", |one| tr(one.label));
+        let shown =
+            |value: &str| if value.is_empty() { tr("(empty)").to_owned() } else { ellipsize(value, 60) };
         html! {
             div.note.info {
                 @if affected.is_empty() { strong { "Nothing would change." } }
-                @else { strong { (affected.len()) " would change" } @if affected.len() < selected { ", " (selected - affected.len()) " would not" } ":" }
+                @else {
+                    strong { (trn!(affected.len(), "{count} would change", "{count} would change")) }
+                    @if affected.len() < selected { ", " (trn!(selected - affected.len(), "{count} would not", "{count} would not")) }
+                    ":"
+                }
                 ul { @for one in affected.iter().take(MAX_PREVIEW_OBJECTS) { li {
                     (ellipsize(&one.name, 80)) @if !one.agent_name.is_empty() { " on " (one.agent_name) }
                     @for (index, (name, before, after)) in one.changes.iter().enumerate() {
@@ -207,15 +213,16 @@ fn selected_values(form: &FormState) -> SettingValues {
 
 /// Renders the checkbox that selects a setting, and the input for its new value.
 fn setting_fields<T>(form: &FormState, setting: &Setting<T>) -> Markup {
-    let (checkbox, hint) = (format!("{CHANGE_PREFIX}{}", setting.name), format!("{}.", setting.help));
-    let label = tr!("{}: new value", setting.label);
+    let (checkbox, hint) =
+        (format!("{CHANGE_PREFIX}{}", setting.name), format!("{}.", localize(setting.help)));
+    let label = tr!("{}: new value", tr(setting.label));
     let field = form.field(setting.name, &label).hint(&hint).inline();
     let input = match setting.field_type {
         // A second checkbox would be ambiguous.
         FieldType::Boolean => field.select([("yes", tr("Yes")), ("no", tr("No"))]),
         _ => setting_input(setting, field),
     };
-    html! { div { (form.field(&checkbox, setting.label).checkbox()) (form::shown_when(&checkbox, &["yes"], &input)) } }
+    html! { div { (form.field(&checkbox, tr(setting.label)).checkbox()) (form::shown_when(&checkbox, &["yes"], &input)) } }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use axum::extract::Form;
 use axum::http::HeaderMap;
 use axum::http::header::SET_COOKIE;
 use axum::response::Response;
-use elpis_i18n::{html, tr};
+use elpis_i18n::html;
 use maud::Markup;
 use serde::Deserialize;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -52,7 +52,7 @@ pub(crate) struct DismissForm {
 /// `POST /dismiss`.
 pub(crate) async fn dismiss(headers: HeaderMap, Form(form): Form<DismissForm>) -> Response {
     let ids = std::iter::once(form.notice).chain(dismissed(&headers)).take(MAX_DISMISSED);
-    let ids = ids.map(|id| id.to_string()).collect::<Vec<_>>().join(tr("."));
+    let ids = ids.map(|id| id.to_string()).collect::<Vec<_>>().join(".");
     let mut response = redirect(safe_redirect_path(form.back.as_deref()));
     if let Ok(value) =
         format!("{COOKIE}={ids}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age=31536000").parse()

@@ -81,7 +81,7 @@ pub fn delete_form(view: &View, action: &str, object_name: &str, consequences: &
 }
 
 pub fn check_confirmation(input: &SettingValues, name: &str) -> Result<(), ApiError> {
-    let confirmation = input.get("sure").map_or(tr(""), |confirmation| confirmation.trim());
+    let confirmation = input.get("sure").map_or("", |confirmation| confirmation.trim());
     match confirmation == name.trim() {
         true => Ok(()),
         false => Err(ApiError::bad_request(format!(

@@ -7,6 +7,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::auth::sign_in::optional_user;
 use crate::http::error::ApiError;
+use crate::http::language;
 use crate::http::retry::TransientFailure;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::header::CONTENT_LENGTH;
@@ -14,7 +15,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -32,8 +33,8 @@ pub fn without_driver_text(message: &str) -> String {
     if !DRIVER_PREFIXES.iter().any(|prefix| message.contains(prefix)) {
         return message.to_owned();
     }
-    tr("The database request failed. If you made a change, check whether it was saved. If the error persists, see \
-     the Cluster page and this node's log.")
+    "The database request failed. If you made a change, check whether it was saved. If the error persists, see \
+     the Cluster page and this node's log."
         .to_owned()
 }
 
@@ -41,16 +42,16 @@ pub fn without_driver_text(message: &str) -> String {
 fn without_command_hint(message: &str) -> String {
     let hint_at = message.find("`elpis ").and_then(|at| message[..at].rfind([';', ':']));
     match hint_at {
-        Some(at) => tr!("{}. It may have been renamed or deleted; try the search.", &message[..at]),
+        Some(at) => {
+            tr!("{error}. It may have been renamed or deleted; try the search.", error = &message[..at])
+        }
         None => message.to_owned(),
     }
 }
 
 /// Returns the response that [`render_errors`] completes.
 pub(super) fn placeholder(error: &ApiError) -> Response {
-    let is_missing = error.status == StatusCode::NOT_FOUND;
-    let message =
-        if is_missing { without_command_hint(&error.message) } else { without_driver_text(&error.message) };
+    let message = without_driver_text(&error.message);
     let mut response = (error.status, html_response(html! { (message) })).into_response();
     response.extensions_mut().insert(ErrorMessage(message));
     error.annotate(response)
@@ -58,7 +59,7 @@ pub(super) fn placeholder(error: &ApiError) -> Response {
 
 /// Middleware that renders error pages.
 pub(crate) async fn render_errors(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let mut response = next.run(Request::from_parts(parts.clone(), body)).await;
     let Some(ErrorMessage(mut message)) = response.extensions_mut().remove() else { return response };
     let is_read = parts.method == Method::GET;
@@ -66,14 +67,21 @@ pub(crate) async fn render_errors(State(app): State<Arc<App>>, request: Request,
         // The outage has outlasted a failover, so retrying would only delay the page. The banner gives the cause.
         response.extensions_mut().remove::<TransientFailure>();
         message = match is_read {
-            true => tr("This page needs the database. It will appear automatically once this node has recovered."),
-            false => tr("Your change could not be completed. Go back and submit it again once this node has recovered."),
+            true => "This page needs the database. It will appear automatically once this node has recovered.",
+            false => "Your change could not be completed. Go back and submit it again once this node has recovered.",
         }
         .to_owned();
     }
     let (mut head, _) = response.into_parts();
     head.headers.remove(CONTENT_LENGTH);
-    let page = render(&app, parts, head.status, &message).await;
+    let user = optional_user(&app, &parts.headers).await;
+    let language = language::choose(parts.uri.path(), user.as_ref(), &parts.headers);
+    language::declare(language, &mut head.headers);
+    if let Some(user) = user {
+        parts.extensions.insert(Caller::for_error_page(&user));
+        parts.extensions.insert(user);
+    }
+    let page = language.scope(render(&app, parts, head.status, &message)).await;
     Response::from_parts(head, page.into_body())
 }
 
@@ -84,11 +92,11 @@ async fn render(app: &Arc<App>, mut request: Parts, status: StatusCode, message:
         StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => tr("Access denied"),
         _ => tr("Request failed"),
     };
+    let message = &match status {
+        StatusCode::NOT_FOUND => without_command_hint(&localize(message)),
+        _ => localize(message),
+    };
     let retries = status == StatusCode::SERVICE_UNAVAILABLE && request.method == Method::GET;
-    if let Some(user) = optional_user(app, &request.headers).await {
-        request.extensions.insert(Caller::for_error_page(&user));
-        request.extensions.insert(user);
-    }
     // Without a user there is no view.
     let Ok(view) = View::from_request_parts(&mut request, app).await else {
         let body = html! {

@@ -6,7 +6,7 @@ use super::layout::View;
 use crate::auth::sign_in::redirect;
 use axum::response::Response;
 use elpis_access::Permission;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use elpis_store::CommandResult;
 use maud::Markup;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -75,14 +75,14 @@ impl Flash {
     pub(super) fn render(&self, view: &View) -> Markup {
         match *self {
             Flash::Text { ref text, signature } => html! {
-                @if signature == sign_text(view, text) { p.note.info[!text.starts_with("Warning:")] role="status" { (text) } }
+                @if signature == sign_text(view, text) { p.note.info[!text.starts_with(tr("Warning:"))] role="status" { (text) } }
             },
             Flash::Predefined(at) => {
-                html! { p.note.info role="status" { (MESSAGES.get(at).map_or(tr(""), |(_, text)| text)) } }
+                html! { p.note.info role="status" { (MESSAGES.get(at).map_or("", |(_, text)| tr(text))) } }
             }
             Flash::Changed { id, objects, signature, ref remark } => html! {
                 form.note.info.tools method="post" action="/undo" role="status" {
-                    span { "Saved" @if objects > 1 { ", " (objects) " items updated" } "." }
+                    span { @if objects > 1 { (trn!(objects, "Saved, {count} item updated.", "Saved, {count} items updated.")) } @else { "Saved." } }
                     @if view.caller.access().has(Permission::EditChecks) && signature == view.person.token.sign(id) {
                         (view.csrf())
                         input type="hidden" name="id" value=(id);
@@ -98,13 +98,14 @@ impl Flash {
 
 /// Redirects to a page, which confirms a settings change and offers to undo it if possible.
 pub fn redirect_with_undo<T>(view: &View, page: &str, result: &CommandResult<T>) -> Response {
-    let remark = match result.summary() {
+    let summary = localize(result.summary());
+    let remark = match summary.as_str() {
         "" => String::new(),
         summary => format!(".{}", encode_text(view, summary)),
     };
     let value = match result.undo_id() {
         Some(id) => format!("{id}.{}.{}{remark}", result.affected.len(), view.person.token.sign(id)),
-        _ if !remark.is_empty() => encode_text(view, &tr!("Saved. {}", result.summary())),
+        _ if !remark.is_empty() => encode_text(view, &tr!("Saved. {summary}")),
         _ if !result.affected.is_empty() => "saved".to_owned(),
         _ => "same".to_owned(),
     };
@@ -132,7 +133,7 @@ pub fn redirect_saved(view: &View, page: &str, summary: &str) -> Response {
     if summary.is_empty() {
         redirect_with(page, "saved")
     } else {
-        redirect_with_text(view, page, &tr!("Saved: {summary}."))
+        redirect_with_text(view, page, &tr!("Saved: {summary}.", summary = localize(summary)))
     }
 }
 

@@ -26,7 +26,7 @@ pub use selector::{SELECTOR_HINT, selector_count};
 pub(crate) use settings::ORIGINAL_PREFIX;
 pub use settings::{SECRET_DISCARDED, changed_values, default_input};
 
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldError, Invalid};
 use maud::Markup;
@@ -66,7 +66,7 @@ impl FormState {
 
     /// Returns a field's value without surrounding whitespace; empty if it was not submitted.
     pub fn get(&self, name: &str) -> &str {
-        self.values.get(name).map_or(tr(""), |value| value.trim())
+        self.values.get(name).map_or("", |value| value.trim())
     }
 
     pub fn is_checked(&self, name: &str) -> bool {
@@ -144,8 +144,8 @@ impl FormState {
         let rendered = self.rendered.lock();
         let item = |error: &FieldError| {
             html! { @match rendered.iter().find(|(name, _)| *name == error.field) {
-                Some((name, label)) => { a href={"#f-" (name)} { (label) } ": " (error.message) }
-                None => (error),
+                Some((name, label)) => { a href={"#f-" (name)} { (label) } ": " (localize(&error.message)) }
+                None => (localize(&error.to_string())),
             } }
         };
         html! {

@@ -1,7 +1,7 @@
 //! Formatting helpers shared by all pages: status badges, times and values.
 
 pub use elpis_i18n::count_of;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{fill, html, plural, tr};
 pub use elpis_monitor::format::ellipsize;
 use elpis_monitor::format::format_span;
 use elpis_monitor::{Module, ModuleState, Status};
@@ -18,7 +18,13 @@ pub fn state_label(state: &str) -> &str {
     match state {
         "not_init" => tr("no data yet"),
         "alert_fired" => tr("alert fired"),
-        other => other,
+        "normal" => tr("normal"),
+        "warning" => tr("warning"),
+        "critical" => tr("critical"),
+        "unknown" => tr("unknown"),
+        "delayed" => tr("delayed"),
+        "held" => tr("held"),
+        other => tr(other),
     }
 }
 
@@ -57,6 +63,30 @@ fn render_badge(class: &str, state: &str, label: &str) -> Markup {
             (label)
         }
     }
+}
+
+/// Returns the English plural of a regular noun, such as `agents` or `policies`.
+fn english_plural(noun: &str) -> String {
+    match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {
+        Some(stem) => format!("{stem}ies"),
+        None => format!("{noun}s"),
+    }
+}
+
+/// Translates `noun` in the form that suits `count`, with `number` in the place of the count.
+pub(super) fn inflect(noun: &str, count: u64, number: &str) -> String {
+    let (one, other) = (format!("{{count}} {noun}"), format!("{{count}} {}", english_plural(noun)));
+    fill(plural(&count, &one, &other), &[("count", number.to_owned())]).trim().to_owned()
+}
+
+/// Translates a [countable](elpis_i18n::countable) noun.
+pub fn singular_of(noun: &str) -> String {
+    inflect(noun, 1, "")
+}
+
+/// Translates the plural of a [countable](elpis_i18n::countable) noun.
+pub fn plural_of(noun: &str) -> String {
+    inflect(noun, 2, "")
 }
 
 /// Formats the time elapsed since `at`, in one or two units.

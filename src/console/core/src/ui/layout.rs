@@ -17,7 +17,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use elpis_access::Permission;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, localize, tr, trn};
 use elpis_monitor::GroupId;
 use elpis_monitor::time::zone_name;
 use elpis_store::StoreError;
@@ -111,7 +111,7 @@ fn route_and_manual(features: &[&Feature], route: Option<&MatchedPath>) -> (&'st
         let page = feature.all_pages().chain(feature.all_forms()).find(is_current)?;
         Some((page.path, format!("/manual/{}", page.manual.unwrap_or(feature.manual))))
     });
-    found.unwrap_or_else(|| (tr(""), "/manual".to_owned()))
+    found.unwrap_or_else(|| ("", "/manual".to_owned()))
 }
 
 pub fn theme(headers: &HeaderMap) -> Option<&'static str> {
@@ -134,13 +134,14 @@ pub fn html_document(title: &str, theme: Option<&str>, body: &Markup) -> Markup 
 pub fn html_document_with_head(title: &str, theme: Option<&str>, head: &Markup, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
-        html lang="en" data-theme=[theme] {
+        html lang=(Language::current().code()) data-theme=[theme] {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1, viewport-fit=cover";
                 title { (title) " · Elpis" }
                 link rel="icon" type="image/svg+xml" href=(assets::icon());
                 link rel="stylesheet" href=(assets::style());
+                @if let Some(messages) = assets::messages() { script src=(messages) defer {} }
                 script src=(assets::script()) defer {}
                 (head)
             }
@@ -222,7 +223,7 @@ impl View {
 
     /// Returns this page's URL without the flash message parameter.
     pub fn return_url(&self) -> String {
-        let (path, query) = self.url.split_once('?').unwrap_or((&self.url, tr("")));
+        let (path, query) = self.url.split_once('?').unwrap_or((&self.url, ""));
         let rest: Vec<&str> =
             query.split('&').filter(|part| !part.is_empty() && !part.starts_with("done=")).collect();
         if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
@@ -258,7 +259,7 @@ impl View {
         if self.may_in(operation, group) {
             return Ok(());
         }
-        let text = tr!(
+        let text = format!(
             "Permission denied for {}: you do not have the permission {} in this group. Ask an administrator to grant it.",
             operation.name,
             operation.permission.name()
@@ -276,7 +277,7 @@ impl View {
 /// screen readers.
 pub(super) fn cluster_badge(cluster: Option<&Status>, has_fault: bool) -> Markup {
     let (state, description) = match cluster {
-        None => (tr("unknown"), tr("node daemon not responding").to_owned()),
+        None => ("unknown", tr("node daemon not responding").to_owned()),
         Some(status) if status.master.is_none() => ("critical", tr("no master").to_owned()),
         Some(_) if has_fault => ("critical", tr("monitoring is not confirmed").to_owned()),
         Some(status) if status.shards.owned < status.shards.total => {
@@ -295,7 +296,7 @@ pub fn cluster_badge_template(cluster: Option<&Status>, has_fault: bool) -> Mark
 
 /// Formats the fault tolerance, such as `tolerates 1 node failure`.
 pub fn format_fault_tolerance(n: u64) -> String {
-    tr!("tolerates {n} node failure{}", if n == 1 { tr("") } else { "s" })
+    trn!(n, "tolerates {count} node failure", "tolerates {count} node failures")
 }
 
 #[derive(Deserialize)]
@@ -310,7 +311,7 @@ pub(crate) async fn set_theme(Form(form): Form<ThemeForm>) -> Response {
         "light" => ("light", 31_536_000),
         "dark" => ("dark", 31_536_000),
         // Follow the system theme: delete the cookie.
-        _ => (tr(""), 0),
+        _ => ("", 0),
     };
     let mut response = redirect(safe_redirect_path(form.back.as_deref()));
     if let Ok(value) =
@@ -344,5 +345,5 @@ impl IntoResponse for ErrorPage {
 }
 
 pub fn error_banner(error: &str) -> Markup {
-    html! { @if !error.is_empty() { p.note.bad role="alert" { strong { "The change failed. " } (error) } } }
+    html! { @if !error.is_empty() { p.note.bad role="alert" { strong { "The change failed. " } (localize(error)) } } }
 }

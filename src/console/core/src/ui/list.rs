@@ -5,7 +5,7 @@
 //! that, using [`ListQuery::offset`] and [`ListQuery::limit`], and the handler builds the [`ListPage`].
 //!
 //! ```ignore
-//! let list = List::new("user", vec![Column::new("name", "Name", |user: &Account| user.name.clone()).primary()]);
+//! let list = List::new(countable("user"), vec![Column::new("name", tr("Name"), |user: &Account| user.name.clone()).primary()]);
 //! let page = list.paginate(&query, users);
 //! if query.wants_csv() { return list.csv(&page); }
 //! html! { section.panel { (list.render(&view, &query, &page)) } }
@@ -18,6 +18,7 @@ pub use column::Column;
 pub use query::ListQuery;
 
 use super::ellipsize;
+use super::format::{inflect, plural_of};
 use super::layout::View;
 use crate::http::csv;
 use crate::http::error::ApiError;
@@ -55,7 +56,7 @@ impl BulkAction {
 
 /// The description of a list of `T`.
 pub struct List<'a, T> {
-    /// What a row is, in the singular.
+    /// What a row is, as a [countable](elpis_i18n::countable) noun.
     noun: &'static str,
     columns: Vec<Column<'a, T>>,
     filters: Markup,
@@ -116,6 +117,10 @@ impl<'a, T> List<'a, T> {
         List { counted_up_to, ..self }
     }
 
+    fn nouns(&self) -> String {
+        plural_of(self.noun)
+    }
+
     fn format_total(&self, total: u64) -> String {
         let count = format_count(total.min(self.counted_up_to), self.noun);
         if total > self.counted_up_to { tr!("more than {count}") } else { count }
@@ -130,7 +135,7 @@ impl<'a, T> List<'a, T> {
                 let text = self
                     .columns
                     .iter()
-                    .map(|column| column.text(row))
+                    .map(|column| query.language.with(|| column.text(row)))
                     .collect::<Vec<_>>()
                     .join("\n")
                     .to_lowercase();
@@ -167,7 +172,7 @@ impl<'a, T> List<'a, T> {
         };
         let mut content = line(&|column| csv::cell(column.label));
         content.extend(page.rows.iter().map(|row| line(&|column| column.csv_cell(row))));
-        Ok(csv::response(&format!("{}.csv", plural(self.noun).replace(' ', "-")), &content))
+        Ok(csv::response(&format!("{}.csv", self.nouns().replace(' ', "-")), &content))
     }
 
     /// Renders the filter form, the table, the bulk actions and the pager, as the content of a `.panel`.
@@ -179,7 +184,7 @@ impl<'a, T> List<'a, T> {
         html! {
             (self.filter_form(query))
             @if page.rows.is_empty() {
-                div.empty { strong { "No matching " (plural(self.noun)) } a href=(query.path()) { "Show all" } }
+                div.empty { strong { "No matching " (self.nouns()) } a href=(query.path()) { "Show all" } }
             } @else {
                 (self.table(query, &page.rows, row_id))
                 @if row_id.is_some() { (self.bulk_form(view, query, page)) }
@@ -198,7 +203,7 @@ impl<'a, T> List<'a, T> {
 
     fn table(&self, query: &ListQuery, rows: &[T], row_id: Option<&RowFn<'a, T, String>>) -> Markup {
         html! {
-            div.scroll tabindex="0" role="region" aria-label={"List of " (plural(self.noun))} { table {
+            div.scroll tabindex="0" role="region" aria-label={"List of " (self.nouns())} { table {
                 thead { tr {
                     @if row_id.is_some() { th.mark { input.needs-script type="checkbox" data-select-page aria-label="Select all rows on this page"; span.vh { "Select" } } }
                     @for column in &self.columns { (column.header(query)) }
@@ -213,8 +218,8 @@ impl<'a, T> List<'a, T> {
 
     pub fn filter_form(&self, query: &ListQuery) -> Markup {
         html! {
-            form.pad.tools.filters method="get" action=(query.path()) role="search" aria-label={"Filter " (plural(self.noun))} {
-                input type="search" name="q" value=(query.search()) placeholder={"Filter " (plural(self.noun))} aria-label={"Filter " (plural(self.noun))} maxlength="200";
+            form.pad.tools.filters method="get" action=(query.path()) role="search" aria-label={"Filter " (self.nouns())} {
+                input type="search" name="q" value=(query.search()) placeholder={"Filter " (self.nouns())} aria-label={"Filter " (self.nouns())} maxlength="200";
                 (self.filters)
                 @if !query.get("sort").is_empty() { input type="hidden" name="sort" value=(query.get("sort")); }
                 button.button { "Filter" }
@@ -234,7 +239,7 @@ impl<'a, T> List<'a, T> {
     /// Renders the form to which the checkboxes belong. It is outside the table, so rows can have their own forms.
     pub fn bulk_form(&self, view: &View, query: &ListQuery, page: &ListPage<T>) -> Markup {
         html! {
-            form #selection.several method="get" aria-label={"Actions for the selected " (plural(self.noun))} {
+            form #selection.several method="get" aria-label={"Actions for the selected " (self.nouns())} {
                 strong { span data-selected-count {} "Selected:" }
                 // A link must not be able to add to the selection.
                 @for (name, value) in query.filters().filter(|(name, _)| !matches!(name.as_str(), "id" | "all")) { input type="hidden" name=(name) value=(value); }
@@ -248,23 +253,18 @@ impl<'a, T> List<'a, T> {
                     }
                 }
                 @if page.total > page.rows.len() as u64 {
-                    label.choice { input type="checkbox" name="all" value="yes"; span { "Apply to all " @if page.total <= self.counted_up_to { (page.total) " " } "matching " (plural(self.noun)) } }
+                    label.choice { input type="checkbox" name="all" value="yes"; span {
+                        @if page.total <= self.counted_up_to { "Apply to all " (page.total) " matching " (self.nouns()) }
+                        @else { "Apply to all matching " (self.nouns()) }
+                    } }
                 }
             }
         }
     }
 }
 
-/// Returns the plural of a regular noun, such as `agents` or `policies`.
-fn plural(noun: &str) -> String {
-    match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {
-        Some(stem) => format!("{stem}ies"),
-        None => format!("{noun}s"),
-    }
-}
-
 fn format_count(count: u64, noun: &str) -> String {
-    if count == 1 { format!("1 {noun}") } else { format!("{count} {}", plural(noun)) }
+    inflect(noun, count, &count.to_string())
 }
 
 /// Renders the position within the list, the CSV link, and links to the previous and the next page.
@@ -277,7 +277,7 @@ fn labelled_pager(query: &ListQuery, shown: usize, total: u64, total_label: &str
     html! {
         @if total > 0 {
             nav.pager aria-label="Pagination" {
-                span { @if shown > 0 && total > shown as u64 { (first) "–" (last) " of " } (total_label) }
+                span { @if shown > 0 && total > shown as u64 { (first) "–" (last) " of " (total_label) } @else { (total_label) } }
                 a.end href=(query.url_with("format", "csv")) { "Export CSV" }
                 @if query.page() > 0 { a.button href=(query.page_url((query.page() - 1).min(ListQuery::last_page(total)))) rel="prev" { "Previous" } }
                 @if last < total { a.button href=(query.page_url(query.page() + 1)) rel="next" { "Next" } }

@@ -7,6 +7,7 @@ mod sections;
 use super::layout::View;
 pub use actions::ACTIONS;
 use elpis_access::Permission::{ManageRemoteAccess, OpenRemoteSessions};
+use elpis_i18n::{tr, tr_in};
 pub use sections::SECTIONS;
 
 /// A group of entries in the sidebar.
@@ -76,9 +77,12 @@ impl Link {
     }
 
     /// Returns how many of `words`, in lower case, only start a word of the label, the keywords or `context`. `None` = one is
-    /// missing.
+    /// missing. Both the English and the translated terms count.
     pub fn partial_matches(&self, context: &str, words: &[String]) -> Option<usize> {
-        let text = format!(" {} {} {context} ", self.label, self.keywords).to_lowercase();
+        let (label, keywords) = (self.label, self.keywords);
+        let text = format!(" {label} {keywords} {} {} {context} ", translate(label), tr(keywords));
+        let text = without_accents(&text.to_lowercase());
+        let words: Vec<String> = words.iter().map(|word| without_accents(word)).collect();
         let has_all = !words.is_empty() && words.iter().all(|word| text.contains(&format!(" {word}")));
         has_all.then(|| words.iter().filter(|word| !text.contains(&format!(" {word} "))).count())
     }
@@ -89,6 +93,24 @@ impl Link {
             |own: &&str| path.strip_prefix(*own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         self.related.iter().copied().chain([self.path]).filter(contains).map(str::len).max()
     }
+}
+
+/// Translates the label of a section, an entry or a link.
+pub fn translate(label: &str) -> &str {
+    match label {
+        "Open" => tr_in("problems", "Open"),
+        "Resolved" => tr_in("problems", "Resolved"),
+        label => tr(label),
+    }
+}
+
+/// Removes the accents that users often omit when they search.
+fn without_accents(text: &str) -> String {
+    const LETTERS: [(&str, char); 7] =
+        [("áàâãä", 'a'), ("ç", 'c'), ("éèêë", 'e'), ("íìîï", 'i'), ("ñ", 'n'), ("óòôõö", 'o'), ("úùûü", 'u')];
+    let plain =
+        |c: char| LETTERS.iter().find(|(accented, _)| accented.contains(c)).map_or(c, |(_, plain)| *plain);
+    text.chars().map(plain).collect()
 }
 
 /// A link with its place in the navigation.

@@ -71,13 +71,13 @@ impl Explanation {
                 let node = if names_nodes { node.as_str() } else { tr("a node") };
                 let advice = tr!("{node} is not storing their results: check it on the Cluster page");
                 return Explanation {
-                    headline: tr("Some agents are not monitored"),
+                    headline: "Some agents are not monitored",
                     advice,
                     manual: TROUBLESHOOTING,
                 };
             }
             Fault::NoReport => (
-                tr("Monitoring may have stopped"),
+                "Monitoring may have stopped",
                 tr("no recent results were stored: check the disks and jobs on the Cluster page"),
                 TROUBLESHOOTING,
             ),
@@ -125,7 +125,7 @@ fn banner(fault: Option<&Fault>, status: Option<&Status>, writable: bool, names_
         div #outage data-read-only[!writable] {
             @if let Some(fault) = fault {
                 @let Explanation { headline, advice, manual: (path, title) } = Explanation::new(fault, status, names_nodes);
-                p.note.bad role="alert" { strong { (headline) } " because " (advice) ". " a href=(path) { (title) } }
+                p.note.bad role="alert" { strong { (tr(headline)) } " because " (advice) ". " a href=(path) { (tr(title)) } }
             } @else if !writable {
                 p.note role="status" { strong { "Read-only. " } "This node is reconnecting to the cluster or the database. Wait a few seconds, or use another node." }
             } @else {
@@ -143,7 +143,7 @@ fn disconnected_notice(zone: Option<&str>, consoles: &[(String, String)]) -> Mar
             @if !consoles.is_empty() {
                 div.tools { "Other consoles:" @for (name, url) in consoles { a.button href=(url) { (name) } } }
             }
-            template { (labelled_badge(tr("unknown"), tr("Cluster"))) span.vh { ": unknown" } }
+            template { (labelled_badge("unknown", tr("Cluster"))) span.vh { ": unknown" } }
         }
     }
 }

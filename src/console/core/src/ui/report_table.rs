@@ -2,12 +2,12 @@
 
 use elpis_api::availability::format_seconds;
 use elpis_api::reports::{ReportColumn, ReportMetric, ReportTable, ReportValue};
-use elpis_i18n::tr;
+use elpis_i18n::{mark, tr};
 use elpis_reports::labels::format_in_zone;
 use jiff::tz::TimeZone;
 
 /// The text of a value that does not exist.
-const NO_VALUE: &str = "n/a";
+const NO_VALUE: &str = mark("n/a");
 
 pub fn text(text: impl Into<String>) -> ReportValue {
     ReportValue { text: text.into(), ..ReportValue::default() }
@@ -18,7 +18,7 @@ pub fn status(state: &str, label: &str) -> ReportValue {
 }
 
 pub fn number(number: Option<f64>, format: impl FnOnce(f64) -> String) -> ReportValue {
-    ReportValue { number, ..text(number.map_or_else(|| NO_VALUE.to_owned(), format)) }
+    ReportValue { number, ..text(number.map_or_else(|| tr(NO_VALUE).to_owned(), format)) }
 }
 
 pub fn count(count: Option<u64>) -> ReportValue {

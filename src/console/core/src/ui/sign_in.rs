@@ -5,7 +5,7 @@ use super::{assets, labelled_badge, url_encode};
 use crate::auth::sessions::{RequiredStep, SessionUser};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_store::sign_in::{FactorType, UserFactors};
 use maud::Markup;
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ impl SecondFactorPage<'_> {
                 }
             } @else if !hosts.is_empty() {
                 p.note { "Passkeys need the host name for which they were added. To use yours, open the console at "
-                    (Vec::from_iter(hosts).join(" or ")) "." }
+                    (Vec::from_iter(hosts).join(&format!(" {} ", tr("or")))) "." }
             }
             form.alternatives[has_passkey] method="post" action="/sign-in/verify" {
                 div.field {
@@ -106,7 +106,7 @@ pub fn passkey_fields() -> Markup {
 
 /// Renders an error message, or nothing if it is empty.
 pub fn error_line(error: &str) -> Markup {
-    html! { @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", tr(""))) " " (error) } } }
+    html! { @if !error.is_empty() { p.error role="alert" { (labelled_badge("critical", "")) " " (localize(error)) } } }
 }
 
 fn card(headers: &HeaderMap, title: &str, subtitle: &str, content: &Markup) -> Response {
@@ -123,19 +123,19 @@ fn card(headers: &HeaderMap, title: &str, subtitle: &str, content: &Markup) -> R
 pub(super) fn required_step_banner(step: RequiredStep) -> Markup {
     let (heading, text) = match step {
         RequiredStep::ChangeGeneratedPassword => (
-            tr("Change your password. "),
+            tr("Change your password."),
             tr("Your current password was generated automatically and is only temporary. The other pages \
              become available once you change it."),
         ),
         RequiredStep::ChangeExpiredPassword => (
-            tr("Change your password. "),
+            tr("Change your password."),
             tr("It has expired. The other pages become available once you change it."),
         ),
         RequiredStep::AddSecondFactor => (
-            tr("Add a second factor. "),
+            tr("Add a second factor."),
             tr("Your role requires one. The other pages become available once you add it."),
         ),
         RequiredStep::EnterSecondFactor => return html! {},
     };
-    html! { p.note { strong { (heading) } (text) } }
+    html! { p.note { strong { (heading) " " } (text) } }
 }

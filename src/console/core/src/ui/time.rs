@@ -4,7 +4,7 @@ use super::format::{format_elapsed, format_utc};
 use super::layout::View;
 use crate::auth::sign_in::cookie;
 use axum::http::HeaderMap;
-use elpis_i18n::{html, tr};
+use elpis_i18n::html;
 use elpis_reports::labels::format_in_zone;
 use elpis_store::UserTimeZones;
 use jiff::tz::TimeZone;
@@ -29,7 +29,7 @@ pub fn zone_options(current: &str, empty_label: &str) -> Vec<(String, String)> {
     };
     let mut names: BTreeSet<String> =
         jiff::tz::db().available().map(|name| name.to_string()).filter(is_region).collect();
-    names.extend([tr(""), "UTC", current].map(str::to_owned));
+    names.extend(["", "UTC", current].map(str::to_owned));
     let label = |name: &str| if name.is_empty() { empty_label.to_owned() } else { name.replace('_', " ") };
     names.into_iter().map(|name| (name.clone(), label(&name))).collect()
 }

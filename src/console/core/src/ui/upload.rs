@@ -5,7 +5,6 @@ use crate::auth::sign_in::check_csrf;
 use crate::http::error::ApiError;
 use axum::extract::Multipart;
 use axum::extract::multipart::MultipartError;
-use elpis_i18n::tr;
 
 /// Checks the CSRF token, and returns the name and the content of the field `file`. The route limits the size, and
 /// `max_bytes` only explains that limit.
@@ -16,7 +15,7 @@ pub async fn read_file(
 ) -> Result<(String, Vec<u8>), ApiError> {
     let invalid = |error: MultipartError| {
         let size = elpis_monitor::format::format_size(max_bytes as f64);
-        let text = tr!("file: the upload is too large or incomplete; choose a file of up to {size}");
+        let text = format!("file: the upload is too large or incomplete; choose a file of up to {size}");
         ApiError::new(error.status(), text)
     };
     let (mut token, mut files) = (String::new(), Vec::new());

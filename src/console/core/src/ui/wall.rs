@@ -1,6 +1,6 @@
 //! Components of the pages that stay open on wall screens.
 
-use elpis_i18n::{html, tr};
+use elpis_i18n::html;
 use maud::{Markup, PreEscaped};
 
 /// A page is marked as stale after this many refresh intervals without an update.
@@ -16,8 +16,9 @@ pub fn stale_after_s(refresh_s: u32) -> u32 {
 pub fn stale_banner(noun: &str, updated: &str, is_monitoring: bool) -> Markup {
     html! { p #stale-banner.stale-banner role="alert" hidden[is_monitoring] {
         strong { "Stale data. " }
-        @if is_monitoring { "This " (noun) " has not been updated since " (updated) "." }
-        @else { "Monitoring is not confirmed, so these states may be out of date." }
+        @if !is_monitoring { "Monitoring is not confirmed, so these states may be out of date." }
+        @else if noun == "map" { "This map has not been updated since " (updated) "." }
+        @else { "This dashboard has not been updated since " (updated) "." }
     } }
 }
 
@@ -29,7 +30,7 @@ pub fn without_links(markup: &Markup) -> Markup {
         let is_link = part.rsplit_once('<').is_some_and(|(_, tag)| tag.starts_with("a "));
         match part.split_once(" href=\"").filter(|_| is_link) {
             Some((before, rest)) => {
-                result.extend([before, rest.split_once('"').map_or(tr(""), |(_, after)| after)]);
+                result.extend([before, rest.split_once('"').map_or("", |(_, after)| after)]);
             }
             None => result.push_str(part),
         }

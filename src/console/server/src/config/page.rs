@@ -15,8 +15,8 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_console_core::ui::{ErrorPage, count_of, flash};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, flash};
+use elpis_i18n::{Language, html, localize, tr, trn};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::compat::current_name;
 use maud::Markup;
@@ -39,16 +39,17 @@ pub(crate) async fn download(
     State(app): State<Arc<App>>,
     Query(query): Query<ExportQuery>,
 ) -> Result<Response, ErrorPage> {
-    let text = service::to_yaml(&service::export(&caller, &app, query).await?).map_err(ApiError::internal)?;
+    let document = Language::ENGLISH.scope(service::export(&caller, &app, query)).await?;
+    let text = service::to_yaml(&document).map_err(ApiError::internal)?;
     let headers = [
         (CONTENT_TYPE, "application/yaml; charset=utf-8"),
-        (CONTENT_DISPOSITION, tr("attachment; filename=\"elpis.yaml\"")),
+        (CONTENT_DISPOSITION, "attachment; filename=\"elpis.yaml\""),
     ];
     Ok((headers, text).into_response())
 }
 
 fn text(form: &FormState) -> &str {
-    form.values().get("text").map_or(tr(""), String::as_str)
+    form.values().get("text").map_or("", String::as_str)
 }
 
 fn fingerprint(form: &FormState) -> String {
@@ -63,7 +64,8 @@ async fn apply(
 ) -> Result<ChangesWithNotice, ApiError> {
     let mut document = Plan::object(yaml::read(text).map_err(ApiError::bad_request)?)?;
     document.insert("dry_run".to_owned(), dry_run.into());
-    service::apply(&view.caller, app, document).await
+    // A file means the same in every language.
+    Language::ENGLISH.scope(service::apply(&view.caller, app, document)).await
 }
 
 pub(crate) async fn submit(
@@ -74,7 +76,8 @@ pub(crate) async fn submit(
     let form = FormState::new(input);
     // Browsers send each line break as CR LF.
     if text(&form).len() - text(&form).matches("\r\n").count() > MAX_FILE_BYTES {
-        let why = tr!("the file is larger than {} MiB; split it into several files", MAX_FILE_BYTES >> 20);
+        let why =
+            format!("the file is larger than {} MiB; split it into several files", MAX_FILE_BYTES >> 20);
         let page = render(&view, &FormState::default().with_errors(why), None);
         return (StatusCode::PAYLOAD_TOO_LARGE, page).into_response();
     }
@@ -82,7 +85,11 @@ pub(crate) async fn submit(
     let is_confirmed = form.get(ACTION_FIELD) == "apply" && form.get("previewed") == fingerprint(&form);
     match apply(&view, &app, text(&form), !is_confirmed).await {
         Ok(result) if is_confirmed => {
-            let text = tr!("Configuration applied: {} changed.", count_of(result.changes.changed, "object"));
+            let text = trn!(
+                result.changes.changed,
+                "Configuration applied: {count} object changed.",
+                "Configuration applied: {count} objects changed."
+            );
             flash::redirect_with_text(&view, "/settings/config", &text)
         }
         Ok(preview) => render(&view, &form, Some(&preview)),
@@ -131,7 +138,8 @@ fn fields(form: &FormState) -> Markup {
             // Browsers drop a line break that directly follows the start tag.
             textarea #config-text name="text" rows="14" required spellcheck="false" autocomplete="off" aria-describedby="config-hint" { "\n" (text(form)) }
             small #config-hint {
-                "Up to " (MAX_FILE_BYTES >> 20) " MiB. Anything that the file omits is left unchanged. A reference keeps the stored secret; for a new secret, replace the reference with the value."
+                (tr!("Up to {size} MiB.", size = MAX_FILE_BYTES >> 20))
+                " Anything that the file omits is left unchanged. A reference keeps the stored secret; for a new secret, replace the reference with the value."
             }
         }
     }
@@ -142,9 +150,9 @@ fn changes(preview: &ChangesWithNotice) -> Markup {
     html! { div #config-preview {
         h3 tabindex="-1" autofocus {
             @if count == 0 { "Nothing to change: the configuration already matches this file" }
-            @else { (count_of(count, "object")) " will change" }
+            @else { (trn!(count, "{count} object will change", "{count} objects will change")) }
         }
-        @for notice in preview.notice.iter().flat_map(|notice| notice.lines()) { p.note { (notice) } }
+        @for notice in preview.notice.iter().flat_map(|notice| notice.lines()) { p.note { (localize(notice)) } }
         @if count > 0 { ul { @for object in objects.iter().take(MAX_ROWS) { (change(object)) } } }
         @if count > MAX_ROWS { p { "The first " (MAX_ROWS) " are listed. " code { "elpis config apply --dry-run" } " lists more." } }
     } }
@@ -159,13 +167,13 @@ fn change(object: &ChangedObject) -> Markup {
     // The audit log uses the released name of the kind.
     let kind = if object.kind == "way" { "channel" } else { &object.kind };
     html! { li {
-        (verb) " " (kind) " " strong { (object.name) } @if !object.agent.is_empty() { " of " (object.agent) }
+        (verb) " " (tr(kind)) " " strong { (object.name) } @if !object.agent.is_empty() { " of " (object.agent) }
         @for (setting, before, after) in &object.changes { small {
             (current_name(setting)) ": "
             @if before == after { "new secret" }
             @else if before.is_empty() || object.action == "added" { (after) }
             @else { (before) " → " @if after.is_empty() { "empty" } @else { (after) } }
         } }
-        @if !object.summary.is_empty() { small { (object.summary) } }
+        @if !object.summary.is_empty() { small { (localize(&object.summary)) } }
     } }
 }

@@ -25,7 +25,7 @@ pub(super) async fn index(
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
     let search: String =
-        query.get("q").map_or(tr(""), |text| text.trim()).chars().take(MAX_SEARCH_CHARS).collect();
+        query.get("q").map_or("", |text| text.trim()).chars().take(MAX_SEARCH_CHARS).collect();
     if search.is_empty() {
         return render(&app, INDEX, &headers).await;
     }
@@ -35,7 +35,7 @@ pub(super) async fn index(
         h1 { "Search results" }
         @if passages.is_empty() {
             p { "No section contains all these words. Try fewer, or see the " a href="/manual" { "contents" } "." }
-        } @else { ul { @for passage in passages { li {
+        } @else { ul lang="en" { @for passage in passages { li {
             a href=(passage.url) { (passage.title) @if passage.heading != passage.title { ": " (passage.heading) } }
         } } } }
     } };
@@ -66,13 +66,13 @@ async fn render(app: &App, name: &str, headers: &HeaderMap) -> Result<Response, 
     let page = markdown::render(name, text);
     let sections: Vec<_> = page.headings.iter().filter(|(level, ..)| *level == 2).collect();
     let content = html! {
-        article.panel { (PreEscaped(&page.html)) }
+        article.panel lang="en" { (PreEscaped(&page.html)) }
         @if sections.len() > 2 { nav.side-nav.wide aria-label="On this page" {
-            @for (_, anchor, text) in sections { a href={"#" (anchor)} { (text) } }
+            @for (_, anchor, text) in sections { a href={"#" (anchor)} lang="en" { (text) } }
         } }
     };
     let title = page.headings.first().map_or(tr("Manual"), |(_, _, text)| text);
-    Ok(layout(app, title, tr(""), &content, headers).await)
+    Ok(layout(app, title, "", &content, headers).await)
 }
 
 async fn layout(app: &App, title: &str, search: &str, content: &Markup, headers: &HeaderMap) -> Response {

@@ -187,6 +187,7 @@ POST /sign-in/unlock {"user": "kim", "address": "2001:db8::1"}
 DELETE /users/kim/factors
 DELETE /users/kim/sessions
 PUT /account/timezone {"timezone": "Europe/Madrid"}
+PUT /account/language {"language": "en"}
 PATCH /settings {"graph_res": 4}
 POST /config {"version": 1, "groups": [{"name": "Lab"}]}
 POST /audit/accept {"reason": "test"}

@@ -39,7 +39,7 @@ pub(crate) enum User {
     Grant(GrantOptions),
     /// Revoke a role. Give the same group as when it was granted
     Revoke(GrantOptions),
-    /// Replace all of a user's roles with one, or change the user's time zone
+    /// Replace all of a user's roles with one, or change the user's time zone or language
     #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
     Set {
         name: String,
@@ -52,6 +52,9 @@ pub(crate) enum User {
         /// The zone in which the console shows times, such as Europe/Madrid; "" selects the browser's zone
         #[arg(long, group = "change", value_name = "ZONE")]
         timezone: Option<String>,
+        /// The console's language, such as es; "" selects the browser's language
+        #[arg(long, group = "change")]
+        language: Option<String>,
     },
     /// Reset a password and end all of the user's sessions. By default a password is generated and printed;
     /// it must be changed at the next sign-in

@@ -48,16 +48,20 @@ pub(super) async fn user(cluster: &ClusterClient, scope: &GlobalOptions, command
         }
         User::Grant(options) => change_grant(cluster, scope, "grant", "now has", options).await?,
         User::Revoke(options) => change_grant(cluster, scope, "revoke", "no longer has", options).await?,
-        User::Set { name, role, group, timezone } => {
+        User::Set { name, role, group, timezone, language } => {
             let path = format!("/api/v1/users/{}", url_encode(&name));
             let zone = timezone.as_deref().map(|zone| match zone {
                 "" => "the browser's time zone".to_owned(),
                 zone => format!("the time zone {zone}"),
             });
+            let chosen = language.as_deref().map(|language| match language {
+                "" => "the browser's language".to_owned(),
+                language => format!("the language {language}"),
+            });
             let grant =
                 role.iter().map(|role| format!("the role {}", describe_grant(role, group.as_deref())));
-            let changes: Vec<String> = grant.chain(zone).collect();
-            let body = json!(SetUserRequest { role, group, timezone });
+            let changes: Vec<String> = grant.chain(zone).chain(chosen).collect();
+            let body = json!(SetUserRequest { role, group, timezone, language });
             let response = cluster.call_api(Method::PATCH, &path, Some(&body)).await?;
             print_outcome(scope, &response, &format!("user {name} now has {}", changes.join(" and ")));
             print_notice(scope, parse::<UserRole>(&response)?.notice);
@@ -95,7 +99,8 @@ async fn list(cluster: &ClusterClient, scope: &GlobalOptions, page: PageOptions)
                 describe_second_factors(&types, user["provider"].as_str().unwrap_or_default()).into();
         }
     }
-    let fields = ["name", "full_name", "role", "provider", "second_factor", "last_sign_in", "timezone"];
+    let fields =
+        ["name", "full_name", "role", "provider", "second_factor", "last_sign_in", "timezone", "language"];
     print_list(scope, &users, &fields, page.empty_message("no users yet"));
     Ok(())
 }

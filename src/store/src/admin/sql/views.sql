@@ -182,6 +182,9 @@ SELECT id_group, name, parent, disabled, description FROM tgroup
 SELECT id_incidence, id_group, title, description, priority, status, source, owner, id_user, opened, updated, closed
 FROM tincidence
 
+-- tlanguage: The languages of the console. `id_language` is a code such as `es`, and `name` is in that language.
+SELECT l.id_language, l.name FROM ({languages}) l
+
 -- tlink: The links in the console's menu.
 SELECT id_link, name, link FROM tlink
 
@@ -241,8 +244,8 @@ SELECT t.id_trap, t.received_ms DIV 1000 AS utimestamp, FROM_UNIXTIME(t.received
   t.id_alert_snmp, t.severity, t.id_user, t.ack_utimestamp
 FROM ttrap t
 
--- tuser: Users, without deleted ones and without passwords. `provider` is empty for a local user.
-SELECT id_user, fullname, is_admin, registered, last_connect, timezone, provider FROM tuser WHERE disabled<>1
+-- tuser: Users, without deleted ones and without passwords. `provider` is empty for a local user, and `language` for one who has not chosen any.
+SELECT id_user, fullname, is_admin, registered, last_connect, timezone, provider, language FROM tuser WHERE disabled<>1
 
 -- tuser_profile: The roles of each user. `id_group` 0 means all groups.
 SELECT g.id_user, CRC32(g.role) AS id_profile, g.id_group, g.from_provider

@@ -129,6 +129,7 @@ impl Command for DeleteUser {
         // An earlier version would reuse the row for a local user, whom the provider could then sign in.
         or_default_before_migration(sqlx::query(MAKE_LOCAL).bind(name).execute(&mut *c).await)?;
         sqlx::query(END_SESSIONS).bind(name).bind([0_u8; 32].as_slice()).execute(&mut *c).await?;
+        super::language::forget(c, name).await?;
         passwords::forget_all(c, name).await?;
         crate::admin::api_tokens::delete_for_user(c, name).await?;
         Cascade::UserRevoked(name).run(c).await?;

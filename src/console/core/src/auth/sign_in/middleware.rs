@@ -218,3 +218,11 @@ pub(crate) async fn optional_user(app: &App, headers: &HeaderMap) -> Option<Sess
     let user = sessions::find_promptly(app, cookies::token(headers, SESSION_COOKIE)?).await;
     user.filter(|user| !user.is_pending())
 }
+
+/// Like [`optional_user`], but avoids the database. The session may have ended, so this must not decide access.
+pub(crate) async fn last_known_user(app: &App, headers: &HeaderMap) -> Option<SessionUser> {
+    match sessions::last_known(app, &cookies::token(headers, SESSION_COOKIE)?) {
+        Some(user) => Some(user),
+        None => optional_user(app, headers).await,
+    }
+}

@@ -1,7 +1,7 @@
 //! A form field and its input types.
 
 use super::FormState;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, localize};
 use maud::Markup;
 
 /// Maximum length of a text input, in characters.
@@ -49,9 +49,9 @@ impl<'a> Field<'a> {
             form,
             name,
             label,
-            hint: tr(""),
+            hint: "",
             placeholder: None,
-            default: tr(""),
+            default: "",
             is_required: false,
             is_inline: false,
         }
@@ -140,6 +140,18 @@ impl<'a> Field<'a> {
         })
     }
 
+    /// Renders a drop-down list of the languages, each under its own name. The first option has an empty value.
+    pub fn language(self, empty_label: &str) -> Markup {
+        self.wrap(&html! {
+            select id=(self.id()) name=(self.name) aria-describedby=[self.described_by()] aria-invalid=[self.invalid()] {
+                option value="" { (empty_label) }
+                @for language in Language::all() {
+                    option value=(language.code()) selected[self.value() == language.code()] lang=(language.code()) translate="no" { (language.name()) }
+                }
+            }
+        })
+    }
+
     /// Renders radio buttons for values with their labels.
     pub fn radios<V: AsRef<str>, L: AsRef<str>>(self, options: impl IntoIterator<Item = (V, L)>) -> Markup {
         self.wrap_group(&html! { @for (value, label) in options { label.choice {
@@ -184,7 +196,7 @@ impl<'a> Field<'a> {
 
     pub(super) fn input(&self, input_type: &str, picker: Option<Picker>) -> Markup {
         let picker = picker.map(|picker| serde_json::json!(picker));
-        let autocomplete = if input_type == "password" { "new-password" } else { tr("off") };
+        let autocomplete = if input_type == "password" { "new-password" } else { "off" };
         html! {
             input id=(self.id()) type=(input_type) name=(self.name) value=(self.value()) placeholder=[self.placeholder]
                 maxlength=(MAX_TEXT_LEN) autocomplete=(autocomplete) spellcheck="false" required[self.is_required]
@@ -234,7 +246,7 @@ impl<'a> Field<'a> {
 
     fn messages(&self) -> Markup {
         html! {
-            @if let Some(error) = self.form.error_at(self.name) { span.error id={"e-" (self.name)} { (error) } }
+            @if let Some(error) = self.form.error_at(self.name) { span.error id={"e-" (self.name)} { (localize(error)) } }
             @if !self.hint.is_empty() { small id={"h-" (self.name)} { (self.hint) } }
         }
     }

@@ -1,7 +1,7 @@
 //! The fields that select agents and modules by names, patterns and tags, and the live count of what they match.
 
 use super::{Field, Picker};
-use elpis_i18n::html;
+use elpis_i18n::{html, tr};
 use maud::Markup;
 
 /// Explains the lists that [`Field::selector`] accepts.
@@ -11,7 +11,7 @@ pub const SELECTOR_HINT: &str =
 impl Field<'_> {
     /// Renders the input for a list of agents or modules, with its hint and suggestions.
     pub fn selector(self, picker: Picker) -> Markup {
-        self.hint(SELECTOR_HINT).pattern_picker(picker)
+        self.hint(tr(SELECTOR_HINT)).pattern_picker(picker)
     }
 }
 

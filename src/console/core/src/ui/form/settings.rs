@@ -1,7 +1,7 @@
 //! Form fields that are generated from [`Setting`] definitions.
 
 use super::{Field, FormState, Picker};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, Setting};
 use maud::Markup;
@@ -43,8 +43,8 @@ impl FormState {
     /// Empties the secret fields of a rejected form, so that they are not sent back, and asks for them again.
     pub fn discard_secrets(&mut self, names: &[&str]) {
         for name in names {
-            if ![tr(""), SECRET_PLACEHOLDER].contains(&self.get(name)) {
-                self.set(name, tr(""));
+            if !["", SECRET_PLACEHOLDER].contains(&self.get(name)) {
+                self.set(name, "");
                 if self.error_at(name).is_none() {
                     self.add_error(name, SECRET_DISCARDED);
                 }
@@ -67,10 +67,10 @@ impl FormState {
         let has_secret = setting.field_type.hides(current);
         let current = if has_secret { SECRET_PLACEHOLDER } else { &setting.field_type.mask(current) };
         let original_name = format!("{ORIGINAL_PREFIX}{}", setting.name);
-        let hint = format!("{}.", setting.help);
+        let hint = format!("{}.", localize(setting.help));
         html! {
             input type="hidden" name=(original_name) value=(current);
-            (input(self.field(setting.name, setting.label).hint(&hint).default(current)))
+            (input(self.field(setting.name, tr(setting.label)).hint(&hint).default(current)))
         }
     }
 }
@@ -79,13 +79,14 @@ impl FormState {
 pub fn default_input<T>(setting: &Setting<T>, field: Field<'_>) -> Markup {
     match (setting.field_type, setting.name) {
         (FieldType::Boolean, _) => field.checkbox(),
-        (FieldType::Choice(choices), _) => field.select(choices.iter().map(|choice| (choice, choice))),
+        (FieldType::Choice(choices), _) => field.select(choices.iter().map(|choice| (choice, tr(choice)))),
+        (FieldType::Language, _) => field.language(tr("Default")),
         (FieldType::Multiline | FieldType::SensitiveMultiline, _) => field.multiline(),
         (FieldType::Number, _) => field.number(),
         (FieldType::Secret, _) => field.secret(),
         (FieldType::Sensitive | FieldType::Url(_), _) => field.text(),
         (FieldType::Text, "group") => field.picker(Picker::Group),
-        (FieldType::Text, tr("agent")) => field.picker(Picker::Agent),
+        (FieldType::Text, "agent") => field.picker(Picker::Agent),
         (FieldType::Text, "module") => field.picker(Picker::ModuleName),
         (FieldType::Text | FieldType::Duration | FieldType::Time | FieldType::Range, _) => field.text(),
     }

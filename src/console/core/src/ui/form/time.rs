@@ -2,7 +2,7 @@
 //! method of [`Field`] that renders it, and methods of [`FormState`] that set and read its value.
 
 use super::{Field, FormState, shown_when};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, mark, tr, weekday_name};
 use elpis_monitor::time::{
     Direction, Unit, format_duration, parse_duration_in, parse_recurrence, parse_time,
 };
@@ -12,16 +12,8 @@ use maud::Markup;
 use std::ops::RangeInclusive;
 
 const DURATION_UNITS: [(&str, &str); 4] =
-    [("s", "seconds"), ("min", "minutes"), ("h", "hours"), ("d", "days")];
-const WEEKDAYS: [(&str, &str); 7] = [
-    ("mon", "Mon"),
-    ("tue", "Tue"),
-    ("wed", "Wed"),
-    ("thu", "Thu"),
-    ("fri", "Fri"),
-    ("sat", "Sat"),
-    ("sun", "Sun"),
-];
+    [("s", mark("seconds")), ("min", mark("minutes")), ("h", mark("hours")), ("d", mark("days"))];
+const WEEKDAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 const FREQUENCIES: [(&str, &str); 5] = [
     ("", "Does not repeat"),
     ("daily", "Every day"),
@@ -39,11 +31,11 @@ impl Field<'_> {
     /// Renders a number and a unit. The unit defaults to minutes.
     pub fn duration(self) -> Markup {
         let unit_name = part(self.name, "unit");
-        let unit = Some(self.form.get(&unit_name)).filter(|unit| !unit.is_empty()).unwrap_or(tr("min"));
+        let unit = Some(self.form.get(&unit_name)).filter(|unit| !unit.is_empty()).unwrap_or("min");
         self.wrap(&html! { span.joined {
             (self.number_input())
             select name=(unit_name) aria-label={(self.label) ": unit"} {
-                @for (value, label) in DURATION_UNITS { option value=(value) selected[unit == value] { (label) } }
+                @for (value, label) in DURATION_UNITS { option value=(value) selected[unit == value] { (tr(label)) } }
             }
         } })
     }
@@ -59,7 +51,7 @@ impl Field<'_> {
             fieldset.field id={"f-" (self.name)} {
                 legend { (self.label) }
                 (weekday_checkboxes(self.form, self.name))
-                @if let Some(error) = self.form.error_at(self.name) { span.error { (error) } }
+                @if let Some(error) = self.form.error_at(self.name) { span.error { (localize(error)) } }
             }
         }
     }
@@ -71,20 +63,20 @@ impl Field<'_> {
         let days_of_month = (1..=31).map(|day| (day.to_string(), day.to_string()));
         let days_of_month = days_of_month.chain([("last".to_owned(), tr("Last day").to_owned())]);
         html! {
-            (self.select(FREQUENCIES))
+            (self.select(FREQUENCIES.map(|(value, label)| (value, tr(label)))))
             (shown_when(name, &["weekly"], &html! { fieldset.field { legend { "Days of the week" } (weekday_checkboxes(form, name)) } }))
             (shown_when(name, &["monthly"], &form.field(&day, tr("Day of the month")).select(days_of_month)))
             (shown_when(name, &["daily", "weekly", "monthly"], &form.field(&time, tr("Time of day")).default("02:00").typed("time")))
-            (shown_when(name, &[tr("custom")], &form.field(&pattern, tr("Cron pattern")).placeholder("0 2 * * 6")
+            (shown_when(name, &["custom"], &form.field(&pattern, tr("Cron pattern")).placeholder("0 2 * * 6")
                 .hint(tr("Minute, hour, day of the month, month and day of the week.")).text()))
         }
     }
 }
 
 fn weekday_checkboxes(form: &FormState, name: &str) -> Markup {
-    html! { div.tools { @for (day, label) in WEEKDAYS { label.choice {
+    html! { div.tools { @for (day, number) in WEEKDAYS.into_iter().zip(1..) { label.choice {
         input type="checkbox" name=(part(name, day)) value="yes" checked[form.is_checked(&part(name, day))];
-        span { (label) }
+        span { (weekday_name(number)[1]) }
     } } } }
 }
 
@@ -141,21 +133,21 @@ impl FormState {
 
     /// Sets a weekdays field from flags for Monday to Sunday.
     pub fn set_weekdays(&mut self, name: &str, days: [bool; 7]) {
-        for ((day, _), is_selected) in WEEKDAYS.iter().zip(days) {
+        for (day, is_selected) in WEEKDAYS.iter().zip(days) {
             self.set(&part(name, day), if is_selected { "yes" } else { "no" });
         }
     }
 
     /// Returns the selected days of a weekdays field, such as `mon,tue`.
     pub fn weekdays_text(&self, name: &str) -> String {
-        let selected = WEEKDAYS.iter().map(|(day, _)| *day).filter(|day| self.is_checked(&part(name, day)));
+        let selected = WEEKDAYS.into_iter().filter(|day| self.is_checked(&part(name, day)));
         selected.collect::<Vec<_>>().join(",")
     }
 
     /// Sets a recurrence field from a stored cron pattern. A pattern that the inputs cannot express is shown as it is.
     pub fn set_recurrence(&mut self, name: &str, pattern: &str) {
         let simple = self.set_simple_recurrence(name, pattern);
-        self.set(name, simple.unwrap_or(if pattern.is_empty() { tr("") } else { tr("custom") }));
+        self.set(name, simple.unwrap_or(if pattern.is_empty() { "" } else { "custom" }));
         if simple.is_none() {
             self.set(&part(name, "pattern"), pattern);
         }
@@ -191,7 +183,7 @@ impl FormState {
         let parsed = match self.get(name) {
             "" => Ok(String::new()),
             "daily" | "weekly" | "monthly" if time.is_empty() => Err("enter the time of day".to_owned()),
-            "daily" => parse_recurrence(&tr!("daily {time}")),
+            "daily" => parse_recurrence(&format!("daily {time}")),
             "weekly" => match self.weekdays_text(name).as_str() {
                 "" => Err("select at least one day of the week".to_owned()),
                 days => parse_recurrence(&format!("{days} {time}")),

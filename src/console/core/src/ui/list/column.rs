@@ -51,7 +51,7 @@ impl<'a, T> Column<'a, T> {
 
     fn blank(label: &'static str) -> Column<'a, T> {
         Column {
-            key: tr(""),
+            key: "",
             label,
             text: None,
             markup: None,
@@ -142,7 +142,7 @@ impl<'a, T> Column<'a, T> {
     pub(super) fn header(&self, query: &ListQuery) -> Markup {
         let direction =
             self.is_sorted_by(query).then(|| if query.is_descending() { "descending" } else { "ascending" });
-        let next_sort = format!("{}{}", if direction == Some("ascending") { "-" } else { tr("") }, self.key);
+        let next_sort = format!("{}{}", if direction == Some("ascending") { "-" } else { "" }, self.key);
         html! {
             th class=[self.class_list()] aria-sort=[direction] {
                 @if self.key.is_empty() { span.vh[self.is_label_hidden] { (self.label) } }

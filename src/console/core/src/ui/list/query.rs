@@ -5,7 +5,7 @@ use crate::ui::{ErrorPage, url_encode};
 use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 
@@ -24,13 +24,16 @@ pub struct ListQuery {
     /// The parameters that are not empty.
     params: SettingValues,
     page: u32,
+    /// The language of the search text. An export is English, but has the rows that the page shows.
+    pub(super) language: Language,
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for ListQuery {
     type Rejection = ErrorPage;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<ListQuery, ErrorPage> {
-        Ok(ListQuery::from_uri(&parts.uri)?)
+        let language = parts.extensions.get::<Language>().copied().unwrap_or_default();
+        Ok(ListQuery { language, ..ListQuery::from_uri(&parts.uri)? })
     }
 }
 
@@ -56,7 +59,12 @@ impl ListQuery {
                 "invalid query string: page must be a whole number; correct it or remove it from the URL",
             )
         })?;
-        Ok(ListQuery { path: path.to_owned(), params, page: page.min(MAX_PAGE) })
+        Ok(ListQuery {
+            path: path.to_owned(),
+            params,
+            page: page.min(MAX_PAGE),
+            language: Language::current(),
+        })
     }
 
     pub fn path(&self) -> &str {
@@ -65,7 +73,7 @@ impl ListQuery {
 
     /// Returns a parameter; empty if it is not set.
     pub fn get(&self, name: &str) -> &str {
-        self.params.get(name).map_or(tr(""), |value| value.trim())
+        self.params.get(name).map_or("", |value| value.trim())
     }
 
     pub fn search(&self) -> &str {

@@ -1,6 +1,6 @@
 //! Renders the top bar, the sidebar, and the tabs of a sidebar entry.
 
-use super::{Entry, Link, SECTIONS, Section, locate};
+use super::{Entry, Link, SECTIONS, Section, locate, translate};
 use crate::ui::assets;
 use crate::ui::layout::{View, cluster_badge};
 use elpis_i18n::{html, tr};
@@ -15,7 +15,7 @@ fn icon(path: &str) -> Markup {
 
 impl View {
     pub(in crate::ui) fn top_bar(&self) -> Markup {
-        let name = self.cluster.as_ref().map_or(tr(""), |status| status.cluster.as_str());
+        let name = self.cluster.as_ref().map_or("", |status| status.cluster.as_str());
         let may_navigate = !self.person.is_restricted();
         html! {
             header.bar { div {
@@ -46,8 +46,8 @@ impl View {
                     p #appearance { "Appearance" }
                     form.spans method="post" action="/theme" role="group" aria-labelledby="appearance" {
                         input type="hidden" name="back" value=(self.url);
-                        @for (to, label) in [(tr(""), tr("System")), ("light", tr("Light")), ("dark", tr("Dark"))] {
-                            button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or(tr("")) == to { "true" } else { "false" }) { (label) }
+                        @for (to, label) in [("", tr("System")), ("light", tr("Light")), ("dark", tr("Dark"))] {
+                            button name="to" value=(to) aria-pressed=(if self.theme.unwrap_or("") == to { "true" } else { "false" }) { (label) }
                         }
                     }
                     hr;
@@ -73,7 +73,7 @@ impl View {
             nav #sidebar.collapsed[self.sidebar_has("collapsed") == Some(true)] popover aria-label="Main" {
                 @for section in SECTIONS { (self.sidebar_section(section, current)) }
                 @if !self.menu_links.is_empty() {
-                    @let is_open = self.sidebar_has(tr("Links")).unwrap_or(false);
+                    @let is_open = self.sidebar_has("Links").unwrap_or(false);
                     details.links-menu data-section="Links" data-stays-open[is_open] open[is_open] {
                         summary { (icon(LINKS_ICON)) "Links" }
                         @for link in self.menu_links.iter() { a href=(link.url) target="_blank" rel="noopener noreferrer" { (link.name) } }
@@ -94,8 +94,8 @@ impl View {
         html! {
             @if !entries.is_empty() {
                 details data-section=(section.label) data-stays-open[stays_open] open[stays_open || is_current] {
-                    summary { (icon(section.icon)) (section.label) }
-                    @for (label, path) in entries { a href=(path) aria-current=[(Some(label) == current).then_some("true")] { (label) } }
+                    summary { (icon(section.icon)) (translate(section.label)) }
+                    @for (label, path) in entries { a href=(path) aria-current=[(Some(label) == current).then_some("true")] { (translate(label)) } }
                 }
             }
         }
@@ -116,8 +116,8 @@ impl View {
         let links: Vec<&Link> = place.entry.links.iter().filter(|link| link.is_available(self)).collect();
         html! {
             @if links.len() > 1 {
-                nav.tabs.wrapping.page-tabs aria-label=(place.entry.label) {
-                    @for link in links { a href=(link.path) aria-current=[(link.path == self.route).then_some("page")] { (link.label) } }
+                nav.tabs.wrapping.page-tabs aria-label=(translate(place.entry.label)) {
+                    @for link in links { a href=(link.path) aria-current=[(link.path == self.route).then_some("page")] { (translate(link.label)) } }
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use super::Condition::{AllGroups, RemoteAccess, Screen};
 use super::{Entry, Link, Section, link};
+use elpis_i18n::mark;
 
 const fn entry(label: &'static str, links: &'static [Link]) -> Entry {
     Entry { label, links }
@@ -18,10 +19,10 @@ pub const SECTIONS: &[Section] = &[
             entry("Open", &[link("/", "Open problems", "alerts alarms acknowledge snooze").with(&["/problems"])]),
             entry("Resolved", &[link("/problems/resolved", "Resolved problems", "history outages past yesterday cause")]),
             entry("Incidents", &[
-                link("/incidents", "Incidents", "tickets"),
+                link("/incidents", "Incidents", mark("tickets")),
                 link("/incident-sources", "Incident sources", ""),
             ]),
-            entry("Events", &[link("/events", "Events", "history")]),
+            entry("Events", &[link("/events", "Events", mark("history"))]),
             entry("Traps", &[link("/traps", "Traps", "SNMP")]),
         ],
     },
@@ -48,7 +49,7 @@ pub const SECTIONS: &[Section] = &[
                 link("/settings/share-links", "Share links", "public wall screen"),
             ]),
             entry("Maps", &[link("/maps", "Maps", "network topology visual console").with(&["/network-map"])]),
-            entry("Saved graphs", &[link("/graphs", "Saved graphs", "charts")]),
+            entry("Saved graphs", &[link("/graphs", "Saved graphs", mark("charts"))]),
             entry("Status pages", &[link("/status-pages", "Status pages", "public customers uptime")]),
         ],
     },
@@ -69,7 +70,7 @@ pub const SECTIONS: &[Section] = &[
         entries: &[
             entry("Rules", &[
                 link("/settings/alerts", "Alert rules", "triggers escalation").with(&["/settings/rule"]),
-                link("/settings/compounds", "Compound alerts", "correlation").with(&["/settings/compound"]),
+                link("/settings/compounds", "Compound alerts", mark("correlation")).with(&["/settings/compound"]),
                 link("/trap-rules", "Trap rules", "SNMP").needs(AllGroups),
             ]),
             entry("Channels", &[
@@ -93,19 +94,19 @@ pub const SECTIONS: &[Section] = &[
                 link("/policies", "Policies", "").with(&["/add-policy"]),
             ]),
             entry("Groups", &[
-                link("/settings/groups", "Groups", "folders"),
+                link("/settings/groups", "Groups", mark("folders")),
                 link("/custom-fields", "Custom fields", "links TeamViewer"),
             ]),
             entry("Agent deployment", &[
                 link("/agents/install", "Install", "Linux Windows packages"),
-                link("/agents/pending", "Pending agents", "approve").needs(AllGroups),
+                link("/agents/pending", "Pending agents", mark("approve")).needs(AllGroups),
                 link("/agents/tokens", "Enrollment tokens", ""),
                 link("/agents/identities", "Identities", "enrolled revoke"),
                 link("/collections", "Collections", "files scripts").needs(AllGroups),
             ]),
             entry("Derived modules", &[
                 link("/synthetic-modules", "Synthetic modules", "calculated arithmetic aggregates"),
-                link("/predictions", "Predictions", "forecasts"),
+                link("/predictions", "Predictions", mark("forecasts")),
             ]),
             entry("Credentials", &[link("/credentials", "Credentials", "passwords SNMP community communities")]),
             entry("Plugins", &[link("/plugins", "Plugins", "scripts Nagios")]),
@@ -114,7 +115,7 @@ pub const SECTIONS: &[Section] = &[
                 link("/mibs", "MIB files", "OIDs"),
                 link("/trap-settings", "Trap settings", "communities storm retention").needs(AllGroups),
                 link("/trap-filters", "Trap filters", "").needs(AllGroups),
-                link("/trap-users", "SNMPv3 users", "traps").needs(AllGroups),
+                link("/trap-users", "SNMPv3 users", mark("traps")).needs(AllGroups),
                 link("/trap-servers", "Trap servers", "").needs(AllGroups),
             ]),
         ],
@@ -135,10 +136,10 @@ pub const SECTIONS: &[Section] = &[
             entry("Storage and retention", &[
                 link("/cluster/storage", "Storage", "disk space"),
                 link("/settings/retention", "Retention", "purge delete old data cleanup housekeeping downsampling").with(&["/cluster/retention"]),
-                link("/settings/history", "History database", "archive"),
+                link("/settings/history", "History database", mark("archive")),
             ]),
             entry("Update", &[link("/cluster/update", "Update", "upgrade rolling version")]),
-            entry("Drills", &[link("/cluster/drill", "Failover drill", "test").with(&["/cluster/drills"])]),
+            entry("Drills", &[link("/cluster/drill", "Failover drill", mark("test")).with(&["/cluster/drills"])]),
         ],
     },
     Section {
@@ -151,18 +152,18 @@ pub const SECTIONS: &[Section] = &[
                 link("/settings/config", "Configuration file", "YAML export import").needs(AllGroups),
             ]),
             entry("Users and roles", &[
-                link("/settings/users", "Users", "accounts"),
-                link("/settings/roles", "Roles", "permissions"),
+                link("/settings/users", "Users", mark("accounts")),
+                link("/settings/roles", "Roles", mark("permissions")),
                 link("/settings/sessions", "Sessions", "locked out second factors"),
-                link("/settings/tokens", "API tokens", "scripts"),
+                link("/settings/tokens", "API tokens", mark("scripts")),
             ]),
             entry("Authentication", &[
                 link("/settings/sign-in", "Sign-in", "login timeouts lockout notice"),
                 link("/settings/identity-providers", "Sign-in providers", "login single sign-on SSO LDAP Active Directory SAML OpenID Connect OIDC"),
-                link("/settings/password-policy", "Password policy", "expiry"),
+                link("/settings/password-policy", "Password policy", mark("expiry")),
             ]),
             entry("Audit", &[
-                link("/settings/audit", "Audit log", "changes"),
+                link("/settings/audit", "Audit log", mark("changes")),
                 link("/settings/audit-integrity", "Integrity", ""),
                 link("/settings/audit-stream", "Streaming", "syslog SIEM"),
             ]),
@@ -185,12 +186,12 @@ pub const SECTIONS: &[Section] = &[
             entry("Keys", &[
                 link("/settings/certificate", "Cluster certificate", "TLS SSL HTTPS ACME Let's Encrypt"),
                 link("/cluster/certificate", "Node certificate", "TLS SSL HTTPS"),
-                link("/settings/encryption", "Encryption", "secrets"),
-                link("/settings/agent-keys", "Agent keys", "rotate"),
+                link("/settings/encryption", "Encryption", mark("secrets")),
+                link("/settings/agent-keys", "Agent keys", mark("rotate")),
             ]),
             entry("Appearance", &[
-                link("/settings/news", "News", "announcements"),
-                link("/settings/menu-links", "Menu links", "wiki"),
+                link("/settings/news", "News", mark("announcements")),
+                link("/settings/menu-links", "Menu links", mark("wiki")),
             ]),
         ],
     },
