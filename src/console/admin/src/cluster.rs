@@ -3,6 +3,7 @@
 pub(crate) mod api;
 pub(crate) mod database;
 mod failovers;
+pub(crate) mod labels;
 pub(crate) mod nodes;
 pub(crate) mod page;
 pub(crate) mod sse;

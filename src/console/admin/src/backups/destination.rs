@@ -19,15 +19,15 @@ const PARTS: [&str; 8] = [TYPE, "directory", "bucket", "bucket_folder", "user", 
 /// Sets the fields from a destination URL.
 pub(super) fn set_fields(form: &mut FormState, url: &str) {
     if let Some(path) = url.strip_prefix("s3://") {
-        let (bucket, folder) = path.split_once('/').unwrap_or((path, tr("")));
+        let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
         [(TYPE, "s3"), ("bucket", bucket), ("bucket_folder", folder)]
             .into_iter()
             .for_each(|(name, value)| form.set_default(name, value));
     } else if let Some(location) = url.strip_prefix("sftp://") {
         let (server, folder) = location.split_at(location.find('/').unwrap_or(location.len()));
-        let (user, server) = server.split_once('@').unwrap_or((tr(""), server));
+        let (user, server) = server.split_once('@').unwrap_or(("", server));
         let (host, port) =
-            server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((server, tr("")));
+            server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((server, ""));
         let folder = folder.strip_prefix("/~/").unwrap_or(folder);
         for (name, value) in
             [(TYPE, "sftp"), ("user", user), ("host", host), ("port", port), ("folder", folder)]
@@ -35,7 +35,7 @@ pub(super) fn set_fields(form: &mut FormState, url: &str) {
             form.set_default(name, value);
         }
     } else {
-        form.set_default(TYPE, if url.is_empty() { tr("none") } else { "directory" });
+        form.set_default(TYPE, if url.is_empty() { "none" } else { "directory" });
         form.set_default("directory", url);
     }
 }
@@ -55,7 +55,7 @@ pub(super) fn read_fields(form: &mut FormState) {
             let host = if is_bare_ipv6 { format!("[{}]", get("host")) } else { get("host").to_owned() };
             let port = if get("port").is_empty() { String::new() } else { format!(":{}", get("port")) };
             let folder = get("folder").trim_start_matches("~/");
-            let home = if folder.starts_with('/') { tr("") } else { "/~/" };
+            let home = if folder.starts_with('/') { "" } else { "/~/" };
             (
                 format!("sftp://{}@{host}{port}{home}{folder}", get("user")),
                 &["host", "user", "folder", "sftp_key", "sftp_host_key"],
@@ -94,7 +94,7 @@ pub(super) fn fields(form: &FormState, general: &GeneralSettings) -> Markup {
         |name: &str| html! { @if let Some(setting) = find(name) { (form.setting(setting, general)) } };
     html! {
         input type="hidden" name={"was." (SETTING)} value=(general.backups.destination);
-        (form.field(TYPE, tr("Destination")).hint(tr("Every node must be able to reach it.")).radios(TYPES))
+        (form.field(TYPE, tr("Destination")).hint(tr("Every node must be able to reach it.")).radios(TYPES.map(|(value, label)| (value, tr(label)))))
         (shown_when(TYPE, &["s3"], &html! {
             (form.field("bucket", tr("Bucket")).text())
             (form.field("bucket_folder", tr("Folder in the bucket (optional)")).placeholder("elpis").text())

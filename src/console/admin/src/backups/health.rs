@@ -4,6 +4,7 @@ use crate::jobs::service::load_jobs;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::{tr, tr_in};
 use elpis_node_api::{BackupInfo, HistoryCoverage};
 use elpis_store::{BackupSettings, JobRow, JobState, Writer};
 use serde::Deserialize;
@@ -52,17 +53,19 @@ impl BackupOverview {
     /// verified backup counts as healthy.
     pub fn health(&self, now: i64) -> (&'static str, &'static str) {
         match self.last_verified_at() {
-            _ if self.settings.destination.is_empty() => ("warning", "not configured"),
-            _ if self.settings.public_key.is_empty() => ("warning", "no encryption key"),
-            _ if self.job.state == JobState::Failed => ("critical", "last attempt failed"),
-            None => ("warning", "no verified backup yet"),
-            Some(at) if now - at > self.settings.overdue_after_s() => ("critical", "overdue"),
+            _ if self.settings.destination.is_empty() => ("warning", tr_in("backups", "not configured")),
+            _ if self.settings.public_key.is_empty() => ("warning", tr("no encryption key")),
+            _ if self.job.state == JobState::Failed => ("critical", tr("last attempt failed")),
+            None => ("warning", tr("no verified backup yet")),
+            Some(at) if now - at > self.settings.overdue_after_s() => {
+                ("critical", tr_in("backups", "overdue"))
+            }
             Some(_)
                 if matches!(self.history(), Some(HistoryCoverage::Missing | HistoryCoverage::Damaged)) =>
             {
-                ("critical", "archived data not backed up")
+                ("critical", tr("archived data not backed up"))
             }
-            Some(_) => ("normal", "up to date"),
+            Some(_) => ("normal", tr_in("backups", "up to date")),
         }
     }
 }

@@ -32,7 +32,8 @@ async fn generate_pair(caller: &Caller, app: &App) -> Result<BackupKeyPair, ApiE
     caller
         .audit_local_change(app, &format!("generated the backup key {public_key}, which is not in use yet"))
         .await?;
-    let key_file = SecretString(tr!("# Elpis backup decryption key\n# public key: {public_key}\n{secret}\n"));
+    let key_file =
+        SecretString(format!("# Elpis backup decryption key\n# public key: {public_key}\n{secret}\n"));
     Ok(BackupKeyPair { public_key, key_file })
 }
 
@@ -81,7 +82,7 @@ pub(super) async fn activate(
     let error = match recipient {
         None => {
             // The input may be a private key, so it is neither quoted nor shown again.
-            submitted.set(SETTING, tr(""));
+            submitted.set(SETTING, "");
             ApiError::bad_request(format!(
                 "{SETTING}: this is not a valid public key; it starts with age1 and has 62 characters"
             ))

@@ -13,7 +13,7 @@ use elpis_console_core::ui::form::{self, ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
 use elpis_monitor::time::format_time;
@@ -62,8 +62,8 @@ async fn render_page(
             }
         }
         @match &test {
-            Some(Ok(text)) => p.note.info role="status" { strong { "Test passed. " } (text) },
-            Some(Err(text)) => p.note.bad role="alert" { strong { "Cannot write backups to this destination. " } (text) },
+            Some(Ok(text)) => p.note.info role="status" { strong { "Test passed. " } (localize(text)) },
+            Some(Err(text)) => p.note.bad role="alert" { strong { "Cannot write backups to this destination. " } (localize(text)) },
             None => {}
         }
         @if app.link.has_external_database() {
@@ -77,7 +77,7 @@ async fn render_page(
         }
         @if overview.is_configured() || !overview.backups.is_empty() { (summary(view, &overview)) }
         @if job.state == JobState::Failed && overview.is_configured() {
-            p.note.bad { strong { "The last backup failed: " } (ellipsize(&job.result, 600)) }
+            p.note.bad { strong { "The last backup failed: " } (ellipsize(&localize(&job.result), 600)) }
         }
         @if overview.history() == Some(HistoryCoverage::External) {
             p.note.info { strong { "Archived data is not included. " } "The " a href="/manual/how-to/backup#the-history-database" { "history database" }
@@ -132,11 +132,14 @@ fn setup_hint(overview: &BackupOverview) -> Markup {
     let (needs_key, needs_destination) =
         (overview.settings.public_key.is_empty(), overview.settings.destination.is_empty());
     html! { @if !overview.is_configured() { p.note {
-        strong { "Backups are not configured. " } "To start them, "
-        @if needs_key { a href="#key" { "generate an encryption key" } }
-        @if needs_key && needs_destination { " and " }
-        @if needs_destination { a href="#settings" { "choose a destination" } }
-        "."
+        strong { "Backups are not configured. " }
+            @if needs_key && needs_destination {
+                "To start them, " a href="#key" { "generate an encryption key" } " and " a href="#settings" { "choose a destination" } "."
+            } @else if needs_key {
+                "To start them, " a href="#key" { "generate an encryption key" } "."
+            } @else {
+                "To start them, " a href="#settings" { "choose a destination" } "."
+            }
     } } }
 }
 
@@ -149,7 +152,7 @@ fn summary(view: &View, overview: &BackupOverview) -> Markup {
         div { dt { "Status" } dd { (labelled_badge(state, label)) } }
         div { dt { "Last verified backup" } dd { @match overview.last_verified_at() {
             Some(at) => { (view.relative_time(at)) " ago" small { (view.timestamp(at)) } }
-            None => { "none" small { "only verified backups count" } }
+            None => { (tr_in("backups", "none")) small { "only verified backups count" } }
         } } }
         div { dt { "Next backup" } dd { (next_backup(overview, view.now, &view.zone)) } }
         div { dt { "Stored backups" } dd { (overview.backups.len()) small { (format_size(total_bytes as f64)) " in total"
@@ -165,7 +168,7 @@ fn next_backup(overview: &BackupOverview, now: i64, zone: &TimeZone) -> Markup {
         _ if !overview.is_configured() => html! { "setup required" },
         JobState::Running => html! { "in progress" small { "since " (time(job.started)) " on " (job.node) } },
         _ if job.requested_at > 0 => html! { "in a few seconds" },
-        JobState::Failed => html! { "retry" small { (time(job.next_run.max(now))) } },
+        JobState::Failed => html! { (tr_in("noun", "retry")) small { (time(job.next_run.max(now))) } },
         _ if due <= now.max(job.next_run) => {
             html! { "at the next job run" small { @if job.next_run > now { (time(job.next_run)) } @else { "within minutes" } } }
         }
@@ -176,37 +179,36 @@ fn next_backup(overview: &BackupOverview, now: i64, zone: &TimeZone) -> Markup {
 fn backup_list(view: &View) -> List<'_, BackupInfo> {
     let time = |at| view.format_time(at, "%Y-%m-%d %H:%M:%S");
     let verified = |backup: &BackupInfo| {
-        if backup.verified.is_some() { ("normal", "yes") } else { ("warning", tr("no (does not count)")) }
+        if backup.verified.is_some() { ("normal", tr("yes")) } else { ("warning", tr("no (does not count)")) }
     };
     let until = |backup: &BackupInfo| backup.until.max(backup.at);
     let columns = vec![
-        Column::new("verified", tr("Verified"), move |backup| verified(backup).1.to_owned())
+        Column::new("verified", tr_in("backups", "Verified"), move |backup| verified(backup).1.to_owned())
             .markup(move |backup| labelled_badge(verified(backup).0, verified(backup).1)),
-        Column::new("created", tr("Created"), move |backup: &BackupInfo| time(backup.at)).class("nowrap"),
+        Column::new("created", tr_in("backups", "Created"), move |backup: &BackupInfo| time(backup.at)).class("nowrap"),
         Column::new("until", tr("Restorable until"), move |backup| time(until(backup))).class("nowrap").markup(move |backup| {
             html! { (time(until(backup))) @if backup.gap { " " (labelled_badge("warning", tr("followed by a gap"))) } }
         }),
         Column::new("size", tr("Size"), |backup: &BackupInfo| csv_size(backup.bytes))
             .markup(|backup| html! { (format_size(backup.bytes as f64)) })
             .rank(|backup| i64::try_from(backup.bytes).unwrap_or(i64::MAX)).numeric().class("nowrap"),
-        Column::new("history", tr("Archived data"), |backup: &BackupInfo| backup.history.label().to_owned()).markup(|backup| {
+        Column::new("history", tr("Archived data"), |backup: &BackupInfo| coverage_label(backup.history).to_owned()).markup(|backup| {
             match backup.history {
-                HistoryCoverage::Included => labelled_badge("normal", backup.history.label()),
-                HistoryCoverage::Missing | HistoryCoverage::Damaged => labelled_badge("critical", backup.history.label()),
-                _ => html! { span.muted { (backup.history.label()) } },
+                HistoryCoverage::Included => labelled_badge("normal", coverage_label(backup.history)),
+                HistoryCoverage::Missing | HistoryCoverage::Damaged => labelled_badge("critical", coverage_label(backup.history)),
+                _ => html! { span.muted { (coverage_label(backup.history)) } },
             }
         }).class("nowrap"),
         Column::new("node", tr("Source node"), |backup: &BackupInfo| backup.node.clone()).hide_on_phone(),
         Column::new("name", tr("ID"), |backup: &BackupInfo| backup.id.clone()).class("mono").class("nowrap"),
     ];
-    List::new("backup", columns)
+    List::new(countable("backup"), columns)
         .empty(html! { strong { "No backups yet" } "Backups are listed here after the backup job has checked the destination." })
 }
 
 /// Renders the restore instructions. There is no button, because a restore replaces the whole database.
 fn restore_instructions(overview: &BackupOverview) -> Markup {
-    let id =
-        overview.backups.iter().find(|one| one.verified.is_some()).map_or(tr("ID"), |one| one.id.as_str());
+    let id = overview.backups.iter().find(|one| one.verified.is_some()).map_or("ID", |one| one.id.as_str());
     let from =
         Some(overview.settings.destination.as_str()).filter(|url| !url.is_empty()).unwrap_or("DESTINATION");
     html! { section.panel {
@@ -294,7 +296,17 @@ fn csv_size(bytes: u64) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
     let amount = bytes as f64 / 1024_u64.pow(power) as f64;
     let decimals = usize::from(power > 0 && amount < 10.0);
-    format!("{amount:.decimals$} {}", ["B", tr("KiB"), tr("MiB"), "GiB", "TiB"][power as usize])
+    format!("{amount:.decimals$} {}", ["B", "KiB", "MiB", "GiB", "TiB"][power as usize])
+}
+
+fn coverage_label(coverage: HistoryCoverage) -> &'static str {
+    match coverage {
+        HistoryCoverage::Unused => tr("none"),
+        HistoryCoverage::Included => tr_in("archived data", "included"),
+        HistoryCoverage::Missing => tr_in("archived data", "missing"),
+        HistoryCoverage::Damaged => tr_in("archived data", "damaged"),
+        HistoryCoverage::External | HistoryCoverage::Unknown => tr(coverage.label()),
+    }
 }
 
 #[cfg(test)]

@@ -13,12 +13,12 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::labelled_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use maud::Markup;
 use std::sync::Arc;
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Response {
-    render(&view, &app, tr("")).await
+    render(&view, &app, "").await
 }
 
 /// Renders the certificate page. If the database is unavailable, the stored certificates are shown as
@@ -74,9 +74,9 @@ pub(crate) fn certificate_page(
     let form = FormState::default();
     let body = html! {
         div.head { h1 { "Certificate for " (current.node) } a href="/cluster" { "Back to cluster" } }
-        @if !error.is_empty() { p.note.bad role="alert" { (error) } }
+        @if !error.is_empty() { p.note.bad role="alert" { (localize(error)) } }
         @if let Some(why) = &current.error {
-            p.note.bad { "The custom certificate's file can no longer be used. Install the certificate again: " (why) }
+            p.note.bad { "The custom certificate's file can no longer be used. Install the certificate again: " (localize(why)) }
         }
         p.note { "To use one certificate on all nodes, uploaded or renewed by ACME, set up the " a href="/settings/certificate" { "cluster certificate" } "." }
         div.stack {
@@ -145,7 +145,7 @@ fn details(view: &View, current: &ActiveCertificate) -> Markup {
             dt { "Issuer" } dd { (issuer) }
             dt { "Expires" } dd.wraps {
                 (view.format_time(info.not_after, "%Y-%m-%d"))
-                @if let Some(text) = &current.expiry_warning { " " (labelled_badge("warning", text)) }
+                @if let Some(text) = &current.expiry_warning { " " (labelled_badge("warning", &localize(text))) }
             }
             dt { "SHA-256" } dd { code { (info.sha256) } }
         }

@@ -3,7 +3,7 @@
 use elpis_console_core::node_status::{Database, Disk, Node, PrimaryWait, ReplicaStatus};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{View, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in, trn};
 use elpis_monitor::format::format_size;
 use maud::Markup;
 
@@ -12,25 +12,35 @@ use maud::Markup;
 pub(super) fn summary(database: &Database, is_readable: bool) -> Markup {
     let location = match &database.primary {
         Some(primary) => tr!("primary on {primary}"),
-        None if database.mode.is_empty() => return labelled_badge("critical", tr("not configured")),
+        None if database.mode.is_empty() => {
+            return labelled_badge("critical", tr_in("database", "not configured"));
+        }
         None => tr("external database").to_owned(),
     };
     if database.waits.is_some() {
         return html! { (labelled_badge("critical", tr("no primary"))) small { "waiting for missing nodes" } };
     }
     if !is_readable && !database.failing_over {
-        return html! { (labelled_badge("critical", "unreachable")) small { (location) } };
+        return html! { (labelled_badge("critical", tr("unreachable"))) small { (location) } };
     }
     if database.primary.is_none() {
-        let (state, label) = if database.ready { ("normal", "ready") } else { ("warning", tr("not ready")) };
+        let (state, label) = if database.ready {
+            ("normal", tr_in("database", "ready"))
+        } else {
+            ("warning", tr_in("database", "not ready"))
+        };
         return html! { (emphasized_badge(state, label)) small { (location) } };
     }
     let ack_set = database.ack_set.join(", ");
     let (mark, label, detail) = match database.mode.as_str() {
         _ if database.failing_over => ("critical", tr("no primary"), tr("failover in progress").to_owned()),
         "sync" => {
-            let choice = if database.ack_set.len() > 1 { tr("one of ") } else { tr("") };
-            ("normal", "replicated", tr!("every commit is also stored on {choice}{ack_set}"))
+            let detail = trn!(
+                database.ack_set.len(),
+                "every commit is also stored on {ack_set}",
+                "every commit is also stored on one of {ack_set}"
+            );
+            ("normal", tr_in("database", "replicated"), detail)
         }
         "waiting" => (
             "warning",
@@ -48,7 +58,7 @@ pub(super) fn primary_wait(view: &View, waits: &PrimaryWait) -> Markup {
         section.panel {
             header { h2 { "No primary database" } @if waits.since > 0 { span.muted { "since " (view.timestamp(waits.since / 1000)) } } }
             div.pad {
-                p { (waits.text) }
+                p { (localize(&waits.text)) }
                 ul { @for replica in &waits.positions { li {
                     strong { (replica.node) } @if replica.is_online { " (online)" } @else { " (unreachable)" }
                     @match replica.position {
@@ -65,19 +75,20 @@ pub(super) fn primary_wait(view: &View, waits: &PrimaryWait) -> Markup {
 /// Renders a node's database role.
 pub(super) fn role_badge(node: &Node) -> Markup {
     let Some(ReplicaStatus { main, lag_ms, in_ack_set: in_s, is_working: works }) = &node.database else {
-        return labelled_badge(tr("unknown"), tr("unknown"));
+        return labelled_badge("unknown", tr("unknown"));
     };
     if node.state == "down" && main != "none" {
-        return labelled_badge(tr("unknown"), "unreachable");
+        return labelled_badge("unknown", tr("unreachable"));
     }
     let lag = lag_ms.filter(|ms| *ms >= 1000).map(|ms| tr!(", {} s behind", ms / 1000)).unwrap_or_default();
     match (main.as_str(), *in_s, *works) {
-        ("primary", _, true) => labelled_badge("normal", "primary"),
+        ("primary", _, true) => labelled_badge("normal", tr_in("database", "primary")),
         ("primary", ..) => labelled_badge("critical", tr("primary, not writable")),
-        ("replica", true, true) => labelled_badge("normal", &format!("semi-sync replica{lag}")),
+        ("replica", true, true) => labelled_badge("normal", &tr!("semi-sync replica{lag}")),
         ("replica", true, false) => labelled_badge("critical", tr("semi-sync replica, not acknowledging")),
         ("replica", ..) => labelled_badge("warning", &tr!("async replica{lag}")),
-        ("joining", ..) => labelled_badge("not_init", "seeding"),
+        ("joining", ..) => labelled_badge("not_init", tr("seeding")),
+        ("none", ..) => html! { span.muted { (tr_in("database", "none")) } },
         (other, ..) => html! { span.muted { (other) } },
     }
 }
@@ -88,11 +99,12 @@ pub(super) fn disk_space(node: &Node) -> Markup {
         return html! { span.muted { "unknown" } };
     };
     let free = tr!("{} free", format_size(*free_bytes as f64));
-    let reserve_note = if reserve_bytes < reserve_wanted_bytes { tr(", reserve in use") } else { tr("") };
+    let reserve_note = if reserve_bytes < reserve_wanted_bytes { tr(", reserve in use") } else { "" };
     match room.as_str() {
         "enough" => html! { (free) },
         "low" => labelled_badge("warning", &tr!("low: {free}{reserve_note}")),
-        level => labelled_badge("critical", &format!("{level}: {free}{reserve_note}")),
+        "full" => labelled_badge("critical", &tr!("full: {free}{reserve_note}")),
+        level => labelled_badge("critical", &format!("{}: {free}{reserve_note}", tr(level))),
     }
 }
 

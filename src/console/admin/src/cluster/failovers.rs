@@ -3,7 +3,7 @@
 use super::page::MAX_ENTRIES;
 use elpis_console_core::node_status::{Failover, PrimaryChange, Status};
 use elpis_console_core::ui::{View, count_of, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use maud::Markup;
 
 /// The shortest time that the full width of the timeline represents, in milliseconds.
@@ -32,23 +32,27 @@ struct Entry<'a> {
 fn node_failure(failover: &Failover) -> Entry<'_> {
     let is_planned = failover.planned;
     let stages = [
-        ("detected", Some(failover.detected_ms), if is_planned { "not_init" } else { "critical" }),
-        ("reassigned", failover.reassigned_ms, "warning"),
+        (tr("detected"), Some(failover.detected_ms), if is_planned { "not_init" } else { "critical" }),
+        (tr("reassigned"), failover.reassigned_ms, "warning"),
         (tr("first result"), failover.first_result_ms, "not_init"),
     ];
     Entry {
         at_ms: failover.at,
         lost_node: Some(&failover.node),
-        title: format!("{} {}", failover.node, if is_planned { tr("was shut down") } else { "failed" }),
+        title: if is_planned {
+            tr!("{} was shut down", failover.node)
+        } else {
+            tr!("{} failed", failover.node)
+        },
         outcome: html! {
             @if failover.moved == 0 { span { @if is_planned { "it had handed over its agents and checks" } @else { "it had no work" } } }
-            @if let Some(missed) = failover.missed { span { (count_of(missed, "scheduled run")) " missed" } }
+            @if let Some(missed) = failover.missed { span { (trn!(missed, "{count} scheduled run missed", "{count} scheduled runs missed")) } }
             @match failover.recorded_twice {
                 Some(0) => span { "0 recorded twice" },
-                Some(count) => (labelled_badge("critical", &tr!("{count} recorded twice"))),
+                Some(count) => (labelled_badge("critical", &trn!(count, "{count} recorded twice", "{count} recorded twice"))),
                 None => {}
             }
-            @if !is_planned { span.muted { (failover.reason) } }
+            @if !is_planned { span.muted { (localize(&failover.reason)) } }
         },
         origin: tr("Since its last heartbeat:"),
         stages: stages
@@ -66,11 +70,11 @@ fn primary_change(change: &PrimaryChange) -> Entry<'_> {
             true => tr!("{} became the primary database again", change.to),
             false => tr!("The primary database moved from {} to {}", change.from, change.to),
         },
-        outcome: html! { span.muted { (change.reason) } },
+        outcome: html! { span.muted { (localize(&change.reason)) } },
         origin: tr("Since the change began:"),
         stages: vec![
-            Stage { label: "promoted", end_ms: change.promoted_ms, class: "warning" },
-            Stage { label: "writable", end_ms: change.opened_ms, class: "not_init" },
+            Stage { label: tr("promoted"), end_ms: change.promoted_ms, class: "warning" },
+            Stage { label: tr("writable"), end_ms: change.opened_ms, class: "not_init" },
         ],
     }
 }
@@ -108,7 +112,7 @@ fn track(stages: &[Stage], scale_ms: i64) -> Markup {
     let x = |ms: i64| format!("{:.1}%", 1.0 + ms.clamp(0, scale_ms) as f64 / scale_ms as f64 * 98.0);
     let times: Vec<i64> = std::iter::once(0).chain(stages.iter().map(|stage| stage.end_ms)).collect();
     let description: Vec<String> =
-        stages.iter().map(|stage| tr!("{} {} ms", stage.label, stage.end_ms)).collect();
+        stages.iter().map(|stage| format!("{} {} ms", stage.label, stage.end_ms)).collect();
     html! {
         svg.track role="img" aria-label=(description.join(", ")) {
             line x1="1%" x2="99%" y1="10" y2="10" {}

@@ -1,12 +1,13 @@
 //! The node cards on the Cluster page.
 
 use super::database;
+use super::labels::node_state_label;
 use crate::cluster_actions::page::{confirmation_url, hidden_fields};
 use crate::cluster_actions::service::ClusterAction;
 use elpis_console_core::node_status::{Node, Status};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{View, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in, trn};
 use elpis_monitor::format::{format_rate, natural_cmp};
 use maud::Markup;
 
@@ -43,16 +44,16 @@ pub(crate) fn state_badge(node: &Node) -> Markup {
     let has_failed_service = node.services.values().any(|state| state != "up");
     let (state, label) = match node.state.as_str() {
         "up" if node.lease_ms_left <= 0 => ("critical", tr("not responding")),
-        "up" if !node.health_error.is_empty() => ("critical", "unhealthy"),
+        "up" if !node.health_error.is_empty() => ("critical", tr_in("node", "unhealthy")),
         "up" if has_failed_service || check_failure(node).is_some() || node.unreachable.is_some() => {
-            ("warning", "degraded")
+            ("warning", tr_in("node", "degraded"))
         }
-        "up" => ("normal", "up"),
-        "draining" if node.shards == 0 && node.probes == 0 => ("warning", "drained"),
-        "draining" => ("warning", "draining"),
-        "joining" => ("not_init", "joining"),
-        state @ ("down" | "unreachable" | tr("no quorum")) => ("critical", state),
-        other => (tr("unknown"), other),
+        "up" => ("normal", tr_in("node", "up")),
+        "draining" if node.shards == 0 && node.probes == 0 => ("warning", tr_in("node", "drained")),
+        "draining" => ("warning", tr("draining")),
+        "joining" => ("not_init", tr("joining")),
+        state @ ("down" | "unreachable" | "no quorum") => ("critical", node_state_label(state)),
+        other => ("unknown", node_state_label(other)),
     };
     emphasized_badge(state, label)
 }
@@ -74,16 +75,16 @@ fn facts(status: &Status, node: &Node, staleness: &Markup) -> Markup {
     let has_managed_database = status.database.primary.is_some();
     html! {
         dl.facts.pad {
-            @if let Some(state) = &node.last_known_state { dt { "Last known" } dd { (state) (staleness) } }
+            @if let Some(state) = &node.last_known_state { dt { "Last known" } dd { (node_state_label(state)) (staleness) } }
             @else { dt { "Work" } dd { (describe_work(node, status.shards.total)) } }
             @if is_online { (load(node)) }
             @if has_managed_database && !node.witness { dt { "Database" } dd { (database::role_badge(node)) } }
             @if has_managed_database && is_online && node.disk.is_some() { dt { "Disk" } dd { (database::disk_space(node)) } }
-            dt { "Services" } dd { @if is_online { (service_states(node)) } @else { (labelled_badge(tr("unknown"), tr("unknown"))) } }
+            dt { "Services" } dd { @if is_online { (service_states(node)) } @else { (labelled_badge("unknown", tr("unknown"))) } }
             @if !node.roles_off.is_empty() && !node.witness { dt { "Roles" } dd { "disabled: " (node.roles_off.join(", ")) } }
-            @if is_online && !node.health_error.is_empty() { dt { "Problem" } dd.stale { (without_cause(&node.health_error)) } }
-            @if let Some(why) = check_failure(node).filter(|_| is_online) { dt { "Problem" } dd.stale { "cannot run checks: " (without_cause(why)) } }
-            @if let Some(targets) = node.unreachable.as_ref().filter(|_| is_online) { dt { "Problem" } dd.stale { (targets.to_string()) } }
+            @if is_online && !node.health_error.is_empty() { dt { "Problem" } dd.stale { (localize(without_cause(&node.health_error))) } }
+            @if let Some(why) = check_failure(node).filter(|_| is_online) { dt { "Problem" } dd.stale { "cannot run checks: " (localize(without_cause(why))) } }
+            @if let Some(targets) = node.unreachable.as_ref().filter(|_| is_online) { dt { "Problem" } dd.stale { (localize(&targets.to_string())) } }
             dt { "Version" } dd { (node.version) }
         }
     }
@@ -98,25 +99,29 @@ fn load(node: &Node) -> Markup {
     let reports = node.reports_per_second.map(rate);
     html! {
         @if has_role("network-server") { dt { "Checks" } dd { (checks.as_deref().unwrap_or(tr("unknown"))) } }
-        @if has_role("data-server") { dt { "Reports" } dd { (reports.as_deref().unwrap_or(tr("unknown"))) } }
+        @if has_role("data-server") { dt { (tr_in("of agents", "Reports")) } dd { (reports.as_deref().unwrap_or(tr("unknown"))) } }
     }
 }
 
 /// Describes a node's share of the work. Agents are spread evenly over the shards, so it is approximate.
 fn describe_work(node: &Node, total_shards: u64) -> String {
-    let share = |shards: u64| match shards {
-        0 => "no".to_owned(),
-        _ if shards >= total_shards => tr("all").to_owned(),
-        _ => tr!("about {}\u{a0}% of", ((shards * 100 + total_shards / 2) / total_shards).clamp(1, 99)),
+    let percent = |shards: u64| ((shards * 100 + total_shards / 2) / total_shards).clamp(1, 99);
+    let agents = match node.shards {
+        0 => tr("no agents").to_owned(),
+        shards if shards >= total_shards => tr("all agents").to_owned(),
+        shards => tr!("about {}\u{a0}% of agents", percent(shards)),
     };
     match (node.shards, node.probes) {
         _ if node.witness => tr("only votes; stores no monitoring data").to_owned(),
         (0, 0) if node.drained => tr("none (drained)").to_owned(),
         (0, 0) => tr("none").to_owned(),
         // Pinned and moved checks do not follow the shards, so a share could contradict their number.
-        (agents, _) if node.checks.is_some() => tr!("{} agents", share(agents)),
-        (agents, checks) if agents == checks => tr!("{} agents and checks", share(agents)),
-        (agents, checks) => tr!("{} agents, {} checks", share(agents), share(checks)),
+        _ if node.checks.is_some() => agents,
+        (shards, probes) if shards.min(probes) >= total_shards => tr("all agents and checks").to_owned(),
+        (shards, probes) if shards == probes => tr!("about {}\u{a0}% of agents and checks", percent(shards)),
+        (_, 0) => tr!("{agents}, no checks"),
+        (_, probes) if probes >= total_shards => tr!("{agents}, all checks"),
+        (_, probes) => tr!("{agents}, about {}\u{a0}% of checks", percent(probes)),
     }
 }
 
@@ -124,11 +129,11 @@ fn service_states(node: &Node) -> Markup {
     let up = node.services.values().filter(|state| *state == "up").count();
     html! {
         @if node.witness && up == node.services.len() { @if up == 0 { "none needed" } @else { (labelled_badge("normal", tr("database proxy up"))) } }
-        @else if node.services.is_empty() { (labelled_badge(tr("unknown"), tr("unknown"))) }
-        @else if up == node.services.len() { (labelled_badge("normal", &tr!("all {up} up"))) }
+        @else if node.services.is_empty() { (labelled_badge("unknown", tr("unknown"))) }
+        @else if up == node.services.len() { (labelled_badge("normal", &trn!(up, "all {count} up", "all {count} up"))) }
         @else { div.services { @for (name, state) in node.services.iter().filter(|(_, state)| *state != "up") {
             @let mark = match state.as_str() { "starting" => "not_init", "hung" => "warning", _ => "critical" };
-            (labelled_badge(mark, &format!("{name} {state}")))
+            (labelled_badge(mark, &format!("{name} {}", node_state_label(state))))
         } } }
     }
 }
@@ -157,8 +162,8 @@ fn actions(view: &View, status: &Status, node: &Node) -> Markup {
         }
         @if status.nodes.len() > 1 {
             div.final {
-                @if is_down { (link(tr("button quiet"), ClusterAction::Replace, tr("Replace"))) }
-                (link(tr("button quiet"), ClusterAction::Remove, tr("Remove from cluster")))
+                @if is_down { (link("button quiet", ClusterAction::Replace, tr("Replace"))) }
+                (link("button quiet", ClusterAction::Remove, tr("Remove from cluster")))
             }
         }
     }
@@ -170,11 +175,11 @@ fn details(status: &Status, node: &Node) -> Markup {
         details.folded id={"node-" (node.id)} {
             summary id={"node-" (node.id) "-toggle"} { "Details" span.vh { " of " (node.name) } }
             dl.facts.pad {
-                @if !node.health_error.is_empty() { dt { "Error" } dd { (node.health_error) } }
+                @if !node.health_error.is_empty() { dt { "Error" } dd { (localize(&node.health_error)) } }
                 dt { "Address" } dd.mono { (node.address) }
                 dt { "ID" } dd { (node.id) }
                 dt { "Vote" } dd { @if node.voter { "voter" } @else { "learner" } }
-                dt { "Lease" } dd { @if !status.is_current() { "unknown" } @else if node.lease_ms_left > 0 { "valid" } @else { "none" } }
+                dt { "Lease" } dd { @if !status.is_current() { "unknown" } @else if node.lease_ms_left > 0 { (tr_in("lease", "valid")) } @else { (tr_in("lease", "none")) } }
                 dt { "Session" } dd { (node.session) }
                 dt { "Shards" } dd { span data-shards { (node.shards) } " evaluated, " (node.probes) " checked" @if !status.is_current() { " (last known)" } }
             }

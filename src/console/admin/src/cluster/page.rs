@@ -11,7 +11,7 @@ use elpis_console_core::node_status::{Event, Profile, Status};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View, format_fault_tolerance};
 use elpis_console_core::ui::{ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(crate) async fn body(app: &App, view: &View) -> Markup {
     };
     let Some(status) = status else {
         return html! {
-            div.head { h1 { "Cluster" } (labelled_badge(tr("unknown"), tr("unknown"))) }
+            div.head { h1 { "Cluster" } (labelled_badge("unknown", tr("unknown"))) }
             p { "The node daemon is not responding. Check it with " code { "systemctl status elpis-node" } "." }
         };
     };
@@ -71,19 +71,19 @@ fn render(view: &View, status: &Status, staleness: &Markup) -> Markup {
 }
 
 fn summary(view: &View, status: &Status, staleness: &Markup) -> Markup {
-    let unknown = labelled_badge(tr("unknown"), tr("unknown"));
+    let unknown = labelled_badge("unknown", tr("unknown"));
     let database = &status.database;
     html! {
         dl.tell.wraps {
             div { dt { "Monitoring" } dd { (monitoring(view, status)) } }
             div { dt { "Fault tolerance" } dd {
                 @if status.is_current() {
-                    (emphasized_badge(status.tolerance_state(), &format_fault_tolerance(status.can_lose))) small { (status.reason) }
+                    (emphasized_badge(status.tolerance_state(), &format_fault_tolerance(status.can_lose))) small { (localize(&status.reason)) }
                 } @else if let Some(loss) = &status.majority {
                     @let voters = status.nodes.iter().filter(|node| node.voter).count();
                     (labelled_badge("critical", tr("no quorum")))
                     small { (voters.saturating_sub(loss.missing.len())) " of " (voters) " nodes reachable, " (voters / 2 + 1) " required" }
-                } @else { (unknown) small { (status.reason) } }
+                } @else { (unknown) small { (localize(&status.reason)) } }
             } }
             div { dt { "Database" } dd {
                 @if status.is_current() { (database::summary(database, view.fault != Some(Fault::NoDatabase))) }
@@ -104,22 +104,28 @@ fn summary(view: &View, status: &Status, staleness: &Markup) -> Markup {
 /// Renders whether all agents are being monitored.
 fn monitoring(view: &View, status: &Status) -> Markup {
     let (state, label, detail) = match &view.fault {
-        Some(Fault::NotStoring(_)) => ("critical", "incomplete", tr("some results are not being stored")),
-        Some(Fault::NoReport) => (tr("unknown"), tr("unknown"), tr("no recent results were stored")),
-        Some(_) => ("critical", tr("stopped"), tr("as seen from this node")),
-        None if !status.is_current() => (tr("unknown"), tr("unknown"), tr("no contact with a master")),
+        Some(Fault::NotStoring(_)) => {
+            ("critical", tr_in("monitoring", "incomplete"), tr("some results are not being stored"))
+        }
+        Some(Fault::NoReport) => ("unknown", tr("unknown"), tr("no recent results were stored")),
+        Some(_) => ("critical", tr_in("monitoring", "stopped"), tr("as seen from this node")),
+        None if !status.is_current() => ("unknown", tr("unknown"), tr("no contact with a master")),
         None if status.database.failing_over || status.database.waits.is_some() => {
-            ("critical", tr("interrupted"), tr("the database has no primary"))
+            ("critical", tr_in("monitoring", "interrupted"), tr("the database has no primary"))
         }
-        None if status.shards.owned < status.shards.total => {
-            ("critical", "incomplete", tr("some agents are not assigned to a working node"))
-        }
+        None if status.shards.owned < status.shards.total => (
+            "critical",
+            tr_in("monitoring", "incomplete"),
+            tr("some agents are not assigned to a working node"),
+        ),
         None if status.nodes.iter().any(|node| node.shards > 0 && !node.health_error.is_empty()) => {
-            ("critical", "incomplete", tr("some results are not being stored"))
+            ("critical", tr_in("monitoring", "incomplete"), tr("some results are not being stored"))
         }
-        None if !view.writable => (tr("unknown"), tr("unknown"), tr("this node is reconnecting")),
-        None if status.moves > 0 => ("normal", "running", tr("work is moving between nodes")),
-        None => ("normal", "running", tr("every agent is assigned to a node")),
+        None if !view.writable => ("unknown", tr("unknown"), tr("this node is reconnecting")),
+        None if status.moves > 0 => {
+            ("normal", tr_in("monitoring", "running"), tr("work is moving between nodes"))
+        }
+        None => ("normal", tr_in("monitoring", "running"), tr("every agent is assigned to a node")),
     };
     html! { (emphasized_badge(state, label)) small { (detail) } }
 }
@@ -149,7 +155,10 @@ fn profile_description(profile: &Profile) -> String {
     match (profile.settled, waits.is_empty(), fits.is_empty()) {
         (false, true, _) => tr!("change in progress; leases follow the {lease_profile} profile"),
         (false, false, _) => {
-            tr!("change in progress; leases follow the {lease_profile} profile; waiting for {waits}")
+            tr!(
+                "change in progress; leases follow the {lease_profile} profile; waiting for {waits}",
+                waits = localize(waits)
+            )
         }
         (true, _, true) => tr("sets failover speed").to_owned(),
         (true, _, false) => tr!("sets failover speed; measured delays allow the {fits} profile"),
@@ -160,7 +169,7 @@ fn event_table(view: &View, events: &[Event]) -> Markup {
     if events.is_empty() {
         return html! { div.empty { "No log entries." } };
     }
-    html! { table { tbody { @for event in events.iter().take(MAX_ENTRIES) { tr {
+    html! { table lang="en" translate="no" { tbody { @for event in events.iter().take(MAX_ENTRIES) { tr {
         td.muted { (view.timestamp(event.at_ms / 1000)) }
         td.nowrap.less { (event.role) }
         td.nowrap.less { (event.kind) }

@@ -9,7 +9,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{count_of, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_node_api::{Role, RoleSelection};
 use maud::Markup;
 
@@ -27,13 +27,16 @@ pub(super) fn page(
     let status = view.cluster.as_deref();
     let status = status
         .ok_or_else(|| ApiError::unavailable("The node daemon is not responding. Use another node."))?;
-    let not_found = |what: &str| {
-        ApiError::not_found(format!(
-            "The cluster has no {what} {:?}. Select one on the Cluster page.",
-            ellipsize(target, 64)
-        ))
+    let name = ellipsize(target, 64);
+    let not_found =
+        |problem: String| ApiError::not_found(format!("{problem}. Select one on the Cluster page."));
+    let node = || {
+        status
+            .nodes
+            .iter()
+            .find(|node| node.name == target)
+            .ok_or_else(|| not_found(format!("The cluster has no node {name:?}")))
     };
-    let node = || status.nodes.iter().find(|node| node.name == target).ok_or_else(|| not_found("node"));
     let text = |text: &str| html! { p { (text) } };
     let (title, button, fields) = match action {
         ClusterAction::Drain => (
@@ -72,9 +75,12 @@ pub(super) fn page(
         ClusterAction::Profile => (
             tr!("Switch to the timing profile {target}"),
             tr("Switch profile"),
-            super::profile::consequences(target).ok_or_else(|| not_found("timing profile"))?,
+            super::profile::consequences(target)
+                .ok_or_else(|| not_found(format!("The cluster has no timing profile {name:?}")))?,
         ),
-        ClusterAction::RemoveAddress => return Err(not_found("virtual IP")),
+        ClusterAction::RemoveAddress => {
+            return Err(not_found(format!("The cluster has no virtual IP {name:?}")));
+        }
         ClusterAction::AddNode | ClusterAction::AddAddress => {
             return Err(ApiError::not_found(
                 "This action has no page of its own. Open Cluster > Health > Actions.",
@@ -87,7 +93,7 @@ pub(super) fn page(
         section.panel.sheet {
             header { h1 #dialog-title { (title) } }
             form.pad method="post" action="/cluster/actions" {
-                @if let Some(warning) = warning { p.note { (with_code(warning)) } }
+                @if let Some(warning) = warning { p.note { (with_code(&localize(warning))) } }
                 (form.with_summary(&fields))
                 div.tools { button.button.danger[is_final].main[!is_final] { (button) } a.button.quiet href="/cluster" data-close { "Cancel" } }
                 (hidden_fields(view, action, target))
@@ -137,8 +143,8 @@ fn role_fields(status: &Status, node: &Node, form: &FormState) -> Markup {
 
 /// Returns the roles that a form selects, either as text in `roles` or with checkboxes.
 pub(super) fn selected_roles(form: &FormState) -> Option<String> {
-    if form.is_checked(tr("witness")) {
-        return Some(tr("witness").to_owned());
+    if form.is_checked("witness") {
+        return Some("witness".to_owned());
     }
     let is_submitted = |name: &str| form.values().contains_key(name);
     if !Role::SWITCHABLE.iter().all(|role| is_submitted(role.as_str())) {

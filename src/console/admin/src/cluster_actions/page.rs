@@ -14,7 +14,7 @@ use elpis_console_core::ui::flash::redirect_with_text;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use serde_json::Value;
@@ -43,7 +43,7 @@ pub(crate) async fn show(
 ) -> Result<Response, ErrorPage> {
     let query = FormState::new(query);
     if query.get(ACTION_FIELD).is_empty() {
-        return Ok(actions_page(&view, &FormState::default(), tr("")));
+        return Ok(actions_page(&view, &FormState::default(), ""));
     }
     let action = ClusterAction::from_name(query.get(ACTION_FIELD))?;
     // Only the target is taken from the URL, so that a link cannot fill in the confirmation.
@@ -72,7 +72,7 @@ pub(crate) async fn submit(
         {
             Ok(response) => {
                 let mut message = result_message(action, &target, &response);
-                if form.is_checked(tr("witness")) {
+                if form.is_checked("witness") {
                     message.insert_str(0, tr("This code adds a witness. "));
                 }
                 // A join code is a secret, so it must not be passed in a URL.
@@ -94,9 +94,9 @@ pub(crate) async fn submit(
     let page =
         is_from_card.then(|| confirm::page(&view, action, &target, &form, warning.as_deref()).ok()).flatten();
     if action != ClusterAction::AddAddress {
-        form.set("node", tr(""));
+        form.set("node", "");
     }
-    Ok((status, page.unwrap_or_else(|| actions_page(&view, &form, tr("")))).into_response())
+    Ok((status, page.unwrap_or_else(|| actions_page(&view, &form, ""))).into_response())
 }
 
 /// Returns the message that describes the result of an action.
@@ -116,7 +116,9 @@ fn result_message(action: ClusterAction, node: &str, response: &Value) -> String
         ClusterAction::Undrain => tr!("{node} accepts work again."),
         ClusterAction::Switchover => tr!("{node} is becoming the primary database."),
         ClusterAction::Remove => {
-            tr!("{node} was removed from the cluster. {}", text("pin_warning")).trim_end().to_owned()
+            tr!("{node} was removed from the cluster. {}", localize(text("pin_warning")))
+                .trim_end()
+                .to_owned()
         }
         ClusterAction::AddAddress => {
             tr!("The virtual IP {node} will be assigned to a node shortly; the Cluster page shows which.")
@@ -144,7 +146,7 @@ fn actions_page(view: &View, form: &FormState, message: &str) -> Response {
                     form.pad method="post" action="/cluster/actions" {
                         (view.csrf())
                         p { "To add a machine that shows no join code of its own, create one here and enter it on that machine. It admits one machine within 60 minutes." }
-                        (form.field(tr("witness"), tr("Add as a witness")).hint(WITNESS_HINT).checkbox())
+                        (form.field("witness", tr("Add as a witness")).hint(tr(WITNESS_HINT)).checkbox())
                         button.button name=(ACTION_FIELD) value=(ClusterAction::AddNode.name()) { "Create join code" }
                     }
                 }

@@ -3,7 +3,7 @@
 use super::page::confirmation_url;
 use super::service::ClusterAction;
 use elpis_console_core::node_status::Profile;
-use elpis_i18n::html;
+use elpis_i18n::{html, localize, tr};
 use maud::Markup;
 
 const FAST: &str = "fast";
@@ -20,8 +20,8 @@ pub(super) fn panel(profile: &Profile) -> Markup {
         section.panel {
             header { h2 { "Timing profile" } }
             table { tbody { @for (name, description) in PROFILES { tr {
-                td.name { (name) }
-                td { (description) }
+                td.name translate="no" { (name) }
+                td { (tr(description)) }
                 td.num {
                     @if name == profile.wanted {
                         @if profile.settled { "in use" } @else { "switching" }
@@ -33,7 +33,7 @@ pub(super) fn panel(profile: &Profile) -> Markup {
                 }
             } } } }
             @if !profile.fast_obstacles.is_empty() {
-                p.pad.muted { "The fast profile is not available: " (profile.fast_obstacles.join("; ")) "." }
+                p.pad.muted { "The fast profile is not available: " (localize(&profile.fast_obstacles.join("; "))) "." }
             }
         }
     }
@@ -43,7 +43,7 @@ pub(super) fn panel(profile: &Profile) -> Markup {
 pub(super) fn consequences(profile: &str) -> Option<Markup> {
     let (name, description) = PROFILES.into_iter().find(|(name, _)| *name == profile)?;
     Some(html! {
-        p { (description) " The node daemons restart one at a time, and monitoring continues." }
+        p { (tr(description)) " The node daemons restart one at a time, and monitoring continues." }
         @if name == FAST { p { "Afterwards, the cluster cannot be rolled back to version 0.3.0." } }
     })
 }

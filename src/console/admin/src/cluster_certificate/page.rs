@@ -11,7 +11,7 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::cluster_certificate::{ACME_SETTINGS, RequestRenewal};
@@ -25,8 +25,8 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
     let status = service::status(&view.caller, &app).await?;
     let body = html! {
         div.head { h1 { "Cluster certificate" } span.sub { "for the console and agent connections of all nodes and virtual IPs" } }
-        @if let Some(why) = &status.order_error { p.note.bad { "The last order failed: " (with_code(why)) } }
-        @if let Some(warning) = &status.warning { p.note.bad { "Warning: " (with_code(warning)) } }
+        @if let Some(why) = &status.order_error { p.note.bad { "The last order failed: " (with_code(&localize(why))) } }
+        @if let Some(warning) = &status.warning { p.note.bad { "Warning: " (with_code(&localize(warning))) } }
         @if !status.not_used_on.is_empty() {
             p.note { "Not in use on " (status.not_used_on.join(", ")) ". A new certificate takes a few seconds. \
                 If a node has a custom certificate, delete it in that node's console, under Administration > Keys > Node certificate." }

@@ -12,7 +12,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, preview_button, preview_region};
 use elpis_console_core::ui::labelled_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ pub(crate) async fn submit(
     let request = DrillRequest { node: form.get("node").to_owned(), abrupt: form.get("kind") == "abrupt" };
     if form.get(ACTION_FIELD) != START_ACTION {
         let preconditions = service::preconditions(&app, &request.node).await;
-        return render_confirmation(&view, &request, &preconditions, tr(""));
+        return render_confirmation(&view, &request, &preconditions, "");
     }
     match service::start(&view.caller, &app, &request).await {
         Ok(drill) => redirect(&format!("/cluster/drills/{}", drill.id)),
@@ -90,7 +90,7 @@ async fn render_form(view: &View, app: &App, form: &FormState) -> Response {
                         (view.csrf())
                         (form.with_summary(&html! {
                             (form.field("node", tr("Node")).select(options))
-                            (form.field("kind", tr("Failover")).radios(KINDS))
+                            (form.field("kind", tr("Failover")).radios(KINDS.map(|(value, label)| (value, tr(label)))))
                         }))
                         (preview_region("drill-effects", &effects(node, form.get("kind") == "abrupt")))
                         div.tools { button.button.main { "Review drill…" } (preview_button()) }
@@ -115,13 +115,17 @@ fn render_confirmation(
     error: &str,
 ) -> Response {
     let (node, kind) = (&request.node, if request.abrupt { "abrupt" } else { "planned" });
-    let verb = if request.abrupt { tr("Crash") } else { tr("Drain") };
+    let described = describe_node(view, node);
+    let (question, button) = match request.abrupt {
+        true => (tr!("Crash {described}?"), tr!("Crash {node} now")),
+        false => (tr!("Drain {described}?"), tr!("Drain {node} now")),
+    };
     let is_ready = is_ready(preconditions);
     let body = html! {
         section.panel.sheet {
-            header { h1 { @if is_ready { (verb) " " (describe_node(view, node)) "?" } @else { "The drill cannot start" } } }
+            header { h1 { @if is_ready { (question) } @else { "The drill cannot start" } } }
             form.pad method="post" action="/cluster/drill" {
-                @if !error.is_empty() { p.note.bad role="alert" { strong { "Not started: " } (error) } }
+                @if !error.is_empty() { p.note.bad role="alert" { strong { "Not started: " } (localize(error)) } }
                 (view.csrf())
                 input type="hidden" name="node" value=(node);
                 input type="hidden" name="kind" value=(kind);
@@ -129,7 +133,7 @@ fn render_confirmation(
                 (checklist(node, preconditions))
                 div.tools {
                     @if is_ready {
-                        button.button.danger name=(ACTION_FIELD) value=(START_ACTION) { (verb) " " (node) " now" }
+                        button.button.danger name=(ACTION_FIELD) value=(START_ACTION) { (button) }
                     } @else {
                         button.button { "Check again" }
                     }
@@ -182,16 +186,19 @@ fn effects(node: &str, is_abrupt: bool) -> Markup {
 fn checklist(node: &str, preconditions: &Preconditions) -> Markup {
     html! {
         @match preconditions {
-            Err(error) => p.note.bad { strong { "Cannot check the preconditions: " } (error.message) },
+            Err(error) => p.note.bad { strong { "Cannot check the preconditions: " } (localize(&error.message)) },
             Ok(all) => {
-                p { strong { "The cluster " @if is_ready(preconditions) { "can" } @else { "cannot" } " tolerate a drill of " (node) " now." } }
+                p { strong {
+                    @if is_ready(preconditions) { "The cluster can tolerate a drill of " (node) " now." }
+                    @else { "The cluster cannot tolerate a drill of " (node) " now." }
+                } }
                 ul.drill-checks { @for precondition in all { li {
                     @match precondition.met {
-                        Some(true) => (labelled_badge("normal", "met")),
-                        Some(false) => (labelled_badge("critical", tr("not met"))),
-                        None => (labelled_badge(tr("unknown"), tr("unknown"))),
+                        Some(true) => (labelled_badge("normal", tr_in("precondition", "met"))),
+                        Some(false) => (labelled_badge("critical", tr_in("precondition", "not met"))),
+                        None => (labelled_badge("unknown", tr("unknown"))),
                     }
-                    div { (precondition.title) @for problem in &precondition.problems { small { (problem) } } }
+                    div { (localize(&precondition.title)) @for problem in &precondition.problems { small { (localize(problem)) } } }
                 } } }
             }
         }

@@ -10,7 +10,7 @@ use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, decimal, html, localize, tr, tr_in};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -29,11 +29,14 @@ pub(crate) async fn show(
 ) -> Result<Response, ErrorPage> {
     let drill = service::find(&app, &id).await?;
     let is_running = drill.verdict.is_none();
-    let title = tr!("{} failover drill of {}", kind_label(&drill), drill.node);
+    let title = match drill.is_abrupt() {
+        true => tr!("Abrupt failover drill of {}", drill.node),
+        false => tr!("Planned failover drill of {}", drill.node),
+    };
     let body = html! {
         div.head {
             h1 { (title) }
-            span #drill-verdict { (emphasized_badge(verdict_state(&drill), drill.outcome())) }
+            span #drill-verdict { (emphasized_badge(verdict_state(&drill), verdict_label(&drill))) }
             div.tools.end {
                 @if is_running {
                     a.button.no-script href={"/cluster/drills/" (drill.id)} { "Refresh" }
@@ -44,22 +47,22 @@ pub(crate) async fn show(
             }
         }
         @if is_running { (progress(&view, &app, &drill)) } @else {
-            p #drill-summary .note.info[drill.outcome() == "passed"].bad[drill.outcome() == "failed"] role="status" { (with_code(&drill.summary)) }
+            p #drill-summary .note.info[drill.outcome() == "passed"].bad[drill.outcome() == "failed"] role="status" { (with_code(&localize(&drill.summary))) }
         }
-        dl.tell.drill-figures { @for (label, text) in drill.figures() { div { dt { (label) } dd { (text) } } } }
+        dl.tell.drill-figures { @for (label, text) in figures(&drill) { div { dt { (label) } dd { (text) } } } }
         @if !drill.missed_runs.is_empty() { (missed_runs(&view, &drill)) }
         div.cols {
             section.panel {
                 header { h2 { "Timeline" } }
                 @if drill.timeline.is_empty() { p.pad.muted { "Nothing has happened yet." } } @else {
-                    ol.steps.pad { @for event in &drill.timeline { li { (event.text) small { (drill.format_offset(event)) } } } }
+                    ol.steps.pad { @for event in &drill.timeline { li { (localize(&event.text)) small { (decimal(drill.format_offset(event))) } } } }
                 }
             }
             section.panel { header { h2 { "Details" } } (details(&view, &drill)) }
         }
     };
     let refresh = LiveUpdate::Refresh(u32::from(is_running));
-    Ok(view.render(&format!("{title}: {}", drill.outcome()), &refresh, &body))
+    Ok(view.render(&format!("{title}: {}", verdict_label(&drill)), &refresh, &body))
 }
 
 fn progress(view: &View, app: &App, drill: &Drill) -> Markup {
@@ -67,7 +70,7 @@ fn progress(view: &View, app: &App, drill: &Drill) -> Markup {
     let has_no_master = view.cluster.as_ref().is_some_and(|status| status.master.is_none());
     html! {
         p.note.info role="status" {
-            @if let Some((number, (_, label))) = step { strong { "Step " (number) " of " (STEPS.len()) ": " (label) ". " } }
+            @if let Some((number, (_, label))) = step { strong { "Step " (number) " of " (STEPS.len()) ": " (tr(label)) ". " } }
             @if has_no_master { "The drill is waiting for the cluster to have a master. " }
             @if drill.is_abrupt() && app.link.welcome().name == drill.node {
                 "This page comes from " (drill.node) ", so it pauses while that node is offline. "
@@ -104,7 +107,7 @@ fn details(view: &View, drill: &Drill) -> Markup {
         (true, true) => tr(", the master and primary database"),
         (true, false) => tr(", the master"),
         (false, true) => tr(", the primary database"),
-        (false, false) => tr(""),
+        (false, false) => "",
     };
     html! {
         dl.facts.pad {
@@ -125,7 +128,7 @@ pub(crate) async fn list(
 ) -> Result<Response, ErrorPage> {
     let drills = service::list(&app).await?;
     let figure = |key, label, index: usize, rank: fn(&Drill) -> Option<i64>| {
-        let text = move |drill: &Drill| drill.figures().into_iter().nth(index).unwrap_or_default().1;
+        let text = move |drill: &Drill| figures(drill).into_iter().nth(index).unwrap_or_default().1;
         Column::new(key, label, text).rank(move |drill| rank(drill).unwrap_or(-1)).numeric()
     };
     let columns = vec![
@@ -135,8 +138,8 @@ pub(crate) async fn list(
             .primary(),
         Column::new("node", tr("Node"), |drill: &Drill| drill.node.clone()),
         Column::new("kind", tr("Failover"), |drill: &Drill| kind_label(drill).to_owned()).hide_on_phone(),
-        Column::new("verdict", tr("Verdict"), |drill: &Drill| drill.outcome().to_owned())
-            .markup(|drill| labelled_badge(verdict_state(drill), drill.outcome())),
+        Column::new("verdict", tr("Verdict"), |drill: &Drill| verdict_label(drill).to_owned())
+            .markup(|drill| labelled_badge(verdict_state(drill), verdict_label(drill))),
         figure("detect", tr("Detect"), 0, |drill| drill.detected_ms).hide_when_narrow(),
         figure("reassign", tr("Reassign"), 1, |drill| drill.reassigned_ms).hide_when_narrow(),
         figure("result", tr("First result"), 2, |drill| drill.first_result_ms).hide_on_phone(),
@@ -145,7 +148,7 @@ pub(crate) async fn list(
         figure("redundant", tr("Full redundancy"), 5, |drill| drill.redundant_ms).hide_when_narrow(),
         Column::new("user", tr("User"), |drill: &Drill| drill.user.clone()).hide_when_narrow(),
     ];
-    let list = List::new("drill", columns).empty(
+    let list = List::new(countable("drill"), columns).empty(
         html! { strong { "No drills yet" } "A drill stops a node on purpose and measures the failover." },
     );
     let page = list.paginate(&query, drills);
@@ -164,7 +167,7 @@ pub(crate) async fn list(
 }
 
 fn kind_label(drill: &Drill) -> &'static str {
-    if drill.is_abrupt() { tr("Abrupt") } else { tr("Planned") }
+    if drill.is_abrupt() { tr_in("failover", "Abrupt") } else { tr_in("failover", "Planned") }
 }
 
 fn verdict_state(drill: &Drill) -> &'static str {
@@ -174,4 +177,22 @@ fn verdict_state(drill: &Drill) -> &'static str {
         "interrupted" => "warning",
         _ => "not_init",
     }
+}
+
+fn verdict_label(drill: &Drill) -> &str {
+    match drill.outcome() {
+        "passed" => tr_in("drill", "passed"),
+        "failed" => tr_in("drill", "failed"),
+        "interrupted" => tr_in("drill", "interrupted"),
+        "running" => tr_in("drill", "running"),
+        other => other,
+    }
+}
+
+/// Translates [`Drill::figures`], which the command line shows too.
+fn figures(drill: &Drill) -> [(&'static str, String); 6] {
+    drill.figures().map(|(label, text)| match text.as_str() {
+        "pending" => (tr(label), tr("pending").to_owned()),
+        text => (tr(label), decimal(localize(text))),
+    })
 }

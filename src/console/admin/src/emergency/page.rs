@@ -70,7 +70,7 @@ pub(crate) fn emergency_page(
                 }
             }
         }
-        p.muted { "On the machine's screen or serial console, press " strong { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
+        p.muted { "On the machine's screen or serial console, press " strong translate="no" { "b" } " and enter the code. The code is valid for one login, and everything typed in the shell \
             is recorded in the journal. Each machine has its own code. API: " code { "POST /api/v1/emergency-login" } "." }
     };
     view.render(tr("Emergency login"), &LiveUpdate::Refresh(0), &body)

@@ -10,7 +10,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::form::{self, ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, format};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
 use elpis_store::{HISTORY_RETENTION_SETTINGS, HISTORY_SETTINGS, ReleaseRetentionHold};
@@ -46,7 +46,7 @@ async fn render_page(
         div.head { h1 { "History database" } span.sub { "archive old data to a separate database" } }
         @if let Some(notice) = history.hold_notice() {
             form.note method="post" action="/settings/history/release-hold" {
-                p { (format::with_code(&notice)) }
+                p { (format::with_code(&localize(&notice))) }
                 @if view.caller.may(&super::SET) && !history.hold.paused {
                     (view.csrf())
                     div.tools { button.button.danger disabled[!view.writable] { "Let retention delete this data" } }
@@ -107,7 +107,7 @@ fn test_result(test: &HistoryTest) -> Markup {
             (storage_note(&test.storage_notice))
         } @else {
             div.note.bad role="alert" {
-                strong { "Test failed. " } (test.problem)
+                strong { "Test failed. " } (localize(&test.problem))
                 @for statement in &test.statements { p { code { (statement) ";" } } }
             }
         }
@@ -117,7 +117,7 @@ fn test_result(test: &HistoryTest) -> Markup {
 fn progress_panel(view: &View, state: &HistoryStatus) -> Markup {
     let time = |at: i64| match at {
         0 => tr("none yet").to_owned(),
-        at => view.format_time(at, "before %Y-%m-%d %H:%M"),
+        at => tr!("before {}", view.format_time(at, "%Y-%m-%d %H:%M")),
     };
     let (numbers, events, problem) = (&state.numbers, &state.events, &state.problem);
     let archives_events = state.event_days != 0 || events.rows != 0;
@@ -126,7 +126,7 @@ fn progress_panel(view: &View, state: &HistoryStatus) -> Markup {
         (storage_note(&state.storage_notice))
         section.panel { header { h2 { "Progress" } } dl.facts.pad {
             dt { "Server" } dd { @if state.reachable { "available" } @else { "unavailable" } }
-            dt { "Archiving" } dd { @if !state.archiving { "stopped" } @else if problem.is_empty() { "on" } @else { "interrupted" } }
+            dt { "Archiving" } dd { @if !state.archiving { "stopped" } @else if problem.is_empty() { (tr_in("archiving", "on")) } @else { "interrupted" } }
             @if !state.nodes.is_empty() { dt { "Nodes" } dd { (state.nodes.join(", ")) } }
             dt { "Numeric samples copied" } dd { (numbers.rows) }
             dt { "Data copied" } dd { (time(numbers.copied_until)) }
@@ -141,15 +141,15 @@ fn progress_panel(view: &View, state: &HistoryStatus) -> Markup {
 }
 
 fn storage_note(notice: &str) -> Markup {
-    html! { @if !notice.is_empty() { p.note { (notice) } } }
+    html! { @if !notice.is_empty() { p.note { (localize(notice)) } } }
 }
 
 fn server_error_banner(problem: &str) -> Markup {
-    html! { @if !problem.is_empty() { p.note.bad role="alert" { (problem) } } }
+    html! { @if !problem.is_empty() { p.note.bad role="alert" { (localize(problem)) } } }
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, &SettingValues::new(), tr(""), None).await
+    render_page(&view, &app, &SettingValues::new(), "", None).await
 }
 
 pub(crate) async fn submit(
@@ -179,7 +179,7 @@ pub(crate) async fn submit(
     };
     values.insert(SAME_HOST_FIELD.to_owned(), format_bool(same_host));
     match result {
-        Ok(test) => render_page(&view, &app, &values, tr(""), Some(test)).await,
+        Ok(test) => render_page(&view, &app, &values, "", Some(test)).await,
         Err(error) => {
             Ok((error.status, render_page(&view, &app, &values, &error.message, None).await?).into_response())
         }

@@ -9,7 +9,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in};
 use elpis_monitor::format::format_quantity;
 use elpis_monitor::time::format_time;
 use elpis_store::{JobRow, JobState, RunJob};
@@ -49,15 +49,15 @@ fn job_list(view: &View) -> List<'_, JobRow> {
             .markup(|job| labelled_badge(state(job).0, state(job).1)),
         Column::new("name", tr("Job"), |job: &JobRow| job.name.clone())
             .primary()
-            .markup(|job| html! { (job.name) small { (job.description) } }),
+            .markup(|job| html! { (job.name) small { (localize(&job.description)) } }),
         Column::new("node", tr("Node"), |job: &JobRow| job.node.clone()).hide_on_phone(),
         Column::new("started", tr("Last run"), move |job: &JobRow| time(job.started))
             .markup(|job| view.relative_time(job.started))
             .hide_on_phone(),
-        Column::new(tr(""), tr("Duration"), duration).numeric().class("nowrap").hide_when_narrow(),
-        Column::new(tr(""), tr("Result"), |job: &JobRow| job.result.clone())
+        Column::new("", tr("Duration"), duration).numeric().class("nowrap").hide_when_narrow(),
+        Column::new("", tr("Result"), |job: &JobRow| localize(&job.result))
             .class("text")
-            .markup(|job| html! { (ellipsize(&job.result, 400)) }),
+            .markup(|job| html! { (ellipsize(&localize(&job.result), 400)) }),
         Column::new("next", tr("Next run"), move |job: &JobRow| time(job.next_run))
             .class("nowrap")
             .hide_on_phone()
@@ -68,16 +68,16 @@ fn job_list(view: &View) -> List<'_, JobRow> {
             (view.csrf()) button.button disabled[!view.writable] { "Run now" span.vh { ": " (job.name) } }
         }
     })));
-    List::new("job", columns).empty(html! { strong { "No jobs yet" } "Jobs appear once the cluster has assigned the first one to a worker." })
+    List::new(countable("job"), columns).empty(html! { strong { "No jobs yet" } "Jobs appear once the cluster has assigned the first one to a worker." })
 }
 
 /// Returns the state to show for a job, and its label.
 fn state(job: &JobRow) -> (&'static str, &'static str) {
     match job.state {
         JobState::New => ("not_init", tr("not run yet")),
-        JobState::Running => ("normal", "running"),
-        JobState::Done => ("normal", "done"),
-        JobState::Failed => ("critical", "failed"),
+        JobState::Running => ("normal", tr_in("job", "running")),
+        JobState::Done => ("normal", tr_in("job", "done")),
+        JobState::Failed => ("critical", tr_in("job", "failed")),
     }
 }
 

@@ -12,7 +12,7 @@ use elpis_console_core::node_status::{JoinProgress, Status};
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use serde::Deserialize;
@@ -25,7 +25,7 @@ pub(crate) struct JoinQuery {
 }
 
 pub(crate) async fn show(view: View, Query(query): Query<JoinQuery>) -> Response {
-    join_page(&view, &query.address, false, tr(""))
+    join_page(&view, &query.address, false, "")
 }
 
 pub(crate) async fn submit(
@@ -37,7 +37,7 @@ pub(crate) async fn submit(
     let request = JoinRequest {
         address: form.get("address").to_owned(),
         join_code: SecretString(form.get("words").to_owned()),
-        witness: form.is_checked(tr("witness")),
+        witness: form.is_checked("witness"),
     };
     Ok(match start_join(&view.caller, &app, &request).await {
         // The cluster page updates live and shows the progress of the join.
@@ -62,7 +62,7 @@ pub(crate) fn join_page(view: &View, address: &str, is_witness: bool, error: &st
     let fields = html! {
         (form.field("address", tr("Appliance address")).default(address).required().hint(tr("Its IP address, as shown on its screen.")).text())
         (form.field("words", tr("Join code")).required().hint(tr("The six words on the appliance's screen.")).text())
-        (form.field(tr("witness"), tr("Add as a witness")).default(if is_witness { "yes" } else { "no" }).hint(WITNESS_HINT).checkbox())
+        (form.field("witness", tr("Add as a witness")).default(if is_witness { "yes" } else { "no" }).hint(tr(WITNESS_HINT)).checkbox())
     };
     let body = html! {
         div.head { h1 { "Add a node" } a href="/cluster" { "Back to cluster" } }
@@ -92,7 +92,7 @@ pub(crate) fn waiting_machines(status: &Status, may_accept: bool) -> Markup {
         @if let Some(accept) = &status.accept { (join_progress(accept)) }
         @if !status.waiting.is_empty() { table { tbody { @for candidate in &status.waiting { tr {
             td { strong { (candidate.name) } " at " span.mono { (candidate.address) } " is waiting to join"
-                @if candidate.live { ". " (LIVE_MEDIA_WARNING) } }
+                @if candidate.live { ". " (tr(LIVE_MEDIA_WARNING)) } }
             @if may_accept { td.num { a.button href=(format!("/cluster/accept?address={}", candidate.address)) { "Add to cluster" } } }
         } } } } }
     }
@@ -101,18 +101,20 @@ pub(crate) fn waiting_machines(status: &Status, may_accept: bool) -> Markup {
 fn join_progress(accept: &JoinProgress) -> Markup {
     let name = if accept.name.is_empty() { &accept.address } else { &accept.name };
     let step = match accept.step.as_str() {
-        "connect" => tr("is being contacted"),
-        "prove" => tr("is verifying the join code"),
-        "check" => tr("is reporting its identity and whether it can join"),
-        "offer" => tr("is receiving the cluster's address"),
-        "join" => tr("is discarding its own cluster and joining this one, which takes a minute or two"),
-        _ => tr("is about to join"),
+        "connect" => tr!("{name} is being contacted"),
+        "prove" => tr!("{name} is verifying the join code"),
+        "check" => tr!("{name} is reporting its identity and whether it can join"),
+        "offer" => tr!("{name} is receiving the cluster's address"),
+        "join" => {
+            tr!("{name} is discarding its own cluster and joining this one, which takes a minute or two")
+        }
+        _ => tr!("{name} is about to join"),
     };
     html! {
         p.pad role="status" {
-            @if !accept.error.is_empty() { (labelled_badge("critical", tr("join failed"))) " " (name) ": " (accept.error) }
-            @else if accept.done { (labelled_badge("normal", "joined")) " " (name) " is now a cluster member" }
-            @else { (labelled_badge("not_init", tr("in progress"))) " " (name) " " (step) }
+            @if !accept.error.is_empty() { (labelled_badge("critical", tr("join failed"))) " " (name) ": " (localize(&accept.error)) }
+            @else if accept.done { (labelled_badge("normal", tr("joined"))) " " (name) " is now a cluster member" }
+            @else { (labelled_badge("not_init", tr("in progress"))) " " (step) }
         }
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn submit(
 }
 
 async fn save(machine: &Machine, input: &SettingValues) -> Result<MachineOutcome, ApiError> {
-    let value = |name: &str| input.get(name).map_or(tr(""), String::as_str);
+    let value = |name: &str| input.get(name).map_or("", String::as_str);
     if machine.caller.performs(&UNLOCK_SCREEN) {
         return machine.set_screen_password(None).await;
     }
@@ -47,7 +47,7 @@ async fn save(machine: &Machine, input: &SettingValues) -> Result<MachineOutcome
         return machine.set_screen_password(Some(SecretString(value("password").to_owned()))).await;
     }
     if machine.status().await?.ssh_keys.join(",") != value("was.ssh") {
-        let why = tr("ssh: somebody else has changed the keys; repeat your change");
+        let why = "ssh: somebody else has changed the keys; repeat your change";
         return Err(ApiError::new(StatusCode::CONFLICT, why));
     }
     machine.set_ssh_keys(value("ssh")).await

@@ -7,7 +7,7 @@ use elpis_api::machine::{DiagnosticRequest, DiagnosticResult};
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::{View, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::SettingValues;
 
 const TAB: &str = "/diagnostics";
@@ -24,7 +24,7 @@ pub(super) async fn submit(
 ) -> Response {
     let form = FormState::new(input);
     let request =
-        DiagnosticRequest { tool: form.get("tool").to_owned(), target: form.get(tr("target")).to_owned() };
+        DiagnosticRequest { tool: form.get("tool").to_owned(), target: form.get("target").to_owned() };
     match machine.diagnose(request).await {
         Ok(result) => render(&view, &machine, &form, Some(&result)),
         Err(error) => {
@@ -38,8 +38,8 @@ fn render(view: &View, machine: &Machine, form: &FormState, result: Option<&Diag
         section.panel { form.pad method="post" action=(machine.url(TAB)) {
             (view.csrf())
             (form.with_summary_heading(tr("Not run."), &html! {
-                (form.field(tr("target"), tr("Target")).hint(tr("A host name or IP address.")).required().text())
-                (form.field("tool", tr("Test")).default("ping").radios(TOOLS))
+                (form.field("target", tr("Target")).hint(tr("A host name or IP address.")).required().text())
+                (form.field("tool", tr_in("noun", "Test")).default("ping").radios(TOOLS.map(|(value, label)| (value, tr(label)))))
             }))
             div.tools { button.button.main { "Run on " (machine.node) } span.muted { "Takes up to 12 seconds." } }
         } }

@@ -7,7 +7,7 @@ use elpis_api::machine::{MachineOutcome, MachineStatus};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use maud::Markup;
 
 /// The end of each tab's path, and its label.
@@ -22,7 +22,7 @@ const TABS: [(&str, &str); 5] = [
 pub(super) fn render(view: &View, machine: &Machine, tab: &str, content: &Markup) -> Response {
     let node = view.cluster.as_ref().map(|status| status.nodes.iter().find(|node| node.name == machine.node));
     if node == Some(None) {
-        let why = tr!("The cluster has no node {:.64}. Select one on the Cluster page.", machine.node);
+        let why = format!("The cluster has no node {:.64}. Select one on the Cluster page.", machine.node);
         return ErrorPage(ApiError::not_found(why)).into_response();
     }
     let body = html! {
@@ -30,12 +30,12 @@ pub(super) fn render(view: &View, machine: &Machine, tab: &str, content: &Markup
         div.head { h1 { (machine.node) } @if let Some(node) = node.flatten() { (state_badge(node)) } }
         nav.tabs.wrapping aria-label="Node pages" {
             @for (path, label) in TABS { @if view.may_open(&format!("/cluster/nodes/{{node}}{path}")) {
-                a href=(machine.url(path)) aria-current=[(path == tab).then_some("page")] { (label) }
+                a href=(machine.url(path)) aria-current=[(path == tab).then_some("page")] { (tr(label)) }
             } }
         }
         (content)
     };
-    let label = TABS.iter().find(|(path, _)| *path == tab).map_or(tr(""), |(_, label)| label);
+    let label = TABS.iter().find(|(path, _)| *path == tab).map_or("", |(_, label)| tr(label));
     view.render(&tr!("{label} of {}", machine.node), &LiveUpdate::Refresh(0), &body)
 }
 
@@ -61,8 +61,9 @@ pub(super) fn redirect(view: &View, machine: &Machine, tab: &str, outcome: &Mach
     flash::redirect_with_text(view, &machine.url(tab), &sentence(&outcome.message))
 }
 
-/// Turns a message for the command line into a sentence.
+/// Turns a message for the command line into a sentence in the current language.
 pub(super) fn sentence(message: &str) -> String {
+    let message = localize(message);
     let mut rest = message.trim().trim_end_matches('.').chars();
     rest.next().into_iter().flat_map(char::to_uppercase).chain(rest).chain(['.']).collect()
 }

@@ -18,7 +18,7 @@ const PRIORITIES: [(&str, &str); 3] = [("", "All"), ("warning", "Warnings and er
 pub(super) async fn show(view: View, machine: Machine, Query(query): Query<SettingValues>) -> Response {
     let mut form = FormState::new(query);
     let is_download = form.is_checked("download");
-    let [from, to] = [tr("from"), tr("to")].map(|name| form.date_time(name, view.now, &view.zone));
+    let [from, to] = ["from", "to"].map(|name| form.date_time(name, view.now, &view.zone));
     let [service, priority, search] = ["service", "priority", "search"].map(|name| form.get(name).to_owned());
     let limit = if is_download { MAX_LOG_ENTRIES } else { DEFAULT_LOG_ENTRIES };
     let mut journal = None;
@@ -34,9 +34,9 @@ pub(super) async fn show(view: View, machine: Machine, Query(query): Query<Setti
             (form.with_summary_heading(tr("Cannot show the logs."), &html! { div.journal-filters {
                 (form.field("search", tr("Text")).text())
                 (form.field("service", tr("Service")).hint(tr("Such as data-server, elpis or kernel.")).text())
-                (form.field("priority", tr("Priority")).select(PRIORITIES))
-                (form.field(tr("from"), tr("From")).date_time())
-                (form.field(tr("to"), tr("To")).date_time())
+                (form.field("priority", tr("Priority")).select(PRIORITIES.map(|(value, label)| (value, tr(label)))))
+                (form.field("from", tr("From")).date_time())
+                (form.field("to", tr("To")).date_time())
             } }))
             div.tools { button.button.main { "Show logs" } button.button name="download" value="yes" { "Download" } }
         } }
@@ -54,8 +54,8 @@ fn entries(view: &View, journal: &Journal) -> Markup {
             div {
                 @match entry.priority.as_str() {
                     "notice" | "info" | "debug" => {}
-                    "warning" => { (labelled_badge("warning", "warning")) " " }
-                    priority => { (labelled_badge("critical", priority)) " " }
+                    "warning" => { (labelled_badge("warning", tr("warning"))) " " }
+                    priority => { (labelled_badge("critical", tr(priority))) " " }
                 }
                 span.mono.tool-output { (entry.message) }
             }
@@ -66,7 +66,7 @@ fn entries(view: &View, journal: &Journal) -> Markup {
 
 /// Returns a text file with one line per entry, oldest first.
 fn download(node: &str, journal: &Journal) -> Response {
-    let mut text = if journal.is_truncated { tr("Older entries are omitted.\n") } else { tr("") }.to_owned();
+    let mut text = if journal.is_truncated { "Older entries are omitted.\n" } else { "" }.to_owned();
     for JournalEntry { at_ms, service, priority, message } in journal.entries.iter().rev() {
         let time = format_utc(at_ms / 1000, "%Y-%m-%dT%H:%M:%S");
         let line = format!("{time}.{:03}Z {service} {priority}: {message}", at_ms % 1000);

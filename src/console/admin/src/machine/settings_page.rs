@@ -10,13 +10,13 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use std::net::IpAddr;
 
 fn tab(is_network: bool) -> &'static str {
-    if is_network { tr("") } else { "/system" }
+    if is_network { "" } else { "/system" }
 }
 
 pub(super) async fn show<const IS_NETWORK: bool>(
@@ -51,7 +51,8 @@ async fn save(
 ) -> Result<MachineOutcome, ApiError> {
     for MachineSetting { name, value, .. } in machine.status().await?.settings {
         if expected.get(&name).is_some_and(|expected| *expected != value) {
-            let why = tr!("{name}: it has changed to {value:?} in the meantime; save again to replace that");
+            let why =
+                format!("{name}: it has changed to {value:?} in the meantime; save again to replace that");
             return Err(ApiError::new(StatusCode::CONFLICT, why));
         }
     }
@@ -64,7 +65,7 @@ pub(super) async fn confirm(
     _: CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     Ok(match machine.confirm_network().await {
-        Ok(outcome) => layout::redirect(&view, &machine, tr(""), &outcome),
+        Ok(outcome) => layout::redirect(&view, &machine, "", &outcome),
         Err(error) => {
             let form = FormState::default().with_errors(&error);
             (error.status, render(&view, &machine, true, &form).await?).into_response()
@@ -114,14 +115,14 @@ fn fields(form: &FormState, settings: &[&MachineSetting]) -> Markup {
         let hint = tr!("{} Example: {}", sentence(&setting.help), setting.example);
         html! {
             input type="hidden" name={"was." (setting.name)} value=(setting.value);
-            (form.field(&setting.name, &setting.label).hint(&hint).default(&setting.value).text())
+            (form.field(&setting.name, &localize(&setting.label)).hint(&hint).default(&setting.value).text())
         }
     };
     html! { @for (index, section) in settings.chunk_by(|a, b| a.section == b.section).enumerate() {
         @let fields = html! { @for setting in section { (field(setting)) } };
         @if index > 0 && section[0].is_network {
-            @let state = if section.iter().all(|setting| setting.value.is_empty()) { "unused" } else { "in use" };
-            (form::advanced(&format!("{} ({state})", section[0].section), &fields))
+            @let state = if section.iter().all(|setting| setting.value.is_empty()) { tr("unused") } else { tr("in use") };
+            (form::advanced(&format!("{} ({state})", localize(&section[0].section)), &fields))
         } @else { (fields) }
     } }
 }
@@ -133,9 +134,9 @@ fn notices(view: &View, machine: &Machine, status: &MachineStatus) -> Markup {
                 (view.csrf())
                 span { (with_code(&sentence(&trial.summary))) }
                 @if trial.needs_confirmation && view.may(&super::CONFIRM_NETWORK) { button.button.main { "Keep these settings" } }
-                @if trial.seconds_left.is_some() { a.button href=(machine.url(tr(""))) { "Refresh" } }
+                @if trial.seconds_left.is_some() { a.button href=(machine.url("")) { "Refresh" } }
                 @if let Some(host) = static_host(&status.settings).filter(|_| trial.needs_confirmation) {
-                    a.button href={"https://" (host) (machine.url(tr("")))} { "Open at " (host) }
+                    a.button href={"https://" (host) (machine.url(""))} { "Open at " (host) }
                 }
             }
         }
@@ -160,7 +161,7 @@ fn ports(status: &MachineStatus) -> Markup {
             tbody { @for port in &status.ports { tr {
                 td { (port.name) }
                 td {
-                    @if port.has_link { (labelled_badge("normal", "up")) } @else { (labelled_badge(tr("unknown"), tr("no link"))) }
+                    @if port.has_link { (labelled_badge("normal", tr_in("link", "up"))) } @else { (labelled_badge("unknown", tr("no link"))) }
                     @if let Some(speed) = port.speed_mbps { " " span.muted { (speed) "\u{a0}Mbit/s" } }
                 }
                 td.mono { @for address in &port.addresses { div { (address) } } }
@@ -175,17 +176,28 @@ fn time_sources(status: &MachineStatus) -> Markup {
     html! { section.panel {
         header {
             h2 { "Clock" }
-            @if is_synchronized { (labelled_badge("normal", "synchronized")) } @else { (labelled_badge("warning", tr("not synchronized"))) }
+            @if is_synchronized { (labelled_badge("normal", tr("synchronized"))) } @else { (labelled_badge("warning", tr("not synchronized"))) }
         }
         @if let Some(error) = &status.time_error { p.pad { (sentence(error)) } }
         @else if status.time_sources.is_empty() { p.pad { "No time server was found. Set one below, or check the DNS servers." } }
         @else { div.scroll tabindex="0" role="region" aria-label="Time servers" { table {
-            thead { tr { th { "Time server" } th { "State" } th { "Offset" } } }
+            thead { tr { th { "Time server" } th { "State" } th { (tr_in("clock", "Offset")) } } }
             tbody { @for source in &status.time_sources { tr {
                 td.mono { (source.address) }
-                td { (source.state) }
-                td { @if let Some(offset) = source.offset_ms { (format!("{offset:+.1}\u{a0}ms")) } }
+                td { (source_state_label(&source.state)) }
+                td { @if let Some(offset) = source.offset_ms { (decimal(format!("{offset:+.1}\u{a0}ms"))) } }
             } } }
         } } }
     } }
+}
+
+fn source_state_label(state: &str) -> &str {
+    match state {
+        "selected" => tr_in("time server", "selected"),
+        "usable" => tr_in("time server", "usable"),
+        "unusable" => tr_in("time server", "unusable"),
+        "wrong" => tr_in("time server", "wrong"),
+        "unreachable" => tr("unreachable"),
+        other => other,
+    }
 }

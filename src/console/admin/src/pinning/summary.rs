@@ -1,5 +1,6 @@
 //! Shows a pin on the pages of agents, modules and groups.
 
+use crate::cluster::labels::node_state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;
@@ -9,7 +10,7 @@ use maud::Markup;
 /// Renders a pin's nodes, each with its state unless it is up, and its fallback.
 pub(crate) fn nodes(view: &View, names: &[String], has_fallback: bool) -> Markup {
     let state = |name: &str| match view.cluster.as_ref()?.nodes.iter().find(|node| node.name == name) {
-        Some(node) => Some(node.state.as_str()).filter(|state| *state != "up"),
+        Some(node) => Some(node.state.as_str()).filter(|state| *state != "up").map(node_state_label),
         None => Some(tr("not in the cluster")),
     };
     html! {

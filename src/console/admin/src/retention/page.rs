@@ -13,7 +13,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, format};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::{CompactionSettings, CompactionSkipReason};
 use maud::Markup;
@@ -42,11 +42,15 @@ pub(super) async fn render_page(
         div.head { h1 { "Retention" } span.sub { "how long data is stored" } }
         (crate::time::page::notice(view, &clock))
         @if history.enabled { p.note.info {
-            @if history.event_days > 0 { "Numeric data and events are" } @else { "Numeric data is" } " archived to the "
-            a href="/settings/history" { "history database" }
-            " and then removed from the main database, so the retention set here does not currently apply to that data."
+            @if history.event_days > 0 {
+                    "Numeric data and events are archived to the " a href="/settings/history" { "history database" }
+                    " and then removed from the main database, so the retention set here does not currently apply to that data."
+                } @else {
+                    "Numeric data is archived to the " a href="/settings/history" { "history database" }
+                    " and then removed from the main database, so the retention set here does not currently apply to that data."
+                }
         } }
-        @if let Some(notice) = history.hold_notice() { p.note { (format::with_code(&notice)) " " a href="/settings/history" { "History database" } } }
+        @if let Some(notice) = history.hold_notice() { p.note { (format::with_code(&localize(&notice))) " " a href="/settings/history" { "History database" } } }
         @if saved { p.note.info role="status" { "Saved. Expired data will be deleted within an hour." } }
         div.cols.even {
             section.panel {

@@ -12,7 +12,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, format};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::{ModuleType, SettingValues};
 use elpis_store::RequestPurge;
 use maud::Markup;
@@ -21,15 +21,15 @@ use std::sync::Arc;
 const SELECTION_FIELDS: [&str; 5] = ["agent", "group", "type", "older_than", "include_archived"];
 
 pub(super) fn panel(view: &View, form: &FormState) -> Markup {
-    let types = ModuleType::all().map(|(_, name, description)| (name, description));
+    let types = ModuleType::all().map(|(_, name, description)| (name, tr(description)));
     html! { section.panel {
         header { h2 { "Purge data" } span.muted { "delete old data of specific modules before it expires" } }
         form.pad method="post" action="/settings/purge" {
             (view.csrf())
             (form.with_summary_heading(tr("Nothing was deleted."), &html! {
-                (form.field(tr("agent"), tr("Agent")).placeholder(tr("any")).picker(Picker::Agent))
+                (form.field("agent", tr("Agent")).placeholder(tr("any")).picker(Picker::Agent))
                 (form.field("group", tr("Group")).placeholder(tr("any")).picker(Picker::Group))
-                (form.field("type", tr("Module type")).select(std::iter::once((tr(""), tr("any"))).chain(types)))
+                (form.field("type", tr("Module type")).select(std::iter::once(("", tr("any"))).chain(types)))
                 (form.field("older_than", tr("Older than (days)")).required().number())
                 (form.field("include_archived", tr("Include archived data")).checkbox())
             }))
@@ -77,12 +77,12 @@ fn confirmation_page(view: &View, form: &FormState, command: &RequestPurge) -> R
     let rows = command.counts.rows();
     let body = html! {
         section.panel.sheet {
-            header { h1 { "Purge data older than " (count_of(command.days, "day")) " for " (command.description) } }
-            @if let Some(notice) = command.counts.notice() { p.note { (format::with_code(notice)) } }
+            header { h1 { "Purge data older than " (count_of(command.days, "day")) " for " (localize(&command.description)) } }
+            @if let Some(notice) = command.counts.notice() { p.note { (format::with_code(&localize(notice))) } }
             @if rows == 0 { div.empty { strong { "Nothing to delete" } "These modules have no data that old. " a href="/settings/retention" { "Back to retention" } } }
             @else { form.pad method="post" action="/settings/purge" {
                 (view.csrf())
-                ul { @for kind in command.counts.descriptions() { li { (kind) } } }
+                ul { @for kind in command.counts.descriptions() { li { (localize(&kind)) } } }
                 p { "Deleted data can be recovered only from a backup." }
                 @for name in SELECTION_FIELDS { input type="hidden" name=(name) value=(form.get(name)); }
                 input type="hidden" name="rows" value=(rows);

@@ -1,13 +1,14 @@
 //! The data, network and trap servers of all nodes, with their queues.
 
 use super::service::{server_status, server_type};
+use crate::cluster::labels::node_state_label;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::self_monitoring::AGENT_NAME;
 use elpis_store::ServerRow;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub(crate) async fn show(
 ) -> Result<Response, ErrorPage> {
     let servers = view.caller.store(&app)?.servers().await?;
     let has_servers = !servers.is_empty();
-    let list = List::new("server", columns(&view))
+    let list = List::new(countable("server"), columns(&view))
         .empty(html! { strong { "No servers listed yet" } "They appear once all nodes run a version with self-monitoring." });
     let page = list.paginate(&query, servers);
     if query.wants_csv() {
@@ -42,7 +43,7 @@ pub(crate) async fn show(
 fn status(view: &View, server: &ServerRow) -> &'static str {
     match view.cluster.as_ref().is_some_and(|cluster| cluster.is_current()) {
         true => server_status(server, view.now),
-        false => tr("unknown"),
+        false => "unknown",
     }
 }
 
@@ -51,15 +52,15 @@ fn columns(view: &View) -> Vec<Column<'_, ServerRow>> {
         if status(view, server) == "up" { text } else { String::new() }
     };
     vec![
-        Column::new("status", tr("Status"), move |server: &ServerRow| status(view, server).to_owned()).markup(move |server| {
+        Column::new("status", tr("Status"), move |server: &ServerRow| node_state_label(status(view, server)).to_owned()).markup(move |server| {
             let status = status(view, server);
             let state = match status {
                 "up" => "normal",
                 "stopped" => "not_init",
                 "down" => "critical",
-                _ => tr("unknown"),
+                _ => "unknown",
             };
-            html! { (labelled_badge(state, status)) @if status == "unknown" { small { "last seen " (view.timestamp(server.keepalive)) } } }
+            html! { (labelled_badge(state, node_state_label(status))) @if status == "unknown" { small { "last seen " (view.timestamp(server.keepalive)) } } }
         }),
         Column::new("node", tr("Node"), |server: &ServerRow| server.name.clone()).primary().markup(move |server| {
             html! { (server.name) @if server.is_master && status(view, server) == "up" { small { "master" } } }

@@ -11,10 +11,12 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_console_core::ui::{ErrorPage, count_of, format_utc, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, count_of, labelled_badge};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::format::format_size;
+use elpis_reports::labels::format_in_zone;
 use elpis_store::TableSize;
+use jiff::tz::TimeZone;
 use maud::Markup;
 use std::sync::Arc;
 
@@ -67,7 +69,7 @@ fn tables_panel(title: &str, tables: &[TableSize]) -> Markup {
     html! { section.panel {
         header { h2 { (title) } span.muted { "largest first" } }
         div.scroll tabindex="0" role="region" aria-label=(title) { table {
-            thead { tr { th { "Table" } th.num { "Size" } th.num { "Share" } th.num { "Rows (approx.)" } } }
+            thead { tr { th { "Table" } th.num { "Size" } th.num { (tr_in("proportion", "Share")) } th.num { "Rows (approx.)" } } }
             tbody { @for table in tables.iter().take(MAX_LISTED_TABLES) { tr {
                 td.name.mono.nowrap { (table.name) }
                 td.num.nowrap { (format_size(table_bytes(table) as f64)) }
@@ -88,7 +90,7 @@ fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes
                 (format_size(history.tables.iter().map(table_bytes).sum::<i64>() as f64))
                 small { @if url == "here" { "on the nodes" } @else { "server: " (history.server) } }
             } @else {
-                (labelled_badge(tr("unknown"), tr("unavailable"))) small { "its size cannot be read" }
+                (labelled_badge("unknown", tr("unavailable"))) small { "its size cannot be read" }
             } } }
         }
         div { dt { "Numeric data growth" } dd { @match samples.growth(now) {
@@ -100,9 +102,9 @@ fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes
         }
         div { dt { "Next deletion" } dd { @match storage.next_purge() {
             _ if storage.is_archiving => { "after archiving" small { a href="/settings/history" { "the history database" } " receives old numeric data" } }
-            Some((until, at)) => { (view.format_time(at, "%Y-%m-%d")) small { "numeric data from " (format_utc(until - 1, "%B %Y")) ", when the whole month has expired" } }
+            Some((until, at)) => { (view.format_time(at, "%Y-%m-%d")) small { "numeric data from " (format_in_zone(until - 1, &TimeZone::UTC, "%B %Y")) ", when the whole month has expired" } }
             None if storage.main_days > 0 => { "not scheduled yet" small { "numeric data is retained for " (count_of(i64::from(storage.main_days), "day")) } }
-            None => { "none" small { "numeric data is retained forever" } }
+            None => { (tr_in("deletion", "none")) small { "numeric data is retained forever" } }
         } } }
         div { dt { a href="/cluster/backups" { "Backups" } } dd {
             (labelled_badge(backup_state, backup_label))

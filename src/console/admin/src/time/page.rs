@@ -7,7 +7,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash, format};
-use elpis_i18n::html;
+use elpis_i18n::{html, localize};
 use elpis_monitor::clock::ClockHistory;
 use elpis_store::ConfirmTime;
 use maud::Markup;
@@ -18,7 +18,7 @@ pub(crate) fn notice(view: &View, clock: &ClockHistory) -> Markup {
         @if let Some(notice) = clock.notice() {
             form.note method="post" action="/settings/clock/confirm" {
                 (view.csrf())
-                p { (format::with_code(&notice)) "." }
+                p { (format::with_code(&localize(&notice))) "." }
                 p {
                     "Cluster time is now " strong { (view.format_time(view.now, "%Y-%m-%d %H:%M %Z")) }
                     ". Confirming a wrong time deletes data that has not expired."

@@ -18,7 +18,7 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use serde::Deserialize;
@@ -47,7 +47,7 @@ pub(crate) struct UpdatePlan {
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Response {
-    render(&view, &app, tr("")).await
+    render(&view, &app, "").await
 }
 
 async fn render(view: &View, app: &App, error: &str) -> Response {
@@ -86,7 +86,7 @@ pub(crate) async fn submit_image(
     }
     let field = form.next_field().await.map_err(invalid)?;
     let Some(mut field) = field.filter(|field| field.name() == Some("image")) else {
-        return Ok(render(&view, &app, tr("Choose an image file first.")).await);
+        return Ok(render(&view, &app, "Choose an image file first.").await);
     };
     let (sender, mut receiver) = mpsc::channel::<Result<Bytes, Error>>(BUFFERED_CHUNKS);
     let body = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
@@ -146,7 +146,7 @@ pub(crate) async fn submit_action(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let action = form.get(ACTION_FIELD).map_or(tr(""), String::as_str);
+    let action = form.get(ACTION_FIELD).map_or("", String::as_str);
     let with_pause = form.get("with_pause").is_some_and(|value| value != "no");
     let (path, body) = match action {
         "start" => ("/v1/update/start", json!({ "with_pause": with_pause })),
@@ -156,7 +156,7 @@ pub(crate) async fn submit_action(
             return Ok((refused.status, render(&view, &app, &refused.message).await).into_response());
         }
     };
-    Ok(match view.caller.cluster_command(&app, path, &body, &tr!("update {action}")).await {
+    Ok(match view.caller.cluster_command(&app, path, &body, &format!("update {action}")).await {
         Ok(_) => Redirect::to("/cluster/update").into_response(),
         Err(refused) => (refused.status, render(&view, &app, &refused.message).await).into_response(),
     })
@@ -187,8 +187,8 @@ pub(crate) fn update_page(
     let active_rollout =
         status.and_then(|status| status.update.as_ref()).filter(|update| update.state == "going");
     let body = html! {
-        div.head { h1 { "Update" } a href="/cluster" { "Back to cluster" } }
-        @if !error.is_empty() { p.note.bad role="alert" { (error) } }
+        div.head { h1 { (tr_in("noun", "Update")) } a href="/cluster" { "Back to cluster" } }
+        @if !error.is_empty() { p.note.bad role="alert" { (localize(error)) } }
         div.stack {
             @if let Some(status) = status {
                 section.panel { header { h2 { "Nodes" } } (version_table(status)) }
@@ -208,26 +208,30 @@ pub(crate) fn update_page(
         p.muted { "API: " code { "curl -T elpis.iso https://…/api/v1/update/image" } " or " code { "POST /api/v1/update/fetch" } ", then " code { "POST /api/v1/update/start" } "." }
     };
     // Refresh only during a rollout; at other times it would clear the selected file.
-    view.render(tr("Update"), &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }), &body)
+    view.render(
+        tr_in("noun", "Update"),
+        &LiveUpdate::Refresh(if active_rollout.is_some() { 2 } else { 0 }),
+        &body,
+    )
 }
 
 fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Markup {
     let window = match window {
         Ok(window) => window,
-        Err(why) => return html! { p.pad.muted { "Unknown: " (why) } },
+        Err(why) => return html! { p.pad.muted { "Unknown: " (localize(why)) } },
     };
     html! {
-        @if let Some(warning) = &window.warning { p.note.bad { (warning) } }
+        @if let Some(warning) = &window.warning { p.note.bad { (localize(warning)) } }
         @if window.ends_at.is_some() {
             form.pad method="post" action="/cluster/update/finish" {
                 (view.csrf())
-                p { (window.summary) }
-                @if let Some(text) = &window.mariadb { p { (with_code(text)) } }
+                p { (localize(&window.summary)) }
+                @if let Some(text) = &window.mariadb { p { (with_code(&localize(text))) } }
                 (FormState::default().field("confirm", tr("Type \"finish\" to convert them now")).hint(tr("This cannot be undone. Take a backup first.")).required().text())
                 button.button.danger disabled[!view.writable] { "Finish update" }
             }
         } @else {
-            p.pad { (with_code(&window.summary)) @if let Some(text) = &window.mariadb { " " (with_code(text)) } }
+            p.pad { (with_code(&localize(&window.summary))) @if let Some(text) = &window.mariadb { " " (with_code(&localize(text))) } }
         }
     }
 }
@@ -255,7 +259,7 @@ fn image_forms(view: &View, image_url: &str) -> Markup {
 fn start_form(view: &View, plan: Result<&UpdatePlan, &str>) -> Markup {
     let plan = match plan {
         Ok(plan) => plan,
-        Err(why) => return html! { p.pad.muted { (why) } },
+        Err(why) => return html! { p.pad.muted { (localize(why)) } },
     };
     let needs_pause = plan.blockers.iter().any(|text| text.contains("--with-pause"));
     html! {
@@ -263,7 +267,7 @@ fn start_form(view: &View, plan: Result<&UpdatePlan, &str>) -> Markup {
             (view.csrf())
             p { "Version " strong { (plan.version) } ": " (plan.nodes.join(", ")) ", about " (count_of(plan.seconds / 60, "minute")) ". Each node "
                 "is drained, restarted and monitored for a minute before the next one is updated." }
-            @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (with_code(text)) } } } }
+            @if !plan.blockers.is_empty() { ul.note { @for text in &plan.blockers { li { (with_code(&localize(text))) } } } }
             @if needs_pause { (FormState::default().field("with_pause", tr("Allow monitoring to pause during the update")).checkbox()) }
             button.button.main name="order" value="start" { "Update all nodes" }
         }
@@ -285,19 +289,29 @@ fn version_table(status: &Status) -> Markup {
 
 fn rollout_progress(view: &View, update: &Update) -> Markup {
     let (state, label) = match update.state.as_str() {
-        "going" => (tr("unknown"), tr("in progress")),
-        "done" => ("normal", "done"),
-        _ => ("critical", tr("stopped")),
+        "going" => ("unknown", tr("in progress")),
+        "done" => ("normal", tr_in("update", "done")),
+        _ => ("critical", tr_in("update", "stopped")),
     };
     html! {
         header { h2 { "Update to version " (update.version) } (labelled_badge(state, label))
             span.muted { "started " (view.timestamp(update.begun_ms / 1000)) } }
-        @if let Some(why) = &update.why { p.note.bad { (why) } }
+        @if let Some(why) = &update.why { p.note.bad { (localize(why)) } }
         table {
             thead { tr { th { "Node" } th { "Previous version" } th { "Status" } } }
             tbody {
-                @for node in &update.nodes { tr { td { (node.name) } td { (node.from) } td { (node.text) } } }
+                @for node in &update.nodes { tr { td { (node.name) } td { (node.from) } td { (step_label(&node.text)) } } }
             }
         }
+    }
+}
+
+fn step_label(step: &str) -> String {
+    match step {
+        "waiting" => tr_in("update step", "waiting").to_owned(),
+        "draining" => tr("draining").to_owned(),
+        "restarting" => tr_in("update step", "restarting").to_owned(),
+        "done" => tr_in("update step", "done").to_owned(),
+        other => localize(other),
     }
 }

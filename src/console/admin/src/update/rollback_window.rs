@@ -7,7 +7,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::node_status::Conversion;
 use elpis_console_core::tasks::rollback_window::{nodes, seconds_left, switch_formats};
-use elpis_console_core::ui::count_of;
+use elpis_monitor::format::count_of;
 use elpis_store::rollback_window::{ChangeWindow, FORMAT_LEVEL, FORMAT_VERSION, WindowState};
 use elpis_store::secrets::OldNodeProblem;
 

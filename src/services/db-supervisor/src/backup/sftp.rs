@@ -140,8 +140,16 @@ impl Sftp {
         format!("{}/{name}", self.folder)
     }
 
-    fn request_error(&self, operation: &str, failure: &RemoteError) -> Error {
-        Error::Other(format!("cannot {operation} {}: {}", self.display_name(), failure.message))
+    fn read_error(&self, failure: &RemoteError) -> Error {
+        Error::Other(format!("cannot read {}: {}", self.display_name(), failure.message))
+    }
+
+    fn write_error(&self, failure: &RemoteError) -> Error {
+        Error::Other(format!("cannot write to {}: {}", self.display_name(), failure.message))
+    }
+
+    fn delete_error(&self, failure: &RemoteError) -> Error {
+        Error::Other(format!("cannot delete from {}: {}", self.display_name(), failure.message))
     }
 
     async fn connect(&self) -> Result<Connection, RemoteError> {
@@ -245,7 +253,7 @@ impl Sftp {
                 }
                 Ok(files)
             });
-        found.await.map_err(|failure| self.request_error("read", &failure))
+        found.await.map_err(|failure| self.read_error(&failure))
     }
 
     /// Reads a small file.
@@ -259,7 +267,7 @@ impl Sftp {
                 .map_err(|e| transient(e.to_string()))?;
             Ok(String::from_utf8_lossy(&text).into_owned())
         });
-        read.await.map_err(|failure| self.request_error("read", &failure))
+        read.await.map_err(|failure| self.read_error(&failure))
     }
 
     pub(super) async fn put(&self, name: &str, body: Vec<u8>, retries: usize) -> Result<(), Error> {
@@ -283,7 +291,7 @@ impl Sftp {
                 Err(error) => Err(self.diagnose_write_error(sftp, &error).await),
             }
         });
-        put.await.map_err(|failure| self.request_error("write to", &failure))
+        put.await.map_err(|failure| self.write_error(&failure))
     }
 
     /// Deletes a file, and its directory if that is then empty. A missing file is not an error.
@@ -298,14 +306,13 @@ impl Sftp {
             }
             Ok(())
         });
-        result.await.map_err(|failure| self.request_error("delete from", &failure))
+        result.await.map_err(|failure| self.delete_error(&failure))
     }
 
     /// Uploads a file, resuming after connection failures.
     pub(super) async fn upload(&self, name: &str, file: &Path, marker: &Path) -> Result<(), Error> {
         let io_error = |e: std::io::Error| permanent(format!("cannot access {}: {e}", file.display()));
-        std::fs::write(marker, format!("{name}\n"))
-            .map_err(|e| self.request_error("write to", &io_error(e)))?;
+        std::fs::write(marker, format!("{name}\n")).map_err(|e| self.write_error(&io_error(e)))?;
         let (path, mut delays, mut reached) = (self.path(name), RETRY_DELAYS.iter(), 0);
         loop {
             let sent = self.run_with_retries(0, async |sftp| {
@@ -356,7 +363,7 @@ impl Sftp {
             };
             match delays.next().filter(|_| failure.retryable) {
                 Some(delay) => sleep(*delay).await,
-                None => return Err(self.request_error("write to", &failure)),
+                None => return Err(self.write_error(&failure)),
             }
         }
     }

@@ -100,7 +100,7 @@ async fn deliver(
     };
     let (outcome, refused) = match check_email(&settings) {
         _ if email.recipients.is_empty() => (retry::end_without_recipients(&report.progress), Vec::new()),
-        Ok(()) => sender.send_document(document, &report.progress.pending).await,
+        Ok(()) => report.language.scope(sender.send_document(document, &report.progress.pending)).await,
         Err(reason) => (Outcome::unsent(reason), Vec::new()),
     };
     let attempt = retry::evaluate(report.attempts, report.progress.clone(), outcome, &refused, now(run));

@@ -29,7 +29,12 @@ pub(super) async fn execute(request: &Management) -> Result<Value> {
         }
         Management::SetScreenPassword(password) => {
             screen_lock::set(password.as_ref().map(|password| password.0.as_str()))?;
-            format!("The screen password is {}.", if password.is_some() { "set" } else { "removed" })
+            let message = if password.is_some() {
+                "The screen password is set."
+            } else {
+                "The screen password is removed."
+            };
+            message.to_owned()
         }
         Management::Restart | Management::PowerOff if install::is_busy() => {
             bail!("the node is writing to its system disk; wait until that has finished")

@@ -7,7 +7,6 @@ use elpis_monitor::AgentId;
 use elpis_store::discovery::scans::{Completion, FoundHost};
 use elpis_store::discovery::{AgentProposal, Host, HostState, HostSummary, Task, TemplateProposal};
 use std::collections::{HashMap, HashSet};
-use std::fmt::Display;
 
 pub(super) struct Context<'a> {
     pub(super) task: &'a Task,
@@ -107,20 +106,9 @@ fn summarize(device: &Device, name: String) -> HostSummary {
     }
 }
 
-/// Describes the items that only one of two lists has, such as `port 22 closed`.
-fn differences<T: PartialEq + Display>(
-    noun: &str,
-    before: &[T],
-    after: &[T],
-    [added, removed]: [&str; 2],
-) -> Vec<String> {
-    let only = |list: &[T], other: &[T], verb: &str| {
-        list.iter()
-            .filter(|item| !other.contains(item))
-            .map(|item| format!("{noun} {item} {verb}"))
-            .collect::<Vec<_>>()
-    };
-    [only(after, before, added), only(before, after, removed)].concat()
+/// Returns the items of `list` that `other` lacks.
+fn only_in<'a, T: PartialEq>(list: &'a [T], other: &'a [T]) -> impl Iterator<Item = &'a T> {
+    list.iter().filter(|item| !other.contains(item))
 }
 
 fn describe_changes(before: &HostSummary, after: &HostSummary, was_gone: bool) -> Vec<String> {
@@ -129,14 +117,21 @@ fn describe_changes(before: &HostSummary, after: &HostSummary, was_gone: bool) -
     changes.extend(
         (before.device_type != after.device_type).then(|| format!("type was {}", before.device_type)),
     );
-    changes.extend(differences("address", &before.addresses, &after.addresses, ["added", "removed"]));
-    changes.extend(differences("port", &before.ports, &after.ports, ["opened", "closed"]));
-    changes.extend(differences(
-        "template",
-        &before.templates,
-        &after.templates,
-        ["suggested", "no longer suggested"],
-    ));
+    changes.extend(
+        only_in(&after.addresses, &before.addresses).map(|address| format!("address {address} added")),
+    );
+    changes.extend(
+        only_in(&before.addresses, &after.addresses).map(|address| format!("address {address} removed")),
+    );
+    changes.extend(only_in(&after.ports, &before.ports).map(|port| format!("port {port} opened")));
+    changes.extend(only_in(&before.ports, &after.ports).map(|port| format!("port {port} closed")));
+    changes.extend(
+        only_in(&after.templates, &before.templates).map(|template| format!("template {template} suggested")),
+    );
+    changes.extend(
+        only_in(&before.templates, &after.templates)
+            .map(|template| format!("template {template} no longer suggested")),
+    );
     changes.extend((before.parent_address != after.parent_address).then(|| "parent changed".to_owned()));
     changes
 }

@@ -54,7 +54,10 @@ impl Expiring {
 
     fn describe(&self, now: i64) -> String {
         let date = jiff::Timestamp::from_second(self.expires).unwrap_or_default().strftime("%Y-%m-%d");
-        format!("{} {} on {date}", self.name, if self.expires > now { "expires" } else { "expired" })
+        match self.expires > now {
+            true => format!("{} expires on {date}", self.name),
+            false => format!("{} expired on {date}", self.name),
+        }
     }
 }
 

@@ -147,15 +147,18 @@ impl NodeModules<'_, '_> {
 
     fn availability(&mut self) -> bool {
         let name = &self.node.name;
-        let condition = if self.was_shut_down { "was shut down" } else { "is down or unreachable" };
+        let condition = match self.was_shut_down {
+            true => format!("{name} was shut down"),
+            false => format!("{name} is down or unreachable"),
+        };
         let (error, grace_s) = match self.node.state.as_str() {
             _ if self.node.is_online() => (None, 0),
             "joining" => (Some(format!("{name} has not finished joining the cluster")), JOIN_GRACE_S),
             _ if self.node.witness => {
                 let effect = "monitoring continues, but the next node failure may stop it";
-                (Some(format!("The witness {name} {condition}; {effect}")), NODE_GRACE_S)
+                (Some(format!("The witness {condition}; {effect}")), NODE_GRACE_S)
             }
-            _ => (Some(format!("{name} {condition}")), NODE_GRACE_S),
+            _ => (Some(condition), NODE_GRACE_S),
         };
         let definition = boolean(node_module(name), "Whether the node is online");
         self.report.add_check(definition, error, grace_s, self.in_maintenance)

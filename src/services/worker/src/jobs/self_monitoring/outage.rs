@@ -232,13 +232,18 @@ impl Notifier {
         let ended = incident.ended.filter(|_| delivery.stage == Stage::Resolve);
         let (text, detail) = match (incident.cause, ended) {
             (Cause::Quorum, None) => {
-                ("has lost quorum; monitoring may have stopped", incident.reason.clone())
+                (format!("{} has lost quorum; monitoring may have stopped", me.name), incident.reason.clone())
             }
-            (Cause::Storage, None) => {
-                ("cannot write to the database; monitoring may have stopped", incident.reason.clone())
-            }
+            (Cause::Storage, None) => (
+                format!("{} cannot write to the database; monitoring may have stopped", me.name),
+                incident.reason.clone(),
+            ),
             (cause, Some(ended)) => (
-                if cause == Cause::Quorum { "has quorum again" } else { "can write to the database again" },
+                if cause == Cause::Quorum {
+                    format!("{} has quorum again", me.name)
+                } else {
+                    format!("{} can write to the database again", me.name)
+                },
                 format!(
                     "The outage lasted {}, starting at {}",
                     format_duration(ended - incident.began),
@@ -247,7 +252,7 @@ impl Notifier {
             ),
         };
         let payload = AlertPayload {
-            text: format!("{} {text}", me.name),
+            text,
             status: if ended.is_some() { Status::Normal } else { Status::Critical },
             since: ended.unwrap_or(incident.began),
             began: incident.began,

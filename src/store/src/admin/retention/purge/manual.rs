@@ -191,19 +191,19 @@ impl PurgeCount {
 
     /// Describes each nonzero count, for example `1200 numeric samples`.
     pub fn descriptions(&self) -> Vec<String> {
-        let kinds = [
-            ("numeric samples", self.numbers),
-            ("text samples", self.texts),
-            ("events", self.events),
-            ("resolved problems", self.problems),
-            ("rows in the history database", self.archived),
-        ];
-        let describe = |(name, rows): (&str, u64)| match rows {
+        let count = |rows: u64| match rows {
             0 => None,
-            MAX_COUNTED_ROWS => Some(format!("{MAX_COUNTED_ROWS} or more {name}")),
-            _ => Some(format!("{rows} {name}")),
+            MAX_COUNTED_ROWS => Some(format!("{rows} or more")),
+            _ => Some(rows.to_string()),
         };
-        kinds.into_iter().filter_map(describe).collect()
+        let kinds = [
+            count(self.numbers).map(|rows| format!("{rows} numeric samples")),
+            count(self.texts).map(|rows| format!("{rows} text samples")),
+            count(self.events).map(|rows| format!("{rows} events")),
+            count(self.problems).map(|rows| format!("{rows} resolved problems")),
+            count(self.archived).map(|rows| format!("{rows} rows in the history database")),
+        ];
+        kinds.into_iter().flatten().collect()
     }
 }
 
