@@ -5,7 +5,7 @@
   if (target instanceof HTMLInputElement && !target.value) target.focus();
 
   addEventListener("submit", (e) => {
-    if (e.submitter?.matches("[data-progress]")) document.getElementById("add-progress")?.replaceChildren("Waiting for a response… This can take a minute.");
+    if (e.submitter?.matches("[data-progress]")) document.getElementById("add-progress")?.replaceChildren(tr("Waiting for a response… This can take a minute."));
   });
   addEventListener("pageshow", () => document.getElementById("add-progress")?.replaceChildren());
 
@@ -26,7 +26,8 @@
   };
   const countRows = () => {
     const count = (/** @type {string} */ css) => document.querySelectorAll(`#offers tbody ${css}`).length;
-    document.getElementById("offer-count")?.replaceChildren(`${count("tr:not([hidden])")} of ${count("tr")} shown, ${count(":checked")} selected`);
+    const counts = { shown: count("tr:not([hidden])"), total: count("tr"), selected: count(":checked") };
+    document.getElementById("offer-count")?.replaceChildren(tr("{shown} of {total} shown, {selected} selected", counts));
   };
   addEventListener("input", (e) => {
     if (!(e.target instanceof Element)) return;
@@ -44,7 +45,7 @@
   function outdatedNote() {
     const note = document.createElement("div");
     note.className = "note info";
-    note.textContent = "The check has changed. Select Test now to run it again.";
+    note.textContent = tr("The check has changed. Select Test now to run it again.");
     note.style.minHeight = `${document.querySelector("#check-test .note")?.getBoundingClientRect().height}px`;
     return note;
   }

@@ -14,7 +14,7 @@
       result.dataset.poll = latest.dataset.poll ?? "";
       // Replacing equal content would make screen readers repeat it.
       if (latest.innerHTML !== result.innerHTML) result.replaceChildren(...latest.childNodes);
-    } catch { result.replaceChildren("Cannot load the result; retrying."); }
+    } catch { result.replaceChildren(tr("Cannot load the result; retrying.")); }
     delay = Math.min(delay * 1.25, 10000);
     setTimeout(poll, delay);
   };

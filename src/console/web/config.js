@@ -14,9 +14,9 @@
     const file = input.files?.[0];
     let error = "";
     if (file && file.size > Number(input.dataset.maxBytes)) {
-      error = "The file is too large for this page. Use elpis config apply.";
+      error = tr("The file is too large for this page. Use elpis config apply.");
     } else if (file) {
-      try { text.value = decode(await file.arrayBuffer()); } catch { error = "The file cannot be read as text. Save it as UTF-8."; }
+      try { text.value = decode(await file.arrayBuffer()); } catch { error = tr("The file cannot be read as text. Save it as UTF-8."); }
     }
     input.setCustomValidity(error);
     input.reportValidity();

@@ -7,18 +7,18 @@
   const copy = async (code, button) => {
     try {
       await navigator.clipboard.writeText(code.textContent ?? "");
-      button.textContent = "Copied";
+      button.textContent = tr("Copied");
     } catch {
       // The browser denies access to the clipboard.
       getSelection()?.selectAllChildren(code);
-      button.textContent = "Press Ctrl+C";
+      button.textContent = tr("Press Ctrl+C");
     }
-    setTimeout(() => { button.textContent = "Copy"; }, CONFIRMATION_MS);
+    setTimeout(() => { button.textContent = tr("Copy"); }, CONFIRMATION_MS);
   };
   const addButtons = () => {
     for (const code of document.querySelectorAll(":not(.copyable) > code.command")) {
       const row = Object.assign(document.createElement("span"), { className: "copyable" });
-      const button = Object.assign(document.createElement("button"), { type: "button", className: "button", textContent: "Copy", ariaLive: "polite" });
+      const button = Object.assign(document.createElement("button"), { type: "button", className: "button", textContent: tr("Copy"), ariaLive: "polite" });
       button.addEventListener("click", () => copy(code, button));
       code.replaceWith(row);
       row.append(code, button);

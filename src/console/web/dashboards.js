@@ -17,7 +17,7 @@
     const cut = rows.filter((row) => { const box = row.getBoundingClientRect(); return box.bottom > bottom && box.top > firstTop; });
     if (!isExpanded) for (const row of cut) row.setAttribute("hidden", "");
     const button = widget.querySelector(".widget-more") ?? Object.assign(document.createElement("button"), { className: "widget-more" });
-    button.textContent = isExpanded ? "Fewer" : `${cut.length} more`;
+    button.textContent = isExpanded ? tr("Fewer") : trn(cut.length, "{count} more", "{count} more");
     if (!cut.length) { button.remove(); body.classList.remove("whole-rows"); }
     else if (!button.isConnected) widget.querySelector("h2")?.after(button);
   };
@@ -54,7 +54,7 @@
     addEventListener("click", (e) => {
       if (!(e.target instanceof HTMLElement) || e.target.id !== "fill-screen") return;
       const button = e.target;
-      (async () => document.documentElement.requestFullscreen())().catch(() => { button.textContent = "Use the browser's full-screen command"; });
+      (async () => document.documentElement.requestFullscreen())().catch(() => { button.textContent = tr("Use the browser's full-screen command"); });
     });
   }
 
@@ -98,9 +98,10 @@
       if (isSaved) savedLayout = sent;
       else document.dispatchEvent(new Event("editor-failed"));
       status.classList.toggle("stale", !isSaved);
+      const title = widget.querySelector("h2")?.textContent ?? "", position = all.indexOf(widget) + 1;
       status.textContent = isSaved
-        ? `Saved ${widget.querySelector("h2")?.textContent}: position ${all.indexOf(widget) + 1} of ${all.length}, ${width} columns, ${height} rows.`
-        : "The layout was not saved. Move a widget to retry, or reload the page.";
+        ? tr("Saved {title}: position {position} of {total}, {width} columns, {height} rows.", { title, position, total: all.length, width, height })
+        : tr("The layout was not saved. Move a widget to retry, or reload the page.");
     });
   };
   /** @param {HTMLElement} widget @param {number} width @param {number} height */

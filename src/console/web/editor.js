@@ -12,7 +12,7 @@
 
   let hasUnsavedInput = false;
   panel.addEventListener("input", (e) => { hasUnsavedInput ||= e.target instanceof Element && !e.target.matches("[name=type]"); });
-  const mayReplacePanel = () => !hasUnsavedInput || confirm("Discard the unsaved changes in the side panel?");
+  const mayReplacePanel = () => !hasUnsavedInput || confirm(tr("Discard the unsaved changes in the side panel?"));
   addEventListener("beforeunload", (e) => { if (hasUnsavedInput) e.preventDefault(); });
 
   /** @param {Document} page */
@@ -24,11 +24,12 @@
       const response = await fetch("/keys", { redirect: "manual", signal: AbortSignal.timeout(5000) });
       const token = tokenOf(new DOMParser().parseFromString(await response.text(), "text/html"));
       if (response.type === "opaqueredirect") {
-        const link = Object.assign(document.createElement("a"), { href: "/", target: "_blank", textContent: "Sign in in a new tab" });
-        status.replaceChildren("Your session has ended. ", link, ", and then try again here.");
+        const link = Object.assign(document.createElement("a"), { href: "/", target: "_blank", textContent: tr("Sign in in a new tab") });
+        const [before = "", after = ""] = tr("Your session has ended. {sign_in}, and then try again here.").split("{sign_in}");
+        status.replaceChildren(before, link, after);
       } else if (token && token !== tokenOf(document)) {
         for (const input of document.querySelectorAll("input[name=csrf]")) input.setAttribute("value", token);
-        showStatus("You are signed in again. Repeat your last action.", true);
+        showStatus(tr("You are signed in again. Repeat your last action."), true);
       }
     } catch { /* The status already reports the failure. */ }
     status.scrollIntoView({ block: "center" });
@@ -45,13 +46,13 @@
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       const newCanvas = page.getElementById(canvas.id), newPanel = page.getElementById(panel.id);
       if (!newCanvas || !newPanel) {
-        throw new Error(response.ok ? "your session has ended" : page.querySelector(".error-text p")?.textContent ?? `status ${response.status}`);
+        throw new Error(response.ok ? tr("your session has ended") : page.querySelector(".error-text p")?.textContent ?? tr("status {status}", { status: response.status }));
       }
       // After a conflict, the canvas shows the other change.
       if (body && (response.ok || response.status === 409)) canvas.replaceChildren(...newCanvas.childNodes);
       panel.replaceChildren(...newPanel.childNodes);
       hasUnsavedInput = !response.ok;
-      showStatus(body && response.ok ? "Saved." : "");
+      showStatus(body && response.ok ? tr("Saved.") : "");
       document.dispatchEvent(new Event("editor-updated"));
       // Conditional fields are shown in the meantime.
       await Promise.resolve();
@@ -60,7 +61,8 @@
       panel.scrollTo({ top: 0 });
       if (first instanceof HTMLElement) first.focus();
     } catch (error) {
-      showStatus(`${body ? "Not saved" : "Not loaded"} (${error instanceof Error ? error.message : error}). Try again, or reload the page.`, true);
+      const why = error instanceof Error ? error.message : String(error);
+      showStatus(body ? tr("Not saved ({why}). Try again, or reload the page.", { why }) : tr("Not loaded ({why}). Try again, or reload the page.", { why }), true);
       checkSession();
     }
     panel.removeAttribute("aria-busy");

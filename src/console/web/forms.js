@@ -53,7 +53,7 @@
       page = new DOMParser().parseFromString(await response.text(), "text/html");
     } catch { if (request.signal.aborted) return; }
     for (const region of (form.closest("dialog") ?? document).querySelectorAll("[data-preview-region]")) {
-      region.replaceChildren(...(page?.getElementById(region.id)?.childNodes ?? ["The preview is unavailable."]));
+      region.replaceChildren(...(page?.getElementById(region.id)?.childNodes ?? [tr("The preview is unavailable.")]));
     }
   };
   addEventListener("input", (e) => {
@@ -81,7 +81,7 @@
       const response = params.has("agents") ? await fetch(`/selection?${query}`, { redirect: "error" }) : undefined;
       if (response?.ok === false) throw new Error(String(response.status));
       result = (await response?.json()) ?? result;
-    } catch { result = { text: "The matches cannot be counted.", is_warning: true }; }
+    } catch { result = { text: tr("The matches cannot be counted."), is_warning: true }; }
     if (countedQueries.get(count) !== query) return;
     count.textContent = result.text;
     count.className = result.is_warning ? "note" : "muted small";
@@ -99,7 +99,7 @@
   const listbox = document.createElement("ul");
   listbox.id = "suggestions";
   listbox.setAttribute("role", "listbox");
-  listbox.setAttribute("aria-label", "Suggestions");
+  listbox.setAttribute("aria-label", tr("Suggestions"));
   /** @type {AbortController | undefined} */
   let suggestionRequest;
 
@@ -138,12 +138,12 @@
     if (input.closest("[data-patterns]")) params.set("quote", "true");
     /** @type {Suggestion[]} */
     let suggestions = [];
-    let notice = "No matches";
+    let notice = tr("No matches");
     try {
       const response = await fetch(`/suggestions?${params}`, { signal: request.signal, redirect: "error" });
       if (!response.ok) throw new Error(String(response.status));
       suggestions = await response.json();
-    } catch { notice = "Cannot load suggestions"; }
+    } catch { notice = tr("Cannot load suggestions"); }
     if (request.signal.aborted) return;
     const placeholder = createOption({ value: "", label: notice, detail: "" }, 0);
     placeholder.setAttribute("aria-disabled", "true");

@@ -18,7 +18,7 @@
       save.download = link.download;
       save.click();
       setTimeout(() => URL.revokeObjectURL(save.href), 60_000);
-    } catch { link.textContent = "Cannot export the graph as PNG. Save it as SVG instead."; }
+    } catch { link.textContent = tr("Cannot export the graph as PNG. Save it as SVG instead."); }
   };
   const addLinks = () => {
     for (const link of document.querySelectorAll("a[download$='.svg']:not(:has(+ a[download$='.png']))")) {
@@ -26,7 +26,7 @@
       const png = document.createElement("a");
       png.href = link.href;
       png.download = link.download.replace(/svg$/, "png");
-      png.textContent = "Save as PNG";
+      png.textContent = tr("Save as PNG");
       png.addEventListener("click", (e) => { e.preventDefault(); savePng(png); });
       link.after(png);
     }

@@ -27,7 +27,7 @@ queueMicrotask(() => {
   /** @param {number} at @param {string} zone @returns {string} */
   const formatTime = (at, zone) => {
     try {
-      return new Date(at * 1000).toLocaleString("en-GB", { timeZone: zone, dateStyle: "medium", timeStyle: "long" });
+      return new Date(at * 1000).toLocaleString(dateLocale, { timeZone: zone, dateStyle: "medium", timeStyle: "long" });
     } catch { return new Date(at * 1000).toUTCString(); } // The browser does not know the zone.
   };
 
@@ -43,7 +43,7 @@ queueMicrotask(() => {
     const covers = (from = 0, to = 0) => from - slack <= at && at <= to + slack;
     const run = curve.runs.find((one) => covers(one[0]?.[0], one.at(-1)?.[0]));
     const nearest = run?.reduce((a, b) => (Math.abs(b[0] - at) < Math.abs(a[0] - at) ? b : a));
-    return nearest?.[2] ?? curve.states.findLast((state) => covers(...state.span))?.label ?? "no data";
+    return nearest?.[2] ?? curve.states.findLast((state) => covers(...state.span))?.label ?? tr("no data");
   };
 
   class Graph extends HTMLElement {

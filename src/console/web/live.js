@@ -36,7 +36,7 @@
       .some((f) => (f instanceof HTMLInputElement || f instanceof HTMLTextAreaElement) && f.value !== f.defaultValue);
     return edited || query(":is(input, select, textarea):focus, .dragging, .mark input:checked, details[open] form", root) !== null;
   };
-  const PAUSED = "Updates paused while you interact";
+  const PAUSED = tr("Updates paused while you interact");
 
   /** @param {string} html */
   const replaceLiveContent = (html) => {
@@ -73,7 +73,7 @@
   const showUpdate = (html) => {
     replaceLiveContent(html);
     if (live) live.dataset.updatedAt = String(Date.now());
-    setStatus("Live", false);
+    setStatus(tr("Live"), false);
   };
   /** Fetches the page's content, which may be an error message. @param {AbortSignal} [signal] */
   const fetchContent = async (signal) => {
@@ -105,7 +105,7 @@
       stream.addEventListener("part", (e) => { pending = e.data; applyPending(); });
       stream.onerror = () => {
         pending = "";
-        setStatus("Connection lost; reconnecting", true);
+        setStatus(tr("Connection lost; reconnecting"), true);
         // The browser does not reconnect after an error response. Fetching the page detects an ended session.
         if (stream?.readyState === EventSource.CLOSED) setTimeout(() => fetchContent().then(connect, connect), RETRY_MS);
       };
@@ -135,7 +135,7 @@
         } catch {
           // A newer poll has replaced this one.
           if (current !== request) return;
-          setStatus(liveParts.length ? "Updates failed; retrying" : "Connection lost; reconnecting", true);
+          setStatus(liveParts.length ? tr("Updates failed; retrying") : tr("Connection lost; reconnecting"), true);
         }
       }
       timer = setTimeout(poll, isErrorPage ? RETRY_MS : refreshMs());

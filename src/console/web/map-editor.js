@@ -64,7 +64,7 @@
   const save = () => navigator.locks.request("elpis-editor", async () => {
     if (!unsaved.size) return;
     isSaving = true;
-    showState("Saving…");
+    showState(tr("Saving…"));
     // The iterator also visits handles that are moved again in the meantime.
     for (const handle of unsaved) {
       unsaved.delete(handle);
@@ -77,14 +77,18 @@
           signal: AbortSignal.timeout(30_000),
         });
         if (response.status === 404) {
-          showState("Not saved: somebody else has removed this item. Reload the page.", true);
+          showState(tr("Not saved: somebody else has removed this item. Reload the page."), true);
           continue;
         }
-        if (!response.ok) throw new Error((await response.json()).error ?? `status ${response.status}`);
-        if (!unsaved.size) showState(`Saved at ${x}, ${y}`);
+        if (!response.ok) {
+          const { error } = await response.json();
+          throw new Error(error ? await localize(error) : tr("status {status}", { status: response.status }));
+        }
+        if (!unsaved.size) showState(tr("Saved at {x}, {y}", { x, y }));
       } catch (error) {
         unsaved.add(handle);
-        showState(`Not saved: ${error instanceof Error ? error.message : error}. Move an item to retry, or reload the page.`, true);
+        const why = error instanceof Error ? error.message : String(error);
+        showState(tr("Not saved: {why}. Move an item to retry, or reload the page.", { why }), true);
         document.dispatchEvent(new Event("editor-failed"));
         break;
       }
@@ -110,7 +114,7 @@
     const from = linkStart?.dataset.item, to = end?.dataset.item;
     linkStart = undefined;
     draft.remove();
-    if (!from || !to || from === to) return showState("No link was added.");
+    if (!from || !to || from === to) return showState(tr("No link was added."));
     const detail = { url: `/maps/${editor.dataset.mapEditor}/edit`, body: new URLSearchParams({ csrf: token(), type: "link", from, to }) };
     document.dispatchEvent(new CustomEvent("editor-post", { detail }));
   };
@@ -166,7 +170,7 @@
     if (e.key.toLowerCase() === "l" && icons().includes(handle)) {
       if (linkStart) return finishLink(handle);
       linkStart = handle;
-      showState("Focus the other icon and press L, or press Escape to cancel.");
+      showState(tr("Focus the other icon and press L, or press Escape to cancel."));
     }
     if (!direction) return;
     e.preventDefault();

@@ -7,7 +7,7 @@
     fullscreenButton.addEventListener("click", () =>
       document.fullscreenElement ? document.exitFullscreen() : fullscreenButton.closest(".map-panel")?.requestFullscreen());
     document.addEventListener("fullscreenchange", () => {
-      fullscreenButton.textContent = document.fullscreenElement ? "Exit full screen" : "Full screen";
+      fullscreenButton.textContent = document.fullscreenElement ? tr("Exit full screen") : tr("Full screen");
     });
   }
 

@@ -14,7 +14,7 @@
     /** @type {Intl.DateTimeFormatOptions} */
     const format = { weekday: "short", hour: "2-digit", minute: "2-digit", second: "2-digit", timeZoneName: "short" };
     // The browser may not know the zone; then it uses its own, which the text names.
-    try { return at.toLocaleString("en-GB", { ...format, timeZone: notice.dataset.zone }); } catch { return at.toLocaleString("en-GB", format); }
+    try { return at.toLocaleString(dateLocale, { ...format, timeZone: notice.dataset.zone }); } catch { return at.toLocaleString(dateLocale, format); }
   };
 
   /** @param {Element | null} template */

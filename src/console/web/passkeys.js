@@ -16,7 +16,7 @@
     for (const [name, value] of new FormData(form)) body.append(name, String(value));
     const response = await fetch(form.dataset.passkey ?? "", { method: "POST", body, redirect: "error" });
     const result = await response.json().catch(() => ({}));
-    if (!response.ok) throw new Error(result.error ?? `The request failed with status ${response.status}. Reload the page.`);
+    if (!response.ok) throw new Error(result.error ?? tr("The request failed with status {status}. Reload the page.", { status: response.status }));
     const options = result.publicKey, challenge = decode(options.challenge);
     if (!options.user) return { ...options, challenge, allowCredentials: decodeIds(options.allowCredentials) };
     const user = { ...options.user, id: decode(options.user.id) };
@@ -34,17 +34,17 @@
   /** @param {unknown} error */
   const explain = (error) => {
     if (!(error instanceof DOMException)) return error instanceof Error ? error.message : String(error);
-    if (error.name === "InvalidStateError") return "This device already holds one of your passkeys.";
-    return "No passkey was provided. The request was cancelled or timed out, or your browser does not trust this console's certificate.";
+    if (error.name === "InvalidStateError") return tr("This device already holds one of your passkeys.");
+    return tr("No passkey was provided. The request was cancelled or timed out, or your browser does not trust this console's certificate.");
   };
 
   /** @param {HTMLFormElement} form */
   const runCeremony = async (form) => {
-    if (!("PublicKeyCredential" in window)) throw new Error("This browser does not support passkeys.");
+    if (!("PublicKeyCredential" in window)) throw new Error(tr("This browser does not support passkeys."));
     const publicKey = await fetchOptions(form);
     const credential = await (publicKey.user ? navigator.credentials.create({ publicKey }) : navigator.credentials.get({ publicKey }));
     const field = form.elements.namedItem("credential");
-    if (!credential || !(field instanceof HTMLInputElement)) throw new Error("No passkey was provided.");
+    if (!credential || !(field instanceof HTMLInputElement)) throw new Error(tr("No passkey was provided."));
     field.value = serialize(/** @type {PublicKeyCredential} */ (credential));
     form.submit();
   };

@@ -13,7 +13,7 @@
       const response = await fetch(url, { method: "POST", body, signal: AbortSignal.timeout(30_000) });
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       const fresh = page.querySelector(".problem-sheet");
-      if (!fresh) throw new Error(page.querySelector("[data-error] + .panel")?.textContent ?? "Reload the page and try again.");
+      if (!fresh) throw new Error(page.querySelector("[data-error] + .panel")?.textContent ?? tr("Reload the page and try again."));
       sheet.replaceWith(fresh);
       fresh.closest("dialog")?.addEventListener("close", () => location.reload());
       const next = fresh.querySelector(form.matches(".problem-note") ? ".problem-note [name=note]" : "[data-close]");
@@ -21,7 +21,7 @@
     } catch (error) {
       sheet.ariaBusy = null;
       sheet.querySelector("[role=alert]")?.remove();
-      const textContent = `The change was not confirmed. ${error instanceof Error ? error.message : ""}`;
+      const textContent = `${tr("The change was not confirmed.")} ${error instanceof Error ? error.message : ""}`;
       form.after(Object.assign(document.createElement("p"), { className: "note bad", role: "alert", textContent }));
     }
   };
@@ -42,7 +42,7 @@
         const title = response.ok ? page.getElementById("live")?.dataset.title : undefined;
         if (!title) throw new Error(String(response.status));
         document.title = title;
-      } catch { document.title = "(?) Problems · Elpis"; }
+      } catch { document.title = `(?) ${tr("Problems")} · Elpis`; }
     }
     setTimeout(updateTitle, TITLE_INTERVAL_MS);
   };

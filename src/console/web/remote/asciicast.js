@@ -18,9 +18,9 @@ const parseSize = (columns, rows) => {
 /** Throws an error if the text is not a recording. @param {string} text @returns {Recording} */
 export const parseRecording = (text) => {
   const [header, ...lines] = text.split("\n").filter((line) => line.trim()).map((line, index) => {
-    try { return JSON.parse(line); } catch { throw new Error(`line ${index + 1} of the recording is damaged`); }
+    try { return JSON.parse(line); } catch { throw new Error(tr("line {line} of the recording is damaged", { line: index + 1 })); }
   });
-  if (header?.version !== 2) throw new Error("the recording is not in asciicast v2 format");
+  if (header?.version !== 2) throw new Error(tr("the recording is not in asciicast v2 format"));
   /** @type {RecordedEvent[]} */
   const events = [];
   let time = 0;

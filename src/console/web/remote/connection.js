@@ -6,7 +6,8 @@ import { responseError } from "./dom.js";
  * @typedef {{algorithm: string, fingerprint: string}} HostKey
  * @typedef {{type: "prompt", message: string, questions: {label: string, is_secret: boolean}[]}} Prompt
  * @typedef {{type: "connected", node: string, address: string, is_encrypted: boolean, is_recorded: boolean, idle_timeout_s: number}} Connected
- * @typedef {{type: "failed", kind: string, message: string, advice: string, attempts: Attempt[], pinned_key?: HostKey, presented_key?: HostKey}} Failed
+ * @typedef {{type: "failed", kind: string, message: string, advice: string, attempts: Attempt[], requires_key?: boolean,
+ *   pinned_key?: HostKey, presented_key?: HostKey}} Failed
  * @typedef {Failed | {type: "closed", reason: string} | {type: "lost"}} Ending The page itself reports `lost`.
  * @typedef {Prompt | Connected | Ending | {type: "connecting", node: string} | {type: "banner" | "notice" | "warning", text: string}
  *   | {type: "host_key_pinned"} & HostKey | {type: "heartbeat"}} Message
@@ -47,7 +48,7 @@ export class Connection {
         body: JSON.stringify(request),
         signal: AbortSignal.timeout(TICKET_TIMEOUT_MS),
       });
-      if (response.status === 401) this.fail("You are no longer signed in", "Reload this page to sign in again.");
+      if (response.status === 401) this.fail(tr("You are no longer signed in"), tr("Reload this page to sign in again."));
       else if (!response.ok) this.fail(await responseError(response), "", response.status >= 500 ? "console_unavailable" : "other");
       else this.#openSocket({ type: "open", ticket: (await response.json()).ticket, ...options });
     } catch {

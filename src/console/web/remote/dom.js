@@ -40,12 +40,12 @@ export const describeError = (error) => (error instanceof Error ? error.message 
 
 /** Adds a capital letter and a full stop. Addresses and node names keep their case. @param {string} text */
 export const sentence = (text) =>
-  text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()) + (/(^|[.!?:])$/.test(text) ? "" : ".");
+  text.replace(/^\p{Ll}(?=\p{Ll}* )/u, (letter) => letter.toUpperCase()) + (/(^|[.!?:])$/.test(text) ? "" : ".");
 
 /** Returns the message of an API error response. @param {Response} response @returns {Promise<string>} */
 export const responseError = async (response) => {
-  const fallback = `the console responded with status ${response.status}`;
-  return response.json().then((body) => String(body.error ?? fallback), () => fallback);
+  const fallback = tr("the console responded with status {status}", { status: response.status });
+  return response.json().then((body) => (body.error ? localize(body.error) : fallback), () => fallback);
 };
 
 /** Loads a file of a third-party library. @param {string} path */
@@ -60,6 +60,6 @@ export const setUpWindow = () => {
   part("full-screen").hidden = !document.fullscreenEnabled;
   onClick("full-screen", () => (document.fullscreenElement ? document.exitFullscreen() : part("remote").requestFullscreen()));
   document.addEventListener("fullscreenchange", () => {
-    part("full-screen").textContent = document.fullscreenElement ? "Exit full screen" : "Full screen";
+    part("full-screen").textContent = document.fullscreenElement ? tr("Exit full screen") : tr("Full screen");
   });
 };

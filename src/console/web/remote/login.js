@@ -17,7 +17,7 @@ export const showPrompt = ({ message, questions }, answer) => {
     });
     // `new-password` stops the browser from filling in the console's own password.
     input.autocomplete = is_secret ? "new-password" : "off";
-    const caption = create("label", { htmlFor: input.id }, label.replace(/:\s*$/, "") || "Response");
+    const caption = create("label", { htmlFor: input.id }, label.replace(/:\s*$/, "") || tr("Response"));
     return { input, field: create("div", { className: "field" }, caption, input) };
   });
   showText("prompt-message", sentence(message.trim()));
@@ -42,9 +42,9 @@ export const openKeyForm = () => {
 
 /** Returns why a text cannot be a private key, or an empty string. @param {string} key */
 const checkKey = (key) => {
-  if (!key) return "Choose a key file, or paste the key.";
-  if (key.length > MAX_KEY_BYTES) return "The key is larger than 16 KiB. Check that it is a private key.";
-  if (/^(ssh-|ecdsa-|sk-)|^-+ ?BEGIN [A-Z0-9 ]*PUBLIC KEY/.test(key)) return "This is a public key. Use the private key, which is usually the file without .pub.";
+  if (!key) return tr("Choose a key file, or paste the key.");
+  if (key.length > MAX_KEY_BYTES) return tr("The key is larger than 16 KiB. Check that it is a private key.");
+  if (/^(ssh-|ecdsa-|sk-)|^-+ ?BEGIN [A-Z0-9 ]*PUBLIC KEY/.test(key)) return tr("This is a public key. Use the private key, which is usually the file without .pub.");
   return "";
 };
 
@@ -61,7 +61,7 @@ export const setUpKeyForm = (connect) => {
       text.value = error ? "" : key;
       showText("key-error", error);
     } catch (error) {
-      showText("key-error", sentence(`Cannot read the file: ${describeError(error)}`));
+      showText("key-error", sentence(tr("Cannot read the file: {why}", { why: describeError(error) })));
     }
   });
   form.addEventListener("submit", (event) => {

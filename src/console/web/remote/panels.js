@@ -16,7 +16,7 @@ export const setState = (state, status) => {
 
 /** Shows a notice that the user can dismiss, in place of the previous one on the same topic. @param {string} text */
 export const showNotice = (text, topic = "page") => {
-  const dismiss = create("button", { type: "button", className: "button quiet" }, "Dismiss");
+  const dismiss = create("button", { type: "button", className: "button quiet" }, tr("Dismiss"));
   // A long banner scrolls, which must be possible with the keyboard.
   const content = create("span", topic === "banner" ? { tabIndex: 0 } : {}, text);
   const notice = create("p", { id: `notice-${topic}`, className: topic === "warning" ? "note" : "note info" }, content, dismiss);
@@ -40,14 +40,14 @@ export const showSessionNotice = (text) => {
 
 /** @param {string} text */
 export const writeClipboard = (text) =>
-  navigator.clipboard.writeText(text).catch(() => showNotice("The browser does not let this page write to the clipboard. Copy with the context menu instead."));
+  navigator.clipboard.writeText(text).catch(() => showNotice(tr("The browser does not let this page write to the clipboard. Copy with the context menu instead.")));
 
 /** @param {import("./connection.js").HostKey | undefined} key */
-const formatKey = (key) => (key ? `${key.algorithm} ${key.fingerprint}` : "None");
+const formatKey = (key) => (key ? `${key.algorithm} ${key.fingerprint}` : tr("None"));
 
 /** @param {import("./connection.js").Attempt} attempt @param {string} generalAdvice */
 const renderAttempt = ({ node, address, message, advice }, generalAdvice) =>
-  create("li", {}, create("strong", {}, `Node ${node}${address ? ` to ${address}` : ""}: `), message ?? "",
+  create("li", {}, create("strong", {}, address ? tr("Node {node} to {address}", { node, address }) : tr("Node {node}", { node }), ": "), message ?? "",
     create("span", { className: "under-line" }, advice && advice !== generalAdvice ? sentence(advice) : ""));
 
 /**
@@ -55,25 +55,26 @@ const renderAttempt = ({ node, address, message, advice }, generalAdvice) =>
  * @param {import("./connection.js").Ending} ending @param {boolean} wasConnected @returns {[string, string, string]}
  */
 const explain = (ending, wasConnected) => {
-  if (ending.type === "closed") return ["Session ended", ending.reason, ""];
+  if (ending.type === "closed") return [tr("Session ended"), ending.reason, ""];
   if (ending.type === "lost") {
     const node = part("remote").dataset.node;
-    const message = `The console${node ? ` of node ${node}` : ""} is not responding. The node may have failed, or your network connection was interrupted`;
-    const advice = document.getElementById("other-consoles") ? "Reconnect, or continue on another node, where you may have to sign in." : "Reconnect when the node is back.";
-    return ["Connection to the node lost", message, advice];
+    const symptom = node ? tr("The console of node {node} is not responding.", { node }) : tr("The console is not responding.");
+    const message = `${symptom} ${tr("The node may have failed, or your network connection was interrupted.")}`;
+    const advice = document.getElementById("other-consoles") ? tr("Reconnect, or continue on another node, where you may have to sign in.") : tr("Reconnect when the node is back.");
+    return [tr("Connection to the node lost"), message, advice];
   }
   if (ending.kind === "host_key_changed") {
-    const title = ending.presented_key ? "Warning: the device's host key has changed" : "Warning: the device no longer presents its pinned key";
+    const title = ending.presented_key ? tr("Warning: the device's host key has changed") : tr("Warning: the device no longer presents its pinned key");
     return [title, ending.message, ending.advice];
   }
-  return [wasConnected ? "Connection lost" : "Cannot connect", ending.message, ending.advice];
+  return [wasConnected ? tr("Connection lost") : tr("Cannot connect"), ending.message, ending.advice];
 };
 
 /** @param {import("./connection.js").Ending} ending @param {boolean} wasConnected */
 export const showEnding = (ending, wasConnected) => {
   const [title, message, advice] = explain(ending, wasConnected);
   const failure = ending.type === "failed" ? ending : undefined;
-  setState(ending.type, wasConnected ? "Disconnected" : "Not connected");
+  setState(ending.type, wasConnected ? tr("Disconnected") : tr("Not connected"));
   showText("ending-title", title);
   const attempts = failure?.attempts ?? [];
   showText("ending-message", attempts.some((attempt) => attempt.message === message) ? "" : sentence(message));

@@ -79,7 +79,7 @@ const play = (replay) => {
   /** @param {number} position */
   const moveTo = (position) => {
     replay.seek(position);
-    const text = `${formatTime(replay.position)} of ${formatTime(duration)}`;
+    const text = tr("{position} of {duration}", { position: formatTime(replay.position), duration: formatTime(duration) });
     slider.valueAsNumber = replay.position < duration ? replay.position : Number(slider.max);
     slider.setAttribute("aria-valuetext", text);
     part("time").textContent = text;
@@ -89,7 +89,7 @@ const play = (replay) => {
     clearInterval(timer);
     lastTick = performance.now();
     timer = isPlaying ? setInterval(tick, TICK_MS) : 0;
-    part("play").textContent = isPlaying ? "Pause" : "Play";
+    part("play").textContent = isPlaying ? tr("Pause") : tr("Play");
   };
   const tick = () => {
     const now = performance.now(), next = replay.position + ((now - lastTick) / 1000) * Number(speed.value);
@@ -129,15 +129,15 @@ try {
   const [terminal, recording] = await Promise.all([openTerminal(part("screen")), fetchRecording()]);
   // The terminal takes no input, so the browser handles all keys.
   terminal.attachCustomKeyEventHandler(() => false);
-  terminal.textarea?.setAttribute("aria-label", "Recorded output");
+  terminal.textarea?.setAttribute("aria-label", tr("Recorded output"));
   const screenReader = find("screen-reader", HTMLInputElement);
   screenReader.addEventListener("change", () => { terminal.options.screenReaderMode = screenReader.checked; });
-  showText("status", recording.events.length ? "" : "The recording contains no output.");
+  showText("status", recording.events.length ? "" : tr("The recording contains no output."));
   const refit = () => requestAnimationFrame(() => fitFont(terminal));
   terminal.onResize(refit);
   new ResizeObserver(refit).observe(part("screen"), { box: "border-box" });
   play(new Replay(terminal, recording));
 } catch (error) {
   showText("status", "");
-  showText("playback-error", sentence(`Cannot play the recording: ${describeError(error)}`));
+  showText("playback-error", sentence(tr("Cannot play the recording: {why}", { why: describeError(error) })));
 }

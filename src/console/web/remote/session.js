@@ -37,7 +37,7 @@ class Session {
     clearPrompt();
     part("notices").replaceChildren();
     this.banner = "";
-    this.#showProgress("Connecting…");
+    this.#showProgress(tr("Connecting…"));
     const connection = new Connection((message) => this.#handle(connection, message), this.display.write);
     this.connection = connection;
     connection.open({ agent, protocol, ...(this.failedNode ? { avoid_node: this.failedNode } : {}) }, csrf, { ...this.display.size(), ...login });
@@ -54,19 +54,19 @@ class Session {
     switch (message.type) {
       case "connecting":
         this.node = message.node;
-        return this.#showProgress(`Connecting through node ${message.node}…`);
+        return this.#showProgress(tr("Connecting through node {node}…", { node: message.node }));
       case "banner":
         this.banner = `${this.banner}\n${message.text}`.trim().slice(-MAX_BANNER_CHARACTERS);
-        return showNotice(`Message from the device:\n${this.banner}`, "banner");
+        return showNotice(`${tr("Message from the device:")}\n${this.banner}`, "banner");
       case "prompt":
-        setState("prompt", `Logging in through node ${this.node}`);
+        setState("prompt", tr("Logging in through node {node}", { node: this.node }));
         showLogin(true);
         return showPrompt(message, (responses) => {
           connection.send({ type: "answer", responses });
-          this.#showProgress(`Logging in through node ${this.node}…`);
+          this.#showProgress(tr("Logging in through node {node}…", { node: this.node }));
         });
       case "host_key_pinned":
-        return showNotice(`First connection: Elpis has pinned the device's key (${message.algorithm} ${message.fingerprint}) and will refuse any other.`, "key");
+        return showNotice(tr("First connection: Elpis has pinned the device's key ({algorithm} {fingerprint}) and will refuse any other.", message), "key");
       case "notice":
         return showSessionNotice(sentence(message.text));
       case "warning":
@@ -85,7 +85,7 @@ class Session {
     this.isConnected = true;
     this.node = details.node;
     this.failedNode = "";
-    setState("connected", `Connected to ${details.address} through node ${details.node}`);
+    setState("connected", tr("Connected to {address} through node {node}", { address: details.address, node: details.node }));
     showLogin(false);
     part("unencrypted").hidden = details.is_encrypted;
     part("recorded").hidden = !details.is_recorded;
@@ -101,12 +101,12 @@ class Session {
     clearPrompt();
     part("recorded").hidden = true;
     for (const topic of ["session", "warning"]) document.getElementById(`notice-${topic}`)?.remove();
-    part("reconnect").textContent = this.failedNode && this.isConnected && document.getElementById("other-consoles") ? "Reconnect through another node" : "Reconnect";
+    part("reconnect").textContent = this.failedNode && this.isConnected && document.getElementById("other-consoles") ? tr("Reconnect through another node") : tr("Reconnect");
     const offersKey = kind === "authentication" && document.getElementById("key-form") !== null;
     showLogin(offersKey);
     // A server that accepts only keys ends the first attempt without a prompt, which is no failure to the user.
-    if (offersKey && ending.type === "failed" && ending.message.includes("requires a private key")) {
-      setState("key", "The device requires a private key");
+    if (offersKey && ending.type === "failed" && ending.requires_key) {
+      setState("key", tr("The device requires a private key"));
       openKeyForm();
     } else showEnding(ending, this.isConnected);
     this.isConnected = false;
@@ -115,7 +115,7 @@ class Session {
 
 /** @param {Session} session */
 const setUpControls = (session) => {
-  const disconnect = () => session.connection?.end({ type: "closed", reason: "You disconnected" });
+  const disconnect = () => session.connection?.end({ type: "closed", reason: tr("You disconnected") });
   onClick("disconnect", disconnect);
   onClick("reconnect", () => session.connect());
   setUpKeyForm((login) => session.connect(login));
@@ -129,7 +129,7 @@ const setUpControls = (session) => {
     if (session.isConnected) session.display.focus();
     // Where supported, Esc and the browser's shortcuts then reach the device. Holding Esc still leaves full screen.
     const { keyboard } = /** @type {{keyboard?: {lock(): Promise<void>}}} */ (navigator);
-    if (document.fullscreenElement) keyboard?.lock().catch(() => showNotice("Esc leaves full screen instead of reaching the device."));
+    if (document.fullscreenElement) keyboard?.lock().catch(() => showNotice(tr("Esc leaves full screen instead of reaching the device.")));
   });
   // Ctrl+W deletes a word in a shell, but closes the tab in a browser.
   addEventListener("beforeunload", (event) => { if (session.isConnected) event.preventDefault(); });
@@ -143,7 +143,7 @@ try {
   setUpControls(session);
   session.connect();
 } catch (error) {
-  const advice = "Reload the page. If it fails again, use a current version of Chrome, Edge, Firefox or Safari.";
-  showEnding({ type: "failed", kind: "other", message: `The viewer cannot start: ${describeError(error)}`, advice, attempts: [] }, false);
+  const advice = tr("Reload the page. If it fails again, use a current version of Chrome, Edge, Firefox or Safari.");
+  showEnding({ type: "failed", kind: "other", message: tr("The viewer cannot start: {why}", { why: describeError(error) }), advice, attempts: [] }, false);
   onClick("reconnect", () => location.reload());
 }

@@ -13,7 +13,7 @@ const ARROWS = { up: "A", down: "B", right: "C", left: "D" };
 
 /** @param {Terminal} terminal @param {string} text */
 const paste = (terminal, text) => {
-  if (text.length > MAX_PASTE_CHARACTERS) showNotice("Nothing was pasted, because the text has more than a million characters. Paste it in parts.");
+  if (text.length > MAX_PASTE_CHARACTERS) showNotice(tr("Nothing was pasted, because the text has more than a million characters. Paste it in parts."));
   // A control character could end bracketed paste early, and the shell would then run the rest.
   else terminal.paste(text.replace(/[^\P{Cc}\t\r\n]/gu, ""));
 };
@@ -21,7 +21,7 @@ const paste = (terminal, text) => {
 /** @param {Terminal} terminal */
 const copy = (terminal) => {
   if (terminal.hasSelection()) writeClipboard(terminal.getSelection());
-  else showNotice("Select the text to copy first. If the program uses the mouse, hold Shift while you select.");
+  else showNotice(tr("Select the text to copy first. If the program uses the mouse, hold Shift while you select."));
   terminal.clearSelection();
   terminal.focus();
 };
@@ -52,7 +52,7 @@ const setUpClipboard = (terminal) => {
     try {
       paste(terminal, await navigator.clipboard.readText());
     } catch {
-      showNotice("The browser does not let this page read the clipboard. Paste with Ctrl+Shift+V, or ⌘V on a Mac.");
+      showNotice(tr("The browser does not let this page read the clipboard. Paste with Ctrl+Shift+V, or ⌘V on a Mac."));
     }
     terminal.focus();
   });

@@ -37,7 +37,7 @@ class Channel {
     this.readyState = "closed";
     queueMicrotask(() => this.onclose?.({ code: 1000 }));
     // This has an effect only if noVNC closes the channel while the session is still open.
-    this.connection.fail("The VNC server sent data that the viewer cannot decode", "Reconnect. If it happens again, check the VNC server's log.");
+    this.connection.fail(tr("The VNC server sent data that the viewer cannot decode"), tr("Reconnect. If it happens again, check the VNC server's log."));
   }
 }
 
@@ -64,7 +64,7 @@ const setUpClipboard = (current) => {
     current()?.focus();
   });
   onClick("clipboard-type", () => {
-    if (text.value.length > MAX_TYPED_CHARACTERS) showNotice(`At most ${MAX_TYPED_CHARACTERS} characters can be typed. Send longer text to the device's clipboard.`);
+    if (text.value.length > MAX_TYPED_CHARACTERS) showNotice(tr("At most {limit} characters can be typed. Send longer text to the device's clipboard.", { limit: MAX_TYPED_CHARACTERS }));
     else for (const character of text.value) current()?.sendKey(keysymOf(character), null);
   });
 };
@@ -101,7 +101,7 @@ export const createDisplay = async () => {
       rfb.addEventListener("clipboard", (event) => {
         if (event instanceof CustomEvent) find("clipboard-text", HTMLTextAreaElement).value = event.detail.text;
       });
-      const attributes = { tabindex: "0", role: "application", "aria-label": "Remote desktop", "aria-describedby": "leave-hint" };
+      const attributes = { tabindex: "0", role: "application", "aria-label": tr("Remote desktop"), "aria-describedby": "leave-hint" };
       for (const [name, value] of Object.entries(attributes)) part("screen").querySelector("canvas")?.setAttribute(name, value);
       applyOptions();
     },

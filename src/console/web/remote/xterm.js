@@ -38,7 +38,7 @@ const limitRepeatCounts = (terminal) => {
 
 /** Opens a link that the device has printed. Its text may differ from its URL, so the user confirms the URL. @param {string} url */
 const openLink = (url) => {
-  if (/^https?:\/\//i.test(url) && confirm(`Open this link from the device?\n\n${url}`)) open(url, "_blank", "noopener,noreferrer");
+  if (/^https?:\/\//i.test(url) && confirm(`${tr("Open this link from the device?")}\n\n${url}`)) open(url, "_blank", "noopener,noreferrer");
 };
 
 /**
@@ -52,6 +52,8 @@ export const openTerminal = async (parent) => {
     importLibrary("addon-unicode11/lib/addon-unicode11.mjs"),
   ]);
   redirectInlineStyles();
+  Terminal.strings.promptLabel = tr("Terminal input");
+  Terminal.strings.tooMuchOutput = tr("There is too much output to announce. Move through the rows to read it.");
   const style = getComputedStyle(parent);
   const terminal = new Terminal({
     // Required for selecting the Unicode version.

@@ -1,6 +1,7 @@
 //! The translation of one object.
 
 use crate::{Context, Imported};
+use elpis_i18n::mark;
 use serde_json::Value;
 
 /// A kind of object, as a singular noun in lower case. It is stored, and shown in the report.
@@ -9,25 +10,25 @@ pub struct Kind(pub &'static str);
 
 impl Kind {
     /// A row of `tgrupo`.
-    pub const GROUP: Kind = Kind("group");
+    pub const GROUP: Kind = Kind(mark("group"));
     /// A row of `tagente`.
-    pub const AGENT: Kind = Kind("agent");
+    pub const AGENT: Kind = Kind(mark("agent"));
     /// A row of `tagente_modulo`.
-    pub const MODULE: Kind = Kind("module");
+    pub const MODULE: Kind = Kind(mark("module"));
     /// A row of `tmodule_group`.
     pub const MODULE_GROUP: Kind = Kind("module group");
     /// A row of `ttag`.
-    pub const TAG: Kind = Kind("tag");
+    pub const TAG: Kind = Kind(mark("tag"));
     /// A row of `talert_template_modules`.
-    pub const ALERT: Kind = Kind("alert");
+    pub const ALERT: Kind = Kind(mark("alert"));
     /// An alert rule that stands for one or more alerts.
     pub const RULE: Kind = Kind("alert rule");
     /// A row of `talert_snmp`.
     pub const TRAP_RULE: Kind = Kind("trap rule");
     /// A row of `tplanned_downtime`.
-    pub const DOWNTIME: Kind = Kind("downtime");
+    pub const DOWNTIME: Kind = Kind(mark("downtime"));
     /// A row of `tusuario`.
-    pub const USER: Kind = Kind("user");
+    pub const USER: Kind = Kind(mark("user"));
 }
 
 /// Identifies an object of the source across imports: its kind, and its ID in up to 255 characters.

@@ -23,6 +23,7 @@ pub use catalog::{Catalog, Imported};
 pub use item::{Entry, Item, Key, Kind, Outcome};
 pub use source::{Columns, Row, Source, Table};
 
+use elpis_i18n::mark;
 use jiff::tz::TimeZone;
 
 /// What a stage knows.
@@ -52,11 +53,11 @@ pub enum Stage {
 /// The stages, by subject.
 pub const STAGES: &[(&str, &[Stage])] = &[
     ("agents and modules", inventory::STAGES),
-    ("alerts", alerts::STAGES),
+    (mark("alerts"), alerts::STAGES),
     ("trap rules", traps::STAGES),
-    ("downtimes", downtimes::STAGES),
+    (mark("downtimes"), downtimes::STAGES),
     ("graphs and reports", reports::STAGES),
-    ("users", users::STAGES),
+    (mark("users"), users::STAGES),
     ("other objects", unsupported::STAGES),
 ];
 

@@ -7,6 +7,7 @@ mod sla;
 
 use crate::{Context, Item, Kind, Outcome, Row, Stage};
 use content::{Content, Contents};
+use elpis_i18n::mark;
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::time::format_duration;
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ pub(crate) const TABLES: &[&str] = &[
 ];
 pub(crate) const STAGES: &[Stage] = &[Stage::Tables(graphs::translate), Stage::Tables(translate)];
 
-const REPORT: Kind = Kind("report");
+const REPORT: Kind = Kind(mark("report"));
 const CONTINUED_REPORT: Kind = Kind("continued report");
 const MAX_NAME_CHARS: usize = 100;
 const MAX_DESCRIPTION_CHARS: usize = 500;

@@ -6,6 +6,7 @@ mod tables;
 pub(crate) use settings::zones_differ;
 
 use crate::{Context, Item, Kind, Stage};
+use elpis_i18n::mark;
 use elpis_monitor::format::count_of;
 use tables::{UNSUPPORTED, Unsupported};
 
@@ -43,7 +44,7 @@ fn objects(context: Context<'_>) -> Vec<Item> {
                 items.push(Item::new(Kind(noun), row.raw(id), name).skipped(&note));
             }
         } else if let Some(count) = context.source.counts.get(table).filter(|count| **count > 0) {
-            items.push(Item::new(Kind("table"), table, count_of(count, noun)).skipped(note));
+            items.push(Item::new(Kind(mark("table")), table, count_of(count, noun)).skipped(note));
         }
     }
     items

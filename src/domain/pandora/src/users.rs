@@ -8,6 +8,7 @@ mod roles;
 pub(crate) use placement::Placement;
 
 use crate::{Context, Item, Kind, Row, Stage};
+use elpis_i18n::Language;
 use elpis_monitor::setting::parse_line;
 use grants::Grants;
 use jiff::tz::TimeZone;
@@ -80,6 +81,10 @@ fn user(context: Context<'_>, row: &Row, grants: &Grants<'_>, taken: &mut HashSe
         zone if zone.is_empty() => {}
         zone if TimeZone::get(&zone).is_ok() => entry["timezone"] = zone.into(),
         zone => item.differs(format!("The time zone {zone} is unknown, so the browser's applies.")),
+    }
+    // With `default`, or a language that Elpis lacks, the browser's applies.
+    if let Some(language) = Language::find(row.raw("language")) {
+        entry["language"] = language.code().into();
     }
     add_credentials(context, row, &mut item, &mut entry);
     item.add(SECTION, entry);

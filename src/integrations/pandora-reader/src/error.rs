@@ -17,9 +17,7 @@ pub enum ReadError {
     #[error("{0}")]
     Unreachable(String),
     /// The database lacks a table that every version has.
-    #[error(
-        "{database} is not a Pandora FMS database: it has no table {table}; check the database name in the URL"
-    )]
+    #[error("{database} is not a Pandora FMS database: it has no table {table}; {}", CHECK_DATABASE)]
     NotPandora {
         /// The database's name.
         database: String,
@@ -40,6 +38,11 @@ pub enum ReadError {
     )]
     TooLarge(&'static str, usize),
 }
+
+// Advice about the URL is a message of its own, because the console's form replaces it.
+const CHECK_DATABASE: &str = "check the database name in the URL";
+const DISABLE_TLS: &str = "add ?ssl-mode=disabled to the URL";
+const WITHOUT_TLS: &str = "?ssl-mode=disabled in the URL";
 
 /// Returns the server's error number and message.
 pub(crate) fn reply(error: &sqlx::Error) -> Option<(u16, String)> {
@@ -70,7 +73,7 @@ pub(crate) fn connecting(address: &Address, error: &sqlx::Error) -> ReadError {
     let tls = |cause: &dyn std::fmt::Display| {
         format!(
             "{server} cannot be used over TLS ({cause}); enable TLS 1.2 or later with an ECDHE cipher on the server or, if you trust the \
-             network, add ?ssl-mode=disabled to the URL"
+             network, {DISABLE_TLS}"
         )
     };
     ReadError::Unreachable(match error {
@@ -84,8 +87,7 @@ pub(crate) fn connecting(address: &Address, error: &sqlx::Error) -> ReadError {
             if matches!(cause.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) =>
         {
             format!(
-                "{server} closed the connection; check that it is a running MySQL server. One without TLS 1.2 needs \
-             ?ssl-mode=disabled in the URL"
+                "{server} closed the connection; check that it is a running MySQL server. One without TLS 1.2 needs {WITHOUT_TLS}"
             )
         }
         sqlx::Error::Io(cause) => format!(

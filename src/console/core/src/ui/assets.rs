@@ -1,4 +1,4 @@
-//! The embedded stylesheet, script and icon. Their file names contain a content hash, so browsers can cache
+//! The embedded stylesheet, scripts and icon. Their file names contain a content hash, so browsers can cache
 //! them until they change.
 
 use aws_lc_rs::digest;
@@ -7,6 +7,9 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_browser_libraries::LIBRARIES;
+use elpis_i18n::Language;
+use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 const WEB: &str = "src/console/web/";
@@ -15,6 +18,9 @@ pub const GRAPH_FILE_STYLES: &[&str] = &["graph.css"];
 /// The styles of a downloaded report.
 pub const REPORT_FILE_STYLES: &[&str] = &["style.css", "reports.css"];
 const ICON_FILE: &str = "icon.svg";
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+/// Scripts get the plural forms of this many counts. Larger ones repeat the second hundred.
+const PLURAL_TABLE_LENGTH: u64 = 200;
 
 /// Returns the embedded text files below a directory of the repository, such as `docs/`, with their paths relative to it.
 pub fn files_in(directory: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -46,6 +52,14 @@ struct Asset {
     text: &'static str,
 }
 
+impl Asset {
+    fn new(stem: &str, extension: &str, content_type: &'static str, text: String) -> Asset {
+        let hash = digest::digest(&digest::SHA256, text.as_bytes());
+        let name = format!("{stem}.{}.{extension}", hex::encode(&hash.as_ref()[..8]));
+        Asset { name, content_type, text: text.leak() }
+    }
+}
+
 /// Returns the chart library's file with this extension. A build without the browser libraries has static graphs.
 fn chart_library(extension: &str) -> &'static str {
     let mut files = LIBRARIES.iter().flat_map(|libraries| libraries.files);
@@ -56,9 +70,7 @@ fn chart_library(extension: &str) -> &'static str {
 
 fn asset(stem: &str, extension: &str, content_type: &'static str, files: &[&str]) -> Asset {
     // The library comes last, so that an error in it cannot stop the console's own scripts.
-    let text = (concatenate(files) + chart_library(extension)).leak();
-    let hash = digest::digest(&digest::SHA256, text.as_bytes());
-    Asset { name: format!("{stem}.{}.{extension}", hex::encode(&hash.as_ref()[..8])), content_type, text }
+    Asset::new(stem, extension, content_type, concatenate(files) + chart_library(extension))
 }
 
 /// Returns `first`, and then the other files of its type in the order of their names. Remote sessions load their own.
@@ -77,9 +89,20 @@ static STYLE: LazyLock<Asset> =
 
 /// Each script has its own scope.
 static SCRIPT: LazyLock<Asset> =
-    LazyLock::new(|| asset("live", "js", "text/javascript; charset=utf-8", &bundle("live.js", ".js")));
+    LazyLock::new(|| asset("live", "js", JAVASCRIPT, &bundle("language.js", ".js")));
 
 static ICON: LazyLock<Asset> = LazyLock::new(|| asset("icon", "svg", "image/svg+xml", &[ICON_FILE]));
+
+/// What `web/language.js` needs for each language other than English.
+static MESSAGES: LazyLock<BTreeMap<&str, Asset>> = LazyLock::new(|| {
+    let script = |language: Language| {
+        let messages = BTreeMap::from_iter(language.script_messages());
+        let plural_forms = Vec::from_iter((0..PLURAL_TABLE_LENGTH).map(|count| language.plural_form(count)));
+        let catalog = json!({ "messages": messages, "plural_forms": plural_forms });
+        (language.code(), Asset::new("messages", "js", JAVASCRIPT, format!("window.elpisCatalog={catalog};")))
+    };
+    Language::all().filter(|language| *language != Language::ENGLISH).map(script).collect()
+});
 
 fn path(asset: &Asset) -> String {
     format!("/static/{}", asset.name)
@@ -93,13 +116,20 @@ pub(crate) fn script() -> String {
     path(&SCRIPT)
 }
 
+/// Returns the URL of the scripts' text in the current language, unless that is English. It must run before them.
+pub(crate) fn messages() -> Option<String> {
+    let language = Language::current();
+    (language != Language::ENGLISH).then(|| path(&MESSAGES[language.code()]))
+}
+
 pub fn icon() -> String {
     path(&ICON)
 }
 
 pub(crate) async fn serve(Path(name): Path<String>) -> Response {
     let assets: [&Asset; 3] = [&STYLE, &SCRIPT, &ICON];
-    match assets.into_iter().find(|asset| asset.name == name) {
+    let is_requested = |asset: &&Asset| asset.name == name;
+    match assets.into_iter().find(is_requested).or_else(|| MESSAGES.values().find(is_requested)) {
         Some(asset) => {
             let cache_control = "public, max-age=31536000, immutable";
             ([(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, cache_control)], asset.text).into_response()
@@ -116,7 +146,7 @@ mod tests {
     #[test]
     fn every_listed_file_exists_and_every_file_is_listed() {
         elpis_console_assets::install_from("../../..".as_ref()).unwrap();
-        let (styles, scripts) = (bundle("style.css", ".css"), bundle("live.js", ".js"));
+        let (styles, scripts) = (bundle("style.css", ".css"), bundle("language.js", ".js"));
         let listed =
             [&styles[..], &scripts[..], GRAPH_FILE_STYLES, REPORT_FILE_STYLES, &[ICON_FILE]].concat();
         let existing = files_in(WEB).map(|(path, _)| path).filter(|path| !path.starts_with("remote/"));

@@ -4,6 +4,7 @@ use super::service::MAX_LISTED;
 use crate::import::run::Run;
 use elpis_api::import_comparison::{AlertDifference, ImportComparison};
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::tr;
 use elpis_pandora::Row;
 use elpis_pandora::compare::alerts::{Firings, Key, MAX_WINDOW_S, Verdict, WHOLE_AGENT, compare, rule_name};
 use elpis_pandora::compare::modules::Pair;
@@ -71,8 +72,8 @@ impl Fired {
     fn alert_name(&self, firing: &Row) -> String {
         match self.rules.get(&firing.int("id_alert_am")) {
             Some(rule) => self.current_name(rule),
-            None if firing.raw("template").is_empty() => "(deleted alert)".to_owned(),
-            None => format!("{} (not imported)", firing.text("template")),
+            None if firing.raw("template").is_empty() => tr("(deleted alert)").to_owned(),
+            None => tr!("{} (not imported)", firing.text("template")),
         }
     }
 
@@ -146,7 +147,7 @@ impl Fired {
         let is_in_period = |firing: &&Row| (result.from..=result.to).contains(&firing.int("utimestamp"));
         for firing in self.pandora.values().flatten().filter(is_in_period) {
             let name = |column: &str| match firing.raw(column) {
-                "" => format!("(deleted {column})"),
+                "" => tr!("(deleted {kind})", kind = tr(column)),
                 _ => firing.text(column),
             };
             // The newest comes first.

@@ -6,6 +6,7 @@ use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_i18n::{countable, tr};
 use elpis_monitor::channel::Target;
 use elpis_store::ScopedStore;
 use elpis_store::pandora::compare::{EnableImported, Waiting};
@@ -15,7 +16,11 @@ const BATCH_SIZE: usize = 500;
 
 /// Returns what the caller's operation enables, and its noun.
 pub(super) fn subject(caller: &Caller) -> (Waiting, &'static str) {
-    if caller.performs(&super::ENABLE_CHECKS) { (Waiting::Checks, "check") } else { (Waiting::Rules, "rule") }
+    if caller.performs(&super::ENABLE_CHECKS) {
+        (Waiting::Checks, countable("check"))
+    } else {
+        (Waiting::Rules, countable("rule"))
+    }
 }
 
 pub(super) async fn waiting(store: &ScopedStore) -> Result<ImportWaiting, ApiError> {
@@ -41,7 +46,7 @@ pub(super) async fn warnings(store: &ScopedStore, ids: &[u32]) -> Result<Vec<Str
     rules.retain(|rule| rule.channels.iter().all(|one| !enabled.contains(&one.channel)));
     let names: Vec<String> = rules.into_iter().map(|rule| rule.template.name).collect();
     if !names.is_empty() {
-        warnings.push(format!(
+        warnings.push(tr!(
             "All channels of {} are disabled, so nobody is notified: {}. Set up and enable these channels.",
             count_of(names.len(), "rule"),
             ellipsize(&names.join("; "), 100)
@@ -50,11 +55,12 @@ pub(super) async fn warnings(store: &ScopedStore, ids: &[u32]) -> Result<Vec<Str
     let sends_email =
         channels.iter().any(|one| matches!(Target::parse(&one.target, &one.service), Ok(Target::Email(_))));
     if sends_email && !store.has_smtp_server().await? {
-        warnings.push("No email is sent until you set an SMTP server under Channels > Delivery.".to_owned());
+        warnings
+            .push(tr("No email is sent until you set an SMTP server under Channels > Delivery.").to_owned());
     }
     let silent = store.count_silent_imported_agents().await?;
     if silent > 0 {
-        warnings.push(format!(
+        warnings.push(tr!(
             "Elpis has had no report from {}; see the comparison before you stop Pandora FMS.",
             count_of(silent, "imported agent")
         ));
@@ -73,24 +79,23 @@ pub(super) async fn enable(app: &App, caller: &Caller) -> Result<ImportEnabled, 
             Ok(result) => enabled += result.map_or(0, |result| result.affected.len() as u64),
             Err(error) if enabled == 0 => return Err(error),
             Err(error) => {
-                let (total, why) = (ids.len(), error.message);
-                let text = format!(
-                    "only {enabled} of {total} {noun}s were enabled: {why}; repeat this for the rest"
-                );
+                let (total, why) = (count_of(ids.len(), noun), error.message);
+                let text = format!("only {enabled} of {total} were enabled: {why}; repeat this for the rest");
                 return Err(ApiError::new(error.status, text));
             }
         }
     }
     let waiting = waiting(&store).await?;
     let mut sentences = vec![match enabled {
-        0 => format!("No imported {noun} was waiting."),
-        _ => format!("Enabled {}.", count_of(enabled, noun)),
+        0 if kind == Waiting::Checks => tr("No imported check was waiting.").to_owned(),
+        0 => tr("No imported rule was waiting.").to_owned(),
+        _ => tr!("Enabled {imported}.", imported = count_of(enabled, noun)),
     }];
     if waiting.checks > 0 {
-        sentences.push(format!("Still paused: {}.", count_of(waiting.checks, "check")));
+        sentences.push(tr!("Still paused: {}.", count_of(waiting.checks, "check")));
     }
     if waiting.rules > 0 {
-        sentences.push(format!("Still on standby, notifying nobody: {}.", count_of(waiting.rules, "rule")));
+        sentences.push(tr!("Still on standby, notifying nobody: {}.", count_of(waiting.rules, "rule")));
     }
     if kind == Waiting::Rules {
         sentences.extend(warnings(&store, &ids).await?);

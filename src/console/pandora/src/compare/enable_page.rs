@@ -32,14 +32,25 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             enable::warnings(&store, &ids).await?,
         ),
     };
-    let title = tr!("Enable the imported {noun}s?");
+    let (title, if_none, exception) = match kind {
+        Waiting::Checks => (
+            tr("Enable the imported checks?"),
+            tr("No imported check is waiting."),
+            tr("A check stays off if it was off in Pandora FMS, or if you have turned it off in Elpis."),
+        ),
+        Waiting::Rules => (
+            tr("Enable the imported rules?"),
+            tr("No imported rule is waiting."),
+            tr("A rule stays off if it was off in Pandora FMS, or if you have turned it off in Elpis."),
+        ),
+    };
     let body = html! {
         form.panel.sheet method="post" action={"/import/enable/" (noun) "s"} aria-labelledby="sheet-title" {
             header { h1 #sheet-title { (title) } }
             (view.csrf())
             div.pad {
-                @if ids.is_empty() { p { "No imported " (noun) " is waiting." } } @else { p { (effect) } }
-                p { "A " (noun) " stays off if it was off in Pandora FMS, or if you have turned it off in Elpis." }
+                @if ids.is_empty() { p { (if_none) } } @else { p { (effect) } }
+                p { (exception) }
                 @for warning in warnings { p.note { (warning) } }
                 div.tools {
                     @if !ids.is_empty() {
@@ -50,7 +61,7 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
             }
         }
     };
-    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(title, &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn submit(

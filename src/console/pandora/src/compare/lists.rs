@@ -6,7 +6,7 @@ use elpis_api::import_comparison::{
 };
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{View, badge, count_of, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use maud::Markup;
 
 type Labels<'a> = [(&'a str, &'a str)];
@@ -21,12 +21,12 @@ const ALERT_DIFFERENCES: &Labels<'static> =
     &[("only_pandora", "Only Pandora FMS"), ("only_elpis", "Only Elpis"), ("times", "At different times")];
 
 fn label(labels: &Labels<'_>, name: &str) -> String {
-    labels.iter().find(|(key, _)| *key == name).map_or(name, |(_, label)| *label).to_owned()
+    labels.iter().find(|(key, _)| *key == name).map_or(name, |(_, label)| tr(label)).to_owned()
 }
 
-fn filters(query: &ListQuery, title: &str, labels: &Labels<'_>) -> Markup {
+fn filters(query: &ListQuery, [title, any]: [&str; 2], labels: &Labels<'_>) -> Markup {
     html! {
-        (query.select("filter", title, &tr!("Any {}", title.to_lowercase()), labels.iter().copied()))
+        (query.select("filter", title, any, labels.iter().map(|(value, label)| (value, tr(label)))))
         (query.hidden("show"))
         @for name in OPTIONS { (query.hidden(name)) }
         input type="hidden" name="reuse" value="yes";
@@ -34,7 +34,7 @@ fn filters(query: &ListQuery, title: &str, labels: &Labels<'_>) -> Markup {
 }
 
 fn is_selected(query: &ListQuery, name: &str) -> bool {
-    [tr(""), name].contains(&query.get("filter"))
+    ["", name].contains(&query.get("filter"))
 }
 
 pub(super) fn modules<'a>(
@@ -49,8 +49,8 @@ pub(super) fn modules<'a>(
             let mut columns =
                 vec![status.markup(move |row| state(view, system, of(row), row.difference == "value"))];
             if query.wants_csv() {
-                columns.push(Column::new(tr(""), value, move |row: &Row| of(row).value.clone()));
-                columns.push(Column::new(tr(""), time, move |row: &Row| view.export_time(of(row).time)));
+                columns.push(Column::new("", value, move |row: &Row| of(row).value.clone()));
+                columns.push(Column::new("", time, move |row: &Row| view.export_time(of(row).time)));
             }
             columns
         };
@@ -58,11 +58,11 @@ pub(super) fn modules<'a>(
         Column::new("module", tr("Module"), |row: &Row| row.module.clone())
             .primary()
             .markup(|row| html! { a href={"/modules/" (row.id)} { (row.module) } }),
-        Column::new(tr("agent"), tr("Agent"), |row: &Row| row.agent.clone()),
+        Column::new("agent", tr("Agent"), |row: &Row| row.agent.clone()),
         Column::new("difference", tr("Difference"), |row: &Row| label(MODULE_DIFFERENCES, &row.difference)).markup(|row| html! {
             div.comparison-cell {
                 span.phone-label { "Difference" }
-                div { (label(MODULE_DIFFERENCES, &row.difference)) @if !row.error.is_empty() { small { "Elpis: " (row.error) } } }
+                div { (label(MODULE_DIFFERENCES, &row.difference)) @if !row.error.is_empty() { small { "Elpis: " (localize(&row.error)) } } }
             }
         }),
     ];
@@ -75,13 +75,13 @@ pub(super) fn modules<'a>(
     let counts = result.module_counts;
     let empty = html! {
         @if counts.same == 0 { strong { "No module could be compared" } "A module needs current data in both systems." }
-        @else if counts.not_compared > 0 { strong { "No differences so far" } (count_of(counts.not_compared, "module")) " could not be compared." }
+        @else if counts.not_compared > 0 { strong { "No differences so far" } (trn!(counts.not_compared, "{count} module could not be compared.", "{count} modules could not be compared.")) }
         @else { strong { "All modules agree" } "Both systems have current data, with the same statuses and similar values." }
     };
     let rows = result.modules.iter().filter(|row| is_selected(query, &row.difference)).cloned().collect();
     (
-        List::new("module", columns)
-            .filters(filters(query, tr("Difference"), MODULE_DIFFERENCES))
+        List::new(countable("module"), columns)
+            .filters(filters(query, [tr("Difference"), tr("Any difference")], MODULE_DIFFERENCES))
             .empty(empty),
         rows,
     )
@@ -89,7 +89,7 @@ pub(super) fn modules<'a>(
 
 fn state(view: &View, system: &str, state: &ComparedState, is_value_different: bool) -> Markup {
     let status = match state.status.as_str() {
-        "stale" => labelled_badge("delayed", "stale"),
+        "stale" => labelled_badge("delayed", tr("stale")),
         "disabled" => labelled_badge("held", tr("disabled")),
         status => badge(status),
     };
@@ -126,7 +126,7 @@ pub(super) fn alerts<'a>(
                 @else { (row.module) }
             }
         }),
-        Column::new(tr("agent"), tr("Agent"), |row: &Row| row.agent.clone()),
+        Column::new("agent", tr("Agent"), |row: &Row| row.agent.clone()),
         Column::new("rule", tr("Rule"), |row: &Row| row.alert.clone())
             .markup(|row| html! { span.phone-label { "Rule" } (row.alert) }),
         Column::new("difference", tr("Difference"), |row: &Row| label(ALERT_DIFFERENCES, &row.difference))
@@ -143,7 +143,9 @@ pub(super) fn alerts<'a>(
     };
     let rows = result.alerts.iter().filter(|row| is_selected(query, &row.difference)).cloned().collect();
     (
-        List::new("alert", columns).filters(filters(query, tr("Difference"), ALERT_DIFFERENCES)).empty(empty),
+        List::new(countable("alert"), columns)
+            .filters(filters(query, [tr("Difference"), tr("Any difference")], ALERT_DIFFERENCES))
+            .empty(empty),
         rows,
     )
 }
@@ -153,7 +155,7 @@ type Gap = (NotComparedAgent, String);
 
 pub(super) fn gaps(query: &ListQuery, result: &ImportComparison) -> (List<'static, Gap>, Vec<Gap>) {
     let columns = vec![
-        Column::new(tr("agent"), tr("Agent"), |(row, _): &Gap| row.agent.clone())
+        Column::new("agent", tr("Agent"), |(row, _): &Gap| row.agent.clone())
             .primary()
             .markup(|(row, _)| html! { a href={"/agents/id:" (row.id)} { (row.agent) } }),
         Column::new("reason", tr("Reason"), |(_, reason): &Gap| reason.clone()),
@@ -165,10 +167,12 @@ pub(super) fn gaps(query: &ListQuery, result: &ImportComparison) -> (List<'stati
     let reasons: Vec<_> = groups().map(|group| (group.reason.as_str(), group.label.as_str())).collect();
     let rows = groups()
         .filter(|group| is_selected(query, &group.reason))
-        .flat_map(|group| group.agents.iter().map(|agent| (agent.clone(), group.label.clone())));
+        .flat_map(|group| group.agents.iter().map(|agent| (agent.clone(), localize(&group.label))));
     let empty = html! { strong { "Every enabled module was compared" } };
     (
-        List::new(tr("agent"), columns).filters(filters(query, tr("Reason"), &reasons)).empty(empty),
+        List::new(countable("agent"), columns)
+            .filters(filters(query, [tr("Reason"), tr("Any reason")], &reasons))
+            .empty(empty),
         rows.collect(),
     )
 }

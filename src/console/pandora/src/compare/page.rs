@@ -12,7 +12,7 @@ use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, trn};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ pub(super) async fn show(
     let waiting = enable::waiting(&view.caller.store(&app)?).await?;
     let tolerance = Some(query.get("tolerance")).filter(|text| !text.is_empty()).map(str::parse::<u32>);
     let request = ImportComparisonQuery {
-        from: TimeInput(query.get(tr("from")).to_owned()),
-        to: TimeInput(query.get(tr("to")).to_owned()),
+        from: TimeInput(query.get("from").to_owned()),
+        to: TimeInput(query.get("to").to_owned()),
         tolerance: tolerance.transpose().map_err(|_| service::invalid_tolerance())?,
     };
     let may_reuse =
@@ -64,10 +64,10 @@ impl Page<'_> {
     fn render(&self, head: &Markup, content: &Markup) -> Response {
         let ImportWaiting { checks, rules } = self.waiting;
         let body = html! {
-            div.head.comparison-head { h1 { (TITLE) } (head) }
+            div.head.comparison-head { h1 { (tr(TITLE)) } (head) }
             @if checks > 0 {
                 div.note.import-waiting {
-                    p { strong { (count_of(checks, "imported check")) " paused. " } "Elpis does not run paused checks, so they cannot be compared." }
+                    p { strong { (trn!(checks, "{count} imported check paused.", "{count} imported checks paused.")) " " } "Elpis does not run paused checks, so they cannot be compared." }
                     a.button.main href="/import/enable/checks" data-dialog { "Enable checks…" }
                 }
             }
@@ -79,7 +79,7 @@ impl Page<'_> {
             }
             (content)
         };
-        self.view.render(TITLE, &LiveUpdate::Refresh(0), &body)
+        self.view.render(tr(TITLE), &LiveUpdate::Refresh(0), &body)
     }
 
     fn failure(&self, error: &ApiError) -> Response {
@@ -90,7 +90,7 @@ impl Page<'_> {
                 "After an import, this page lists the modules and alerts on which the two systems disagree."
             } @else {
                 strong { "The systems could not be compared" }
-                p.comparison-error role="alert" { (with_code(&error.message)) }
+                p.comparison-error role="alert" { (with_code(&localize(&error.message))) }
             }
             div.tools { a.button href="/import" { "Go to the import" } }
         } } };
@@ -101,7 +101,7 @@ impl Page<'_> {
         let select = |name: &str, options: &[(&str, &str)]| {
             let current = self.query.get(name);
             html! { select name=(name) {
-                @for (value, label) in options { option value=(value) selected[*value == current] { (label) } }
+                @for (value, label) in options { option value=(value) selected[*value == current] { (tr(label)) } }
                 @if options.iter().all(|(value, _)| *value != current) { option selected { (current) } }
             } }
         };
@@ -109,7 +109,7 @@ impl Page<'_> {
             form.tools.end method="get" action=(PATH) aria-label="Comparison options" {
                 (self.query.hidden("show"))
                 label { "Tolerance" (select("tolerance", &TOLERANCES)) }
-                label { "Alerts" (select(tr("from"), &PERIODS)) }
+                label { "Alerts" (select("from", &PERIODS)) }
                 button.button { "Compare again" }
             }
         }
@@ -135,7 +135,7 @@ impl Page<'_> {
         };
         let mut tabs = Vec::new();
         for (show, label, count) in [
-            (tr(""), tr("Modules"), result.module_counts.different),
+            ("", tr("Modules"), result.module_counts.different),
             ("alerts", tr("Alerts"), result.alert_counts.different),
             ("gaps", tr("Not compared"), result.module_counts.not_compared),
         ] {
@@ -144,7 +144,7 @@ impl Page<'_> {
         }
         let has_reasons = query.get("show") == "gaps" && !result.not_compared.is_empty();
         let content = html! {
-            @for warning in &result.warnings { p.note { (warning) } }
+            @for warning in &result.warnings { p.note { (localize(warning)) } }
             div.comparison-summary {
                 (summary(tr("Modules"), &html! { "Current status and value" }, result.module_counts, tr("None enabled")))
                 (summary(tr("Alerts"), &period, result.alert_counts, tr("None fired")))
@@ -167,12 +167,13 @@ fn summary(title: &str, subject: &Markup, counts: ComparedCounts, if_none: &str)
     let ComparedCounts { same, different, not_compared } = counts;
     let total = same + different + not_compared;
     let parts = [
-        ("normal", same, "same"),
-        ("critical", different, "different"),
-        (tr("unknown"), not_compared, tr("not compared")),
+        ("normal", same, trn!(same, "{count} same", "{count} same")),
+        ("critical", different, trn!(different, "{count} different", "{count} different")),
+        ("unknown", not_compared, tr!("{not_compared} not compared")),
     ];
     // One difference among thousands remains visible.
-    let widths = parts.map(|(_, count, _)| if count == 0 { 0 } else { (count * 1000 / total).max(10) });
+    let widths =
+        parts.each_ref().map(|&(_, count, _)| if count == 0 { 0 } else { (count * 1000 / total).max(10) });
     let start = |index: usize| widths.iter().take(index).sum::<u64>();
     html! {
         section.panel {
@@ -187,7 +188,7 @@ fn summary(title: &str, subject: &Markup, counts: ComparedCounts, if_none: &str)
                     }
                 }
                 p.comparison-legend {
-                    @for (state, count, label) in parts { @if count > 0 { (labelled_badge(state, &format!("{count} {label}"))) " " } }
+                    @for (state, count, label) in parts { @if count > 0 { (labelled_badge(state, &label)) " " } }
                 }
             }
         }
@@ -198,7 +199,7 @@ fn reasons(result: &ImportComparison) -> Markup {
     html! { section.panel aria-label="Why modules were not compared" { ul.comparison-reasons {
         @for group in &result.not_compared {
             li {
-                div { strong { (group.label) } span.under-line { (group.advice) } }
+                div { strong { (localize(&group.label)) } span.under-line { (localize(&group.advice)) } }
                 span.nowrap { (count_of(group.modules, "module")) }
             }
         }

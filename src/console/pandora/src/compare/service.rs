@@ -8,6 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
+use elpis_i18n::Language;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -21,7 +22,7 @@ const MAX_REUSE_AGE_S: i64 = 600;
 const TIMEOUT: Duration = Duration::from_secs(50);
 
 #[derive(Default)]
-struct Latest(Mutex<Option<(ImportComparisonQuery, Arc<ImportComparison>)>>);
+struct Latest(Mutex<Option<(ImportComparisonQuery, Language, Arc<ImportComparison>)>>);
 
 /// Compares the systems. With `may_reuse`, a recent result is good enough.
 pub(super) async fn compare(
@@ -33,8 +34,9 @@ pub(super) async fn compare(
     let state = app.state::<Latest>();
     let work = async {
         let mut latest = state.0.lock().await;
-        if let Some((earlier, result)) = latest.as_ref()
+        if let Some((earlier, language, result)) = latest.as_ref()
             && earlier == query
+            && *language == Language::current()
             && may_reuse
             && (0..MAX_REUSE_AGE_S).contains(&(app.now() - result.compared_at))
         {
@@ -42,7 +44,7 @@ pub(super) async fn compare(
         }
         *latest = None;
         let result = Arc::new(Box::pin(run(app, caller, query)).await?);
-        *latest = Some((query.clone(), Arc::clone(&result)));
+        *latest = Some((query.clone(), Language::current(), Arc::clone(&result)));
         Ok::<_, ApiError>(result)
     };
     tokio::time::timeout(TIMEOUT, work).await.map_err(|_| {

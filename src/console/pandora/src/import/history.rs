@@ -70,13 +70,13 @@ async fn connect_history(
             Err(error) => error,
         };
         let text = format!(
-            "history database cannot be read: {error}. Give its URL (--history-from) and password, or \"none\" as the URL \
+            "the history database cannot be read: {error}. Give its URL (--history-from) and password, or \"none\" as the URL \
              to leave it out"
         );
         if !run.dry_run {
-            return Err(ApiError::new(StatusCode::BAD_GATEWAY, format!("the {text}")));
+            return Err(ApiError::new(StatusCode::BAD_GATEWAY, text));
         }
-        format!("The {text}.")
+        text.replacen('t', "T", 1) + "."
     };
     run.warn(&note).await?;
     run.report_count(Kind("history database"), Outcome::Skipped, 1, false, &note).await?;

@@ -16,6 +16,7 @@ use super::run::Run;
 use deleted::Unseen;
 use elpis_console_core::config::{Exporter, Planner, sections};
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_pandora::{Catalog, Context, Imported, Item, Key, Kind, Outcome, STAGES, Source, Stage};
 use elpis_pandora_reader::Reader;
 use elpis_store::pandora::objects::ImportedObject;
@@ -33,7 +34,7 @@ const PRIVATE_SECTIONS: [&[PrivateSection]; 4] =
 const UNREAD_SECTIONS: [&str; 7] =
     ["agents", "module_alerts", "maps", "dashboards", "status_pages", "mibs", "history"];
 /// The item whose difference is also a warning, because it is hard to correct after an import.
-const TIME_ZONE: (Kind, &str) = (Kind("setting"), "timezone");
+const TIME_ZONE: (Kind, &str) = (Kind(mark("setting")), "timezone");
 const MODULES_PER_PAGE: usize = 1_000;
 /// The size of a transaction, in the units of [`weight`].
 const MAX_WEIGHT: usize = 1_000;

@@ -10,7 +10,7 @@ use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::format::{emphasized_badge, format_elapsed, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_pandora_reader::Address;
 use elpis_store::pandora::runs::{CancelImport, ForgetSource};
 use maud::Markup;
@@ -19,13 +19,18 @@ use std::sync::Arc;
 
 pub(super) const PATH: &str = "/import";
 pub(super) const TITLE: &str = "Import from Pandora FMS";
-const STEPS: [&str; 4] = ["Connect", "Preview", "Import", "Switch"];
 
 /// Renders the heading, and the steps with the index of the current one.
 pub(super) fn header(current: usize) -> Markup {
+    let steps = [
+        tr_in("import step", "Connect"),
+        tr_in("import step", "Preview"),
+        tr_in("import step", "Import"),
+        tr_in("import step", "Switch"),
+    ];
     html! {
-        div.head { h1 { (TITLE) } }
-        ol.import-steps aria-label="Steps" { @for (index, step) in STEPS.iter().enumerate() {
+        div.head { h1 { (tr(TITLE)) } }
+        ol.import-steps aria-label="Steps" { @for (index, step) in steps.iter().enumerate() {
             li.done[index < current] aria-current=[(index == current).then_some("step")] {
                 span aria-hidden="true" { @if index < current { "✓" } @else { (index + 1) } }
                 (step)
@@ -44,14 +49,14 @@ pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Resp
         ImportState::Running => 5,
         _ => 60,
     };
-    Ok(view.render(TITLE, &LiveUpdate::Refresh(seconds), &content(&view, &status, tr(""))))
+    Ok(view.render(tr(TITLE), &LiveUpdate::Refresh(seconds), &content(&view, &status, "")))
 }
 
 fn content(view: &View, status: &ImportStatus, error: &str) -> Markup {
     let step = if status.dry_run { 1 } else { 2 + usize::from(status.state == ImportState::Finished) };
     html! {
         (header(step))
-        @if !error.is_empty() { p.note.bad role="alert" { strong { "Nothing was started: " } (with_code(error)) } }
+        @if !error.is_empty() { p.note.bad role="alert" { strong { "Nothing was started: " } (with_code(&localize(error))) } }
         div.cols {
             div.stack {
                 section.panel.import-state { div.pad {
@@ -70,7 +75,7 @@ fn content(view: &View, status: &ImportStatus, error: &str) -> Markup {
 }
 
 fn warnings(status: &ImportStatus) -> Markup {
-    html! { @for warning in &status.warnings { p.note { (with_code(warning)) } } }
+    html! { @for warning in &status.warnings { p.note { (with_code(&localize(warning))) } } }
 }
 
 fn progress(view: &View, status: &ImportStatus) -> Markup {
@@ -81,12 +86,12 @@ fn progress(view: &View, status: &ImportStatus) -> Markup {
         div.scan-progress {
             progress aria-labelledby="import-phase" max=[is_measured.then_some(status.total)] value=[is_measured.then_some(status.done)] {}
             p.sentence-case id="import-phase" {
-                @if status.phase.is_empty() { "starting" } @else { (status.phase) }
+                @if status.phase.is_empty() { "starting" } @else { (localize(&status.phase)) }
                 @if status.done > 0 || is_measured { ": " (summary::number(status.done)) }
                 @if is_measured { " of " (summary::number(status.total)) }
             }
         }
-        @if !status.error.is_empty() { p.note.info { "Resuming after an interruption: " (with_code(&status.error)) } }
+        @if !status.error.is_empty() { p.note.info { "Resuming after an interruption: " (with_code(&localize(&status.error))) } }
         (warnings(status))
         form.tools method="post" action="/import/cancel" {
             (view.csrf())
@@ -97,11 +102,13 @@ fn progress(view: &View, status: &ImportStatus) -> Markup {
 }
 
 fn result(view: &View, status: &ImportStatus) -> Markup {
-    let subject = if status.dry_run { tr("Preview") } else { tr("Import") };
-    let (state, verb) = match status.state {
-        ImportState::Finished => ("normal", "finished"),
-        ImportState::Failed => ("critical", "failed"),
-        _ => ("held", "cancelled"),
+    let (state, title) = match (&status.state, status.dry_run) {
+        (ImportState::Finished, true) => ("normal", tr("Preview finished")),
+        (ImportState::Finished, false) => ("normal", tr("Import finished")),
+        (ImportState::Failed, true) => ("critical", tr("Preview failed")),
+        (ImportState::Failed, false) => ("critical", tr("Import failed")),
+        (_, true) => ("held", tr("Preview cancelled")),
+        (_, false) => ("held", tr("Import cancelled")),
     };
     let button = |label: &str, dry_run: bool, is_main: bool| {
         html! { button.button.main[is_main] name="dry_run" value=(dry_run.to_string()) disabled[!view.writable] { (label) } }
@@ -128,8 +135,8 @@ fn result(view: &View, status: &ImportStatus) -> Markup {
         ),
     };
     html! {
-        h2 { (emphasized_badge(state, &format!("{subject} {verb}"))) }
-        @if !status.error.is_empty() { p.note.bad role="alert" { strong { "Error: " } (with_code(&status.error)) } }
+        h2 { (emphasized_badge(state, title)) }
+        @if !status.error.is_empty() { p.note.bad role="alert" { strong { "Error: " } (with_code(&localize(&status.error))) } }
         p { (text) }
         (warnings(status))
         @if !status.from.is_empty() { form.tools method="post" action="/import/start" { (view.csrf()) (buttons) } }
@@ -154,7 +161,7 @@ fn next_steps() -> Markup {
         section.panel {
             header { h2 { "Next steps" } }
             ol.rows { @for (url, title, text) in LINKS {
-                li { a href=(url) { strong { (title) } small { (text) } } span.muted aria-hidden="true" { "›" } }
+                li { a href=(url) { strong { (tr(title)) } small { (tr(text)) } } span.muted aria-hidden="true" { "›" } }
             } }
         }
     }
@@ -212,7 +219,10 @@ pub(super) async fn start(
     if status.state == ImportState::None {
         return Err(error.into());
     }
-    Ok((error.status, view.render(TITLE, &LiveUpdate::Refresh(0), &content(&view, &status, &error.message)))
+    Ok((
+        error.status,
+        view.render(tr(TITLE), &LiveUpdate::Refresh(0), &content(&view, &status, &error.message)),
+    )
         .into_response())
 }
 

@@ -1,6 +1,6 @@
 //! The page with the full report of the latest run.
 
-use super::summary::{OUTCOMES, badge, number};
+use super::summary::{OUTCOMES, badge, label, number};
 use super::{report, service};
 use axum::extract::State;
 use axum::response::Response;
@@ -10,7 +10,7 @@ use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use std::sync::Arc;
 
 pub(super) async fn show(
@@ -29,15 +29,18 @@ pub(super) async fn show(
     let selected = ImportReportQuery { limit: Some(query.limit()), offset: Some(query.offset()), ..all };
     let (rows, total) = report::page(&store, &selected).await?;
     let filters = html! {
-        (query.select("kind", tr("Kind"), tr("Any kind"), status.counts_by_kind().into_iter().map(|(kind, ..)| (kind, kind))))
-        (query.select("outcome", tr("Outcome"), tr("Any outcome"), OUTCOMES.map(|(name, _)| (name, name))))
+        (query.select("kind", tr("Kind"), tr("Any kind"), status.counts_by_kind().into_iter().map(|(kind, ..)| (kind, tr(kind)))))
+        (query.select("outcome", tr("Outcome"), tr("Any outcome"), OUTCOMES.map(|(name, _)| (name, tr(name)))))
     };
     let empty = html! { strong { "No report yet" } "A preview or an import lists every object here." };
-    let list = List::new("row", columns()).filters(filters).empty(empty);
+    let list = List::new(countable("row"), columns()).filters(filters).empty(empty);
     let body = html! {
         div.head {
             h1 { "Import report" }
-            @if status.id > 0 { span.sub { @if status.dry_run { "preview" } @else { "import" } " of " (view.timestamp(status.started_at)) } }
+            @if status.id > 0 {
+                @let start = view.timestamp(status.started_at);
+                span.sub { @if status.dry_run { "preview of " (start) } @else { "import of " (start) } }
+            }
         }
         @if !matches!(status.state, ImportState::None | ImportState::Finished) {
             p.note { "This report is incomplete, because " a href="/import" { "the run" } " has not finished." }
@@ -49,22 +52,20 @@ pub(super) async fn show(
 
 fn columns<'a>() -> Vec<Column<'a, ImportReportRow>> {
     vec![
-        Column::new(tr(""), tr("Object"), |row: &ImportReportRow| row.label.clone()).primary().markup(
-            |row| {
-                html! {
-                    @if row.source_id.is_empty() { (number(row.count)) } @else { (row.label) }
-                    small { (row.kind) @if row.source_id.parse::<u64>().is_ok() { " " (row.source_id) } }
-                }
-            },
-        ),
-        Column::new(tr(""), tr("Outcome"), |row: &ImportReportRow| row.outcome.clone()).markup(|row| {
+        Column::new("", tr("Object"), |row: &ImportReportRow| row.label.clone()).primary().markup(|row| {
+            html! {
+                @if row.source_id.is_empty() { (number(row.count)) } @else { (label(&row.kind, &row.label)) }
+                small { (tr(&row.kind)) @if row.source_id.parse::<u64>().is_ok() { " " (row.source_id) } }
+            }
+        }),
+        Column::new("", tr("Outcome"), |row: &ImportReportRow| row.outcome.clone()).markup(|row| {
             html! {
                 (badge(&row.outcome))
                 @if !row.is_new && row.outcome != "skipped" { small { "by an earlier run" } }
             }
         }),
-        Column::new(tr(""), tr("Notes"), |row: &ImportReportRow| row.notes.join(" "))
+        Column::new("", tr("Notes"), |row: &ImportReportRow| row.notes.join(" "))
             .class("text")
-            .markup(|row| html! { @for note in &row.notes { p { (with_code(note)) } } }),
+            .markup(|row| html! { @for note in &row.notes { p { (with_code(&localize(note))) } } }),
     ]
 }

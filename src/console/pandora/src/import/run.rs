@@ -6,6 +6,7 @@ use elpis_api::import::ImportReason;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::{Caller, SystemDb};
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_pandora::{Item, Kind, Outcome};
 use elpis_pandora_reader::ReadError;
 use elpis_store::pandora::runs::{Claim, ImportRun, ImportSource, ReportRow};
@@ -110,7 +111,7 @@ impl Run {
 
     pub(super) async fn import(&self) -> Result<(), ApiError> {
         self.check_requester().await?;
-        self.progress("configuration", 0, 0).await?;
+        self.progress(mark("configuration"), 0, 0).await?;
         while self
             .write(|store, writer| async move { store.prune_import_report(&writer, self.claim).await })
             .await?

@@ -102,13 +102,13 @@ pub(super) async fn submit(
             .message
             .replace("add ?ssl-mode=disabled to the URL", "set Encryption to None")
             .replace("remove ssl-mode=disabled from the URL", "set Encryption to TLS")
-            .replace("?ssl-mode=disabled", "Encryption set to None")
-            .replace(" in the URL", "");
+            .replace("?ssl-mode=disabled in the URL", "Encryption set to None")
+            .replace("check the database name in the URL", "check the database name");
     }
     let is_doubted =
         form.is_checked("same_installation") || invalid.0.iter().any(|one| one.field == "same_installation");
-    form.set("password", tr(""));
-    form.set("history_password", tr(""));
+    form.set("password", "");
+    form.set("history_password", "");
     Ok((error.status, render(&view, &app, &status, &form.with_errors(invalid), is_doubted)).into_response())
 }
 
@@ -124,7 +124,7 @@ fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_do
             (form.field("host", tr("Host")).placeholder("pandora.example.org").required().text())
             (form.field("port", tr("Port")).required().number())
             (form.field("database", tr("Database")).required().text())
-            (form.field("tls", tr("Encryption")).select(TLS_MODES))
+            (form.field("tls", tr("Encryption")).select(TLS_MODES.map(|(value, label)| (value, tr(label)))))
             (form.field("user", tr("User")).required().text())
             (password.secret())
         }
@@ -165,7 +165,7 @@ fn render(view: &View, app: &App, status: &ImportStatus, form: &FormState, is_do
             }
         }
     };
-    view.render(TITLE, &LiveUpdate::Refresh(0), &body)
+    view.render(tr(TITLE), &LiveUpdate::Refresh(0), &body)
 }
 
 fn account_panel(app: &App) -> Markup {

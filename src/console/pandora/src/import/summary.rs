@@ -3,23 +3,36 @@
 use elpis_api::import::{ImportReason, ImportState, ImportStatus};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::{labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, mark, tr, tr_in};
 use maud::Markup;
 
 /// The outcomes, each with the state whose shape and colour it has.
 pub(super) const OUTCOMES: [(&str, &str); 3] =
-    [("imported", "normal"), ("different", "warning"), ("skipped", "unknown")];
+    [(mark("imported"), "normal"), (mark("different"), "warning"), (mark("skipped"), "unknown")];
 const UNFOLDED_REASONS: usize = 5;
 const SEARCHED_CHARS: usize = 100;
 
 pub(super) fn badge(outcome: &str) -> Markup {
-    let state = OUTCOMES.iter().find(|(name, _)| *name == outcome).map_or(tr("unknown"), |(_, state)| *state);
-    labelled_badge(state, outcome)
+    let state = OUTCOMES.iter().find(|(name, _)| *name == outcome).map_or("unknown", |(_, state)| *state);
+    labelled_badge(state, tr(outcome))
 }
 
 /// Formats a count with thousands separators.
 pub(super) fn number(count: u64) -> String {
-    if count < 1_000 { count.to_string() } else { format!("{},{:03}", number(count / 1_000), count % 1_000) }
+    if count < 1_000 {
+        count.to_string()
+    } else {
+        format!("{}{}{:03}", number(count / 1_000), tr_in("thousands separator", ","), count % 1_000)
+    }
+}
+
+/// Returns an object's label. Most are names from the source, but Elpis describes the objects of some kinds itself.
+pub(super) fn label(kind: &str, label: &str) -> String {
+    if matches!(kind, "behavior" | "mail server" | "setting" | "table") {
+        localize(label)
+    } else {
+        label.to_owned()
+    }
 }
 
 fn report_url(kind: &str, outcome: &str) -> String {
@@ -46,7 +59,7 @@ pub(super) fn totals(status: &ImportStatus) -> Markup {
         dl.tell.import-totals { @for (label, kinds) in TILES {
             @let counts = OUTCOMES.map(|(outcome, _)| count(kinds, outcome));
             div {
-                dt { (label) }
+                dt { (tr(label)) }
                 dd { (number(counts[0] + counts[1])) " " small { "of " (number(counts.iter().sum())) } (shares(counts)) }
             }
         } }
@@ -69,7 +82,7 @@ pub(super) fn counts(status: &ImportStatus) -> Markup {
                     @if is_repeated { th.num { "new" } }
                 } }
                 tbody { @for (kind, counts, new) in status.counts_by_kind() { tr {
-                    td.name.sentence-case { (kind) }
+                    td.name.sentence-case { (tr(kind)) }
                     td.less { (shares(counts)) }
                     @for ((outcome, _), count) in OUTCOMES.into_iter().zip(counts) {
                         td.num { @if count == 0 { span.muted { "–" } } @else { a href=(report_url(kind, outcome)) { (number(count)) } } }
@@ -113,10 +126,10 @@ fn reason_list(reasons: &[&ImportReason]) -> Markup {
         li {
             a href={(report_url(&reason.kind, &reason.outcome)) "&q=" (search)} {
                 strong.sentence-case {
-                    (reason.kind)
-                    @if !reason.example.is_empty() { ": " (reason.example) @if reason.count > 1 { " and " (number(reason.count - 1)) " more" } }
+                    (tr(&reason.kind))
+                    @if !reason.example.is_empty() { ": " (label(&reason.kind, &reason.example)) @if reason.count > 1 { " and " (number(reason.count - 1)) " more" } }
                 }
-                small { (with_code(&reason.note)) }
+                small { (with_code(&localize(&reason.note))) }
             }
             span.muted { (number(reason.count)) }
         }

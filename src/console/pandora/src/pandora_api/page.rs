@@ -11,7 +11,7 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_store::SettingsUpdate;
 use elpis_store::pandora::api::{API_SETTINGS, ClearUnsupportedCalls, SetApi, UnsupportedCall};
@@ -32,7 +32,7 @@ fn list(view: &View) -> List<'_, UnsupportedCall> {
             .rank(|row| row.last_time)
             .markup(move |row| view.timestamp(row.last_time)),
     ];
-    List::new("call", columns).empty(html! {
+    List::new(countable("call"), columns).empty(html! {
         strong { "No unsupported calls" }
         "When a script makes a call that Elpis lacks, cannot sign in or uses plain HTTP, its address appears here."
     })
@@ -47,7 +47,7 @@ async fn render(view: &View, app: &App, query: &ListQuery, form: &FormState) -> 
         return Ok(list.csv(&page)?);
     }
     let body = html! {
-        div.head { h1 { (TITLE) } span.sub { @if settings.is_enabled { "enabled" } @else { "disabled" } } }
+        div.head { h1 { (tr(TITLE)) } span.sub { @if settings.is_enabled { (tr_in("API", "enabled")) } @else { (tr_in("API", "disabled")) } } }
         section.panel {
             form.pad method="post" action=(PAGE_PATH) {
                 (view.csrf())
@@ -72,7 +72,7 @@ async fn render(view: &View, app: &App, query: &ListQuery, form: &FormState) -> 
             }
         }
     };
-    Ok(view.render(TITLE, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr(TITLE), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(

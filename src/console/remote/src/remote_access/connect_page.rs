@@ -15,7 +15,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::parse_u32;
 use elpis_reports::labels::group_label;
@@ -66,7 +66,7 @@ impl ConnectTab<'_> {
     fn notices(&self) -> Markup {
         html! {
             @if !self.test.error.is_empty() {
-                p.note.bad role="alert" { strong { "Not tested. " } (with_code(&self.test.error)) }
+                p.note.bad role="alert" { strong { "Not tested. " } (with_code(&localize(&self.test.error))) }
             }
             @if !self.is_enabled { (status::off_notice(self.view)) }
             @if !self.may_open() {

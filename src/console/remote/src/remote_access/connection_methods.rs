@@ -15,7 +15,7 @@ fn method(tab: &ConnectTab, title: &str, advice: &str, content: &Markup) -> Mark
         tab.test.result.as_ref().is_some_and(|one| one.suggested_method.eq_ignore_ascii_case(title));
     html! {
         div.pad.remote-method.suggested[is_suggested] {
-            div { h3 { (title) @if is_suggested { " " span.remote-suggested { "Suggested" } } } p.muted { (advice) } }
+            div { h3 { (tr(title)) @if is_suggested { " " span.remote-suggested { "Suggested" } } } p.muted { (advice) } }
             div.fields { (content) }
         }
     }
@@ -88,9 +88,9 @@ pub(super) fn render(tab: &ConnectTab, teamviewer: &TeamViewer) -> Markup {
     html! {
         section.panel {
             header { h2 { "Connection methods" } }
-            (method(tab, tr("Direct"), tr("Use SSH, Telnet or VNC directly if at least one node can reach the device."), &direct(tab)))
-            (method(tab, tr("Repeater"), tr("Use an UltraVNC repeater if the device is behind NAT or a firewall, and you run a host that both sides can reach."), &repeater(tab)))
-            (method(tab, tr("Broker"), tr("Use TeamViewer if the device can reach only the internet. Elpis neither audits nor records these sessions."), &teamviewer.render(tab.view, tab.row)))
+            (method(tab, "Direct", tr("Use SSH, Telnet or VNC directly if at least one node can reach the device."), &direct(tab)))
+            (method(tab, "Repeater", tr("Use an UltraVNC repeater if the device is behind NAT or a firewall, and you run a host that both sides can reach."), &repeater(tab)))
+            (method(tab, "Broker", tr("Use TeamViewer if the device can reach only the internet. Elpis neither audits nor records these sessions."), &teamviewer.render(tab.view, tab.row)))
             @if has_address && tab.is_enabled && tab.may_open() && tab.may_manage() { (test_form(tab)) }
         }
     }

@@ -13,7 +13,7 @@ use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::{format_size, natural_cmp};
 use elpis_monitor::setting::{format_bool, parse_bool};
@@ -25,9 +25,9 @@ use std::sync::Arc;
 fn state_label(group: &GroupRecording) -> &'static str {
     match (group.is_enabled, group.is_inherited) {
         (true, true) => tr("on, also by a parent group"),
-        (true, false) => tr("on"),
+        (true, false) => tr_in("recording", "on"),
         (false, true) => tr("on, by a parent group"),
-        (false, false) => tr("off"),
+        (false, false) => tr_in("recording", "off"),
     }
 }
 
@@ -38,7 +38,7 @@ fn switch(view: &View, group: &GroupRecording) -> Markup {
             input type="hidden" name="group" value=(group.name);
             input type="hidden" name="back" value=(view.return_url());
             button.button name="enabled" value=(format_bool(!group.is_enabled)) disabled[!view.writable] {
-                @if group.is_enabled { "Turn off" } @else { "Turn on" } span.vh { " for " (group_label(&group.name)) }
+                @if group.is_enabled { "Turn off" } @else { "Turn on" } span.vh { " " (tr!("for {recorded_group}", recorded_group = group_label(&group.name))) }
             }
         }
     }
@@ -63,7 +63,7 @@ pub(super) async fn show(
     let (limits, mut groups) = tokio::try_join!(store.remote_settings(), store.group_recordings())?;
     groups.retain(|one| view.may_in(&SET_RECORDING, one.group));
     groups.sort_by(|a, b| natural_cmp(group_label(&a.name), group_label(&b.name)));
-    let list = List::new("group", columns(&view));
+    let list = List::new(countable("group"), columns(&view));
     let page = list.paginate(&query, groups);
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
@@ -97,8 +97,8 @@ pub(super) async fn submit(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let form = FormState::new(input);
-    let is_enabled = parse_bool(form.get(tr("enabled")))
-        .map_err(|why| ApiError::bad_request(format!("enabled: {why}")))?;
+    let is_enabled =
+        parse_bool(form.get("enabled")).map_err(|why| ApiError::bad_request(format!("enabled: {why}")))?;
     view.caller.execute(&app, &SetRecording { group: form.get("group").to_owned(), is_enabled }).await?;
     let back = if form.get("back").is_empty() {
         links::RECORDING

@@ -13,7 +13,7 @@ use elpis_console_core::ui::format::{emphasized_badge, format_elapsed};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in};
 use elpis_monitor::AgentId;
 use elpis_monitor::format::format_size;
 use elpis_remote_protocol::Protocol;
@@ -21,17 +21,14 @@ use elpis_store::remote::{RemoteSession, SessionFilter, SessionState};
 use maud::Markup;
 use std::sync::Arc;
 
-const STATE_FILTERS: [(&str, &str); 3] =
-    [("open", "Open"), ("ended", "Ended or failed"), ("recorded", "With a recording")];
-
 fn state_badge(session: &RemoteSession, now: i64) -> Markup {
-    let state = session.state(now);
-    match state {
-        SessionState::Open => emphasized_badge("normal", state.name()),
-        SessionState::Connecting | SessionState::Ending => labelled_badge("not_init", state.name()),
-        SessionState::Lost => labelled_badge(tr("unknown"), state.name()),
-        SessionState::Failed => labelled_badge("warning", state.name()),
-        SessionState::Ended => html! { span.muted { (state.name()) } },
+    match session.state(now) {
+        SessionState::Open => emphasized_badge("normal", tr_in("session", "open")),
+        SessionState::Connecting => labelled_badge("not_init", tr_in("session", "connecting")),
+        SessionState::Ending => labelled_badge("not_init", tr_in("session", "ending")),
+        SessionState::Lost => labelled_badge("unknown", tr_in("session", "lost")),
+        SessionState::Failed => labelled_badge("warning", tr_in("session", "failed")),
+        SessionState::Ended => html! { span.muted { (tr_in("session", "ended")) } },
         SessionState::Cancelled => html! { span.muted { "cancelled before login" } },
     }
 }
@@ -74,7 +71,8 @@ fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
             html! {
                 (state_badge(one, view.now))
                 @if one.state(view.now) == SessionState::Lost { small { "its console has stopped reporting" } }
-                @if !one.end_reason.is_empty() { small title=(one.end_reason) { (ellipsize(&one.end_reason, 200)) } }
+                @let reason = localize(&one.end_reason);
+                @if !reason.is_empty() { small title=(reason) { (ellipsize(&reason, 200)) } }
             }
         })
         .class("reason"),
@@ -97,22 +95,20 @@ fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
 
 fn csv_columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
     vec![
-        Column::new(tr(""), tr("ID"), |one: &RemoteSession| one.id.to_string()),
-        Column::new(tr(""), tr("State"), |one: &RemoteSession| one.state(view.now).name().to_owned()),
-        Column::new(tr(""), tr("User"), |one: &RemoteSession| one.user.clone()),
-        Column::new(tr(""), tr("Client address"), |one: &RemoteSession| one.client_address.clone()),
-        Column::new(tr(""), tr("Agent"), |one: &RemoteSession| one.agent_name.clone()),
-        Column::new(tr(""), tr("Protocol"), |one: &RemoteSession| one.protocol.label().to_owned()),
-        Column::new(tr(""), tr("Destination"), |one: &RemoteSession| one.destination.clone()),
-        Column::new(tr(""), tr("Node"), |one: &RemoteSession| one.gateway_node.clone()),
-        Column::new(tr(""), tr("Started"), |one: &RemoteSession| view.export_time(one.started_at)),
-        Column::new(tr(""), tr("Ended"), |one: &RemoteSession| view.export_time(one.ended_at.unwrap_or(0))),
-        Column::new(tr(""), tr("End reason"), |one: &RemoteSession| one.end_reason.clone()),
-        Column::new(tr(""), tr("Bytes sent"), |one: &RemoteSession| one.bytes_sent.to_string()).numeric(),
-        Column::new(tr(""), tr("Bytes received"), |one: &RemoteSession| one.bytes_received.to_string())
-            .numeric(),
-        Column::new(tr(""), tr("Recording bytes"), |one: &RemoteSession| one.recording_bytes.to_string())
-            .numeric(),
+        Column::new("", "ID", |one: &RemoteSession| one.id.to_string()),
+        Column::new("", "State", |one: &RemoteSession| one.state(view.now).name().to_owned()),
+        Column::new("", "User", |one: &RemoteSession| one.user.clone()),
+        Column::new("", "Client address", |one: &RemoteSession| one.client_address.clone()),
+        Column::new("", "Agent", |one: &RemoteSession| one.agent_name.clone()),
+        Column::new("", "Protocol", |one: &RemoteSession| one.protocol.label().to_owned()),
+        Column::new("", "Destination", |one: &RemoteSession| one.destination.clone()),
+        Column::new("", "Node", |one: &RemoteSession| one.gateway_node.clone()),
+        Column::new("", "Started", |one: &RemoteSession| view.export_time(one.started_at)),
+        Column::new("", "Ended", |one: &RemoteSession| view.export_time(one.ended_at.unwrap_or(0))),
+        Column::new("", "End reason", |one: &RemoteSession| one.end_reason.clone()),
+        Column::new("", "Bytes sent", |one: &RemoteSession| one.bytes_sent.to_string()).numeric(),
+        Column::new("", "Bytes received", |one: &RemoteSession| one.bytes_received.to_string()).numeric(),
+        Column::new("", "Recording bytes", |one: &RemoteSession| one.recording_bytes.to_string()).numeric(),
     ]
 }
 
@@ -163,25 +159,29 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let agent =
-        find_optional_agent(&store, Some(query.get(tr("agent"))).filter(|key| !key.is_empty()), view.now)
-            .await?;
+        find_optional_agent(&store, Some(query.get("agent")).filter(|key| !key.is_empty()), view.now).await?;
     let filter = parse_filter(&query, agent.as_ref().map(|row| row.agent.id))?;
     let (rows, total) = service::sessions(&view.caller, &app, filter).await?;
     let page = ListPage { rows, total };
     if query.wants_csv() {
-        return Ok(List::new(tr("remote session"), csv_columns(&view)).csv(&page)?);
+        return Ok(List::new(countable("remote session"), csv_columns(&view)).csv(&page)?);
     }
     let is_enabled = store.remote_settings().await?.is_enabled;
     let gateways = match is_enabled && view.may_view_system() {
         true => Some(status::gateways(&app, &store).await?),
         false => None,
     };
+    let states = [
+        ("open", tr_in("session", "Open")),
+        ("ended", tr("Ended or failed")),
+        ("recorded", tr("With a recording")),
+    ];
     let filters = html! {
         (query.select("protocol", tr("Protocol"), tr("Any protocol"), Protocol::ALL.map(|one| (one.name(), one.label()))))
-        (query.select("state", tr("State"), tr("Any state"), STATE_FILTERS))
-        (query.hidden(tr("agent")))
+        (query.select("state", tr("State"), tr("Any state"), states))
+        (query.hidden("agent"))
     };
-    let list = List::new("session", columns(&view)).filters(filters).empty(html! {
+    let list = List::new(countable("session"), columns(&view)).filters(filters).empty(html! {
         strong { "No remote sessions" } "Open one from an agent's Connect tab, or with the Connect button on a problem."
     });
     let body = html! {
@@ -193,7 +193,7 @@ pub(super) async fn show(
                     @if view.may(&END_SESSION) { "Sessions" } @else { "Your sessions" }
                     @if let Some(row) = &agent { " to " (row.agent.alias) }
                 }
-                @if agent.is_some() { a.end href=(query.url_with(tr("agent"), tr(""))) { "Show all agents" } }
+                @if agent.is_some() { a.end href=(query.url_with("agent", "")) { "Show all agents" } }
             }
             (list.render(&view, &query, &page))
         }

@@ -7,7 +7,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{count_of, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr_in};
 use elpis_store::ScopedStore;
 use elpis_store::remote::GatewayStatus;
 use maud::Markup;
@@ -25,14 +25,14 @@ pub(super) async fn gateways(app: &App, store: &ScopedStore) -> Result<Vec<Remot
 
 fn evaluate(node: &str, status: Option<&GatewayStatus>, now: i64) -> RemoteGateway {
     let (state, sessions, message) = match status {
-        None => (tr("unknown"), None, tr("The node's console has not reported this gateway yet.")),
+        None => ("unknown", None, "The node's console has not reported this gateway yet."),
         Some(status) if status.is_stale(now) => (
-            tr("unknown"),
+            "unknown",
             None,
-            tr("The node's console has stopped reporting this gateway. Check that the node is running."),
+            "The node's console has stopped reporting this gateway. Check that the node is running.",
         ),
         Some(status) if !status.error.is_empty() => ("down", None, status.error.as_str()),
-        Some(status) => ("up", Some(status.sessions), tr("")),
+        Some(status) => ("up", Some(status.sessions), ""),
     };
     RemoteGateway {
         node: node.to_owned(),
@@ -44,18 +44,18 @@ fn evaluate(node: &str, status: Option<&GatewayStatus>, now: i64) -> RemoteGatew
 }
 
 pub(super) fn gateway_tiles(view: &View, gateways: &[RemoteGateway]) -> Markup {
-    let badge_state = |gateway: &RemoteGateway| match gateway.state.as_str() {
-        "up" => "normal",
-        "down" => "critical",
-        _ => tr("unknown"),
+    let badge = |gateway: &RemoteGateway| match gateway.state.as_str() {
+        "up" => labelled_badge("normal", tr_in("gateway", "up")),
+        "down" => labelled_badge("critical", tr_in("gateway", "down")),
+        _ => labelled_badge("unknown", tr_in("gateway", "unknown")),
     };
     html! {
         dl.tell.remote-gateways { @for gateway in gateways { div {
             dt { "Gateway on " (gateway.node) }
             dd {
-                (labelled_badge(badge_state(gateway), &gateway.state))
+                (badge(gateway))
                 small {
-                    @if let Some(sessions) = gateway.sessions { (count_of(u64::from(sessions), "session")) } @else { (gateway.message) }
+                    @if let Some(sessions) = gateway.sessions { (count_of(u64::from(sessions), "session")) } @else { (localize(&gateway.message)) }
                 }
                 @if let Some(checked) = gateway.checked.filter(|_| gateway.state == "unknown") {
                     small { "Last report " (view.relative_time(checked)) " ago" }
@@ -69,15 +69,15 @@ pub(super) fn gateway_tiles(view: &View, gateways: &[RemoteGateway]) -> Markup {
 pub(super) fn off_notice(view: &View) -> Markup {
     html! {
         div.note {
-            strong { "Remote access is off. " } "Nobody can open or test a session until "
+            strong { "Remote access is off. " }
             @if view.may(&settings::SET) {
-                "you turn it on. Its limits are in the " a href="/settings/general#f-remote_access" { "general settings" } "."
+                "Nobody can open or test a session until you turn it on. Its limits are in the " a href="/settings/general#f-remote_access" { "general settings" } "."
                 form.tools method="post" action="/settings/general" {
                     (view.csrf()) input type="hidden" name="back" value=(view.return_url());
                     input type="hidden" name="was.remote_access" value="no";
                     button.button name="remote_access" value="yes" disabled[!view.writable] { "Turn on for the whole cluster" }
                 }
-            } @else { "an administrator turns it on in the general settings." }
+            } @else { "Nobody can open or test a session until an administrator turns it on in the general settings." }
         }
     }
 }

@@ -59,7 +59,11 @@ impl Subject {
 
     fn existing(&self) -> Result<&RemoteTarget, ApiError> {
         let text = || {
-            tr!("{} has no {} target; it may have been deleted", self.row.agent.alias, self.protocol.label())
+            format!(
+                "{} has no {} target; it may have been deleted",
+                self.row.agent.alias,
+                self.protocol.label()
+            )
         };
         self.target.as_ref().ok_or_else(|| ApiError::not_found(text()))
     }
@@ -156,7 +160,7 @@ fn address_fields(subject: &Subject, form: &FormState) -> Markup {
         .field("repeater_id", tr("Repeater ID"))
         .hint(tr("The number that the VNC server sends to the repeater, such as ID:1234."));
     html! {
-        (form.field("connection", tr("Method")).radios(CONNECTIONS))
+        (form.field("connection", tr("Method")).radios(CONNECTIONS.map(|(value, label)| (value, tr(label)))))
         (shown_when("connection", &["repeater_host", "repeater_id"], &repeater))
         (shown_when("connection", &["direct", "repeater_host"], &device))
         (shown_when("connection", &["repeater_id"], &id.text()))
@@ -203,8 +207,9 @@ async fn render(view: &View, app: &App, subject: &Subject, form: &FormState) -> 
         }
         (form.field("node", tr("Preferred node")).hint(tr("This node tries first. If it cannot reach the device, the others try.")).select(node_options))
     };
-    let verb = if subject.target.is_some() { tr("Edit") } else { tr("Add") };
-    let title = tr!("{verb} {} target", subject.protocol.label());
+    let protocol = subject.protocol.label();
+    let title =
+        if subject.target.is_some() { tr!("Edit {protocol} target") } else { tr!("Add {protocol} target") };
     let body = html! {
         (agent_tabs::header(view, &subject.row, "/connect"))
         section.panel.remote-form {
@@ -267,8 +272,7 @@ pub(super) async fn confirm_deletion(
 ) -> Result<Response, ErrorPage> {
     let subject = Subject::load(&view, &app, &DELETE_TARGET, &path).await?;
     let target = subject.existing()?;
-    let key =
-        if target.host_key.is_some() { tr(", and the pinned host key will be forgotten") } else { tr("") };
+    let key = if target.host_key.is_some() { tr(", and the pinned host key will be forgotten") } else { "" };
     let dialog = DeletionDialog {
         title: &tr!("Delete the {} target of {}?", target.protocol.label(), subject.row.agent.alias),
         consequence: &tr!(

@@ -43,9 +43,9 @@ pub(super) fn telnet_warning() -> Markup {
 pub(super) fn describe_login(target: &RemoteTarget) -> String {
     match (target.protocol, target.user.as_str(), target.credential.as_str()) {
         (Protocol::Telnet, ..) => tr("at the device's prompt").to_owned(),
-        (_, tr(""), tr("")) => tr("entered when connecting").to_owned(),
-        (_, user, tr("")) => tr!("{user}, with a password or key entered when connecting"),
-        (_, tr(""), credential) => tr!("with the credential {credential}"),
+        (_, "", "") => tr("entered when connecting").to_owned(),
+        (_, user, "") => tr!("{user}, with a password or key entered when connecting"),
+        (_, "", credential) => tr!("with the credential {credential}"),
         (_, user, credential) => tr!("{user}, with the credential {credential}"),
     }
 }

@@ -8,13 +8,13 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_store::remote::RemoteTarget;
 use std::sync::Arc;
 
 fn columns(view: &View, is_enabled: bool) -> Vec<Column<'_, RemoteTarget>> {
     vec![
-        Column::new(tr("agent"), tr("Agent"), |one: &RemoteTarget| one.agent_name.clone())
+        Column::new("agent", tr("Agent"), |one: &RemoteTarget| one.agent_name.clone())
             .primary()
             .markup(|one| html! { a href=(elpis_console_monitoring::problems::connect::connect_tab(one.agent)) { (one.agent_name) } }),
         Column::new("protocol", tr("Protocol"), |one: &RemoteTarget| one.protocol.label().to_owned()),
@@ -42,7 +42,7 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let is_enabled = view.caller.store(&app)?.remote_settings().await?.is_enabled;
     let targets = service::targets(&view.caller, &app, None).await?;
-    let list = List::new(tr("target"), columns(&view, is_enabled)).empty(html! {
+    let list = List::new(countable("target"), columns(&view, is_enabled)).empty(html! {
         strong { "No remote targets" } "A target is a confirmed address for sessions. Add one on an agent's Connect tab."
     });
     let page = list.paginate(&query, targets);

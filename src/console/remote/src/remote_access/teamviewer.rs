@@ -11,7 +11,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
 use elpis_console_monitoring::custom_fields::service;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::custom_field::{
     CustomFieldType, DisplayedField, FieldDefinition, TEAMVIEWER_FIELD, display, is_same_name,
 };
@@ -77,7 +77,7 @@ impl TeamViewer {
                     span { "ID " span.mono { (field.text) } @if field.is_reported { span.muted { ", reported by the agent" } } }
                 },
                 (Some(field), None) => p {
-                    "The ID " span.mono { (ellipsize(&field.text, 40)) } " is not valid: " (field.error.as_deref().unwrap_or_default()) "."
+                    "The ID " span.mono { (ellipsize(&field.text, 40)) } " is not valid: " (localize(field.error.as_deref().unwrap_or_default())) "."
                 },
                 (None, _) => p.muted { "This agent has no TeamViewer ID." },
             }
@@ -93,7 +93,7 @@ impl TeamViewer {
 
     fn form(&self, view: &View, row: &AgentRow, name: &str) -> Markup {
         let hint = tr("The 9 or 10 digits that TeamViewer shows on the device.");
-        let input = self.form.field("value", "TeamViewer ID").hint(hint).text();
+        let input = self.form.field("value", tr("TeamViewer ID")).hint(hint).text();
         html! {
             // The form is far down the page, where the response would otherwise not show its errors.
             form #teamviewer-form method="post" action={"/agents/id:" (row.agent.id) "/teamviewer#teamviewer-form"} {

@@ -3,7 +3,7 @@
 use elpis_api::remote_sessions::{RemoteAttempt, RemoteTestResult};
 use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::{count_of, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use maud::Markup;
 
 /// Maximum length of a server's greeting on the page, in characters.
@@ -12,7 +12,7 @@ const MAX_GREETING_LEN: usize = 200;
 fn headline(attempts: &[RemoteAttempt]) -> (&'static str, String) {
     let has_gateway = attempts.iter().any(|attempt| attempt.kind != "gateway_unavailable");
     match (attempts.iter().filter(|attempt| attempt.is_success).count(), attempts.len()) {
-        (0, _) if !has_gateway => (tr("unknown"), tr("No gateway is available").to_owned()),
+        (0, _) if !has_gateway => ("unknown", tr("No gateway is available").to_owned()),
         (0, _) => ("critical", tr("Not reachable").to_owned()),
         (reached, all) if reached == all => ("normal", tr("Reachable").to_owned()),
         (reached, all) => ("warning", tr!("Reachable from {reached} of {}", count_of(all, "node"))),
@@ -36,12 +36,12 @@ pub(super) fn render(result: &RemoteTestResult) -> Markup {
                         @if !attempt.greeting.is_empty() { samp.mono { (ellipsize(&attempt.greeting, MAX_GREETING_LEN)) } }
                     } @else {
                         @if !attempt.message.contains(&attempt.address) { "Tried " span.mono { (attempt.address) } ": " }
-                        (attempt.message)
-                        @if is_new_advice(index, &attempt.advice) { span.under-line { (with_code(&attempt.advice)) } }
+                        (localize(&attempt.message))
+                        @if is_new_advice(index, &attempt.advice) { span.under-line { (with_code(&localize(&attempt.advice))) } }
                     }
                 }
             } } }
-            p { strong { "Suggested method: " (result.suggested_method) ". " } (with_code(&result.suggestion)) }
+            p { strong { "Suggested method: " (tr(&result.suggested_method)) ". " } (with_code(&localize(&result.suggestion))) }
         }
     }
 }

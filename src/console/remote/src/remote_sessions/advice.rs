@@ -1,6 +1,7 @@
 //! What to try after a failed connection, and which connection method fits a test result. Pure code.
 
 use elpis_api::remote_sessions::RemoteAttempt;
+use elpis_i18n::mark;
 use elpis_remote_protocol::{Destination, Failure, FailureKind, Protocol};
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ pub(super) fn suggest_method(
         ConnectionLost, NameNotFound, Refused, Repeater, Timeout, Unreachable, Unsupported, WrongProtocol,
     };
     let has_repeater = destination.repeater.is_some();
-    let current = if has_repeater { "repeater" } else { "direct" };
+    let current = if has_repeater { mark("repeater") } else { mark("direct") };
     let any = |kinds: &[FailureKind]| outcomes.iter().flatten().any(|kind| kinds.contains(kind));
     if outcomes.contains(&None) {
         return match has_repeater {
@@ -146,7 +147,7 @@ pub(super) fn suggest_method(
             "No node reaches the device. Use a repeater that both can reach; in mode II it also works behind NAT.",
         ),
         (true, ..) => (
-            "broker",
+            mark("broker"),
             "No node reaches this address. A broker such as TeamViewer needs only internet access at both ends.",
         ),
     }

@@ -4,6 +4,7 @@
 use super::messages::{BrowserMessage, PageMessage};
 use axum::extract::ws::{Message, WebSocket};
 use bytes::Bytes;
+use elpis_i18n::Language;
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
 use std::time::Duration;
@@ -46,16 +47,22 @@ struct LinkState {
 pub(super) struct Output {
     queue: mpsc::Sender<Message>,
     state: watch::Sender<LinkState>,
+    language: Language,
 }
 
 impl Output {
+    fn localized_frame(&self, mut message: PageMessage) -> Message {
+        self.language.with(|| message.translate());
+        to_frame(&message)
+    }
+
     pub(super) async fn send(&self, message: PageMessage) {
-        let _ = self.queue.send(to_frame(&message)).await;
+        let _ = self.queue.send(self.localized_frame(message)).await;
     }
 
     /// Sends a message unless the browser is stalled. Returns whether it was sent.
-    pub(super) fn try_send(&self, message: &PageMessage) -> bool {
-        self.queue.try_send(to_frame(message)).is_ok()
+    pub(super) fn try_send(&self, message: PageMessage) -> bool {
+        self.queue.try_send(self.localized_frame(message)).is_ok()
     }
 
     /// Sends data, as soon as the browser has acknowledged enough of the earlier data.
@@ -82,9 +89,9 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    pub(super) fn start(socket: WebSocket) -> Browser {
+    pub(super) fn start(socket: WebSocket, language: Language) -> Browser {
         let ((queue, queued), (received, input)) = (mpsc::channel(QUEUE_LENGTH), mpsc::channel(QUEUE_LENGTH));
-        let output = Output { queue, state: watch::Sender::new(LinkState::default()) };
+        let output = Output { queue, state: watch::Sender::new(LinkState::default()), language };
         let state = output.state.clone();
         let task = tokio::spawn(async move {
             let (sink, stream) = socket.split();

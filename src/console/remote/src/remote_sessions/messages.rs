@@ -3,6 +3,7 @@
 use super::advice::{advice, kind_name};
 use elpis_api::remote_sessions::RemoteAttempt;
 use elpis_console_core::ui::error_page::without_driver_text;
+use elpis_i18n::localize;
 use elpis_remote_protocol::{Destination, Failure, HostKey, Prompt, Secret, TerminalSize};
 use serde::{Deserialize, Serialize};
 
@@ -80,12 +81,36 @@ pub(super) enum PageMessage {
     },
 }
 
+impl PageMessage {
+    /// Translates the text for display. Sessions run in English, because they also store and audit it.
+    pub(super) fn translate(&mut self) {
+        let texts = match self {
+            PageMessage::Notice { text } | PageMessage::Warning { text } => vec![text],
+            PageMessage::Closed { reason } => vec![reason],
+            PageMessage::Prompt(Prompt { message, questions }) => {
+                questions.iter_mut().map(|question| &mut question.label).chain([message]).collect()
+            }
+            PageMessage::Failed(failure) => {
+                let SessionFailure { message, advice, attempts, .. } = &mut **failure;
+                let of_attempts = attempts.iter_mut().flat_map(|one| [&mut one.message, &mut one.advice]);
+                of_attempts.chain([message, advice]).collect()
+            }
+            _ => Vec::new(),
+        };
+        for text in texts {
+            *text = localize(text);
+        }
+    }
+}
+
 #[derive(Debug, Default, Serialize)]
 pub(super) struct SessionFailure {
     pub(super) kind: String,
     pub(super) message: String,
     pub(super) advice: String,
     pub(super) attempts: Vec<RemoteAttempt>,
+    /// Whether the device accepts only keys, and none was offered.
+    pub(super) requires_key: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) pinned_key: Option<HostKey>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,7 +125,13 @@ impl SessionFailure {
 
     /// Creates the failure for something that a gateway has reported, or for the loss of the gateway.
     pub(super) fn of_gateway(failure: &Failure, destination: &Destination) -> Box<SessionFailure> {
-        SessionFailure::new(&kind_name(failure.kind), &failure.message, &advice(failure.kind, destination))
+        let mut described = SessionFailure::new(
+            &kind_name(failure.kind),
+            &failure.message,
+            &advice(failure.kind, destination),
+        );
+        described.requires_key = failure.message.contains("requires a private key");
+        described
     }
 
     pub(super) fn console_unavailable(message: &str) -> Box<SessionFailure> {

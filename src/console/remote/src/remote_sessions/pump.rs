@@ -108,7 +108,7 @@ async fn warn_before_sign_in_expires(session: &Session<'_>) -> Infallible {
         }
         let text =
             format!("Your sign-in expires in {remaining_s} s, which ends this session. Save your work.");
-        if session.output.try_send(&PageMessage::Warning { text }) {
+        if session.output.try_send(PageMessage::Warning { text }) {
             return std::future::pending().await;
         }
     }
@@ -129,7 +129,7 @@ async fn wait_until_idle(session: &Session<'_>) -> String {
         let is_due = remaining_s <= IDLE_WARNING_S.min(timeout_s / 2);
         is_warned = is_due
             && (is_warned
-                || session.output.try_send(&PageMessage::Notice {
+                || session.output.try_send(PageMessage::Notice {
                     text: format!("Without input, this session ends in {remaining_s} s."),
                 }));
     }

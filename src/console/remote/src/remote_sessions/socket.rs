@@ -17,6 +17,7 @@ use elpis_console_core::auth::sessions::{self, SessionToken};
 use elpis_console_core::auth::sign_in::{SESSION_COOKIE, cookie};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::serve::Peer;
+use elpis_i18n::Language;
 use elpis_monitor::format::ellipsize;
 use elpis_store::remote::{StartedSession, TicketRefusal};
 use std::sync::Arc;
@@ -102,9 +103,10 @@ pub(super) async fn upgrade(
     })?;
     let upgrade = upgrade.max_message_size(MAX_MESSAGE_BYTES).max_frame_size(MAX_MESSAGE_BYTES);
     let upgrade = upgrade.read_buffer_size(BUFFER_BYTES).write_buffer_size(BUFFER_BYTES);
+    let language = Language::current();
     Ok(upgrade.max_write_buffer_size(4 * MAX_MESSAGE_BYTES).on_upgrade(move |socket| {
         Box::pin(async move {
-            let mut browser = Browser::start(socket);
+            let mut browser = Browser::start(socket, language);
             match Box::pin(redeem(&app, &user, peer, &mut browser)).await {
                 Ok((started, open)) => {
                     drop(permit);

@@ -9,7 +9,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, tr};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) async fn show(
     let session = view.caller.store(&app)?.remote_session(id).await?;
     view.require_in(&RECORDING, session.group)?;
     if !session.is_recorded {
-        let message = tr!(
+        let message = format!(
             "Remote session {id} was not recorded. Only terminal sessions in groups with recording turned on are."
         );
         return Err(ApiError::not_found(message).into());
@@ -61,7 +61,7 @@ fn controls() -> Markup {
             label.choice {
                 "Speed"
                 select #speed {
-                    @for speed in ["0.5", "1", "2", "4", "8", "16"] { option value=(speed) selected[speed == "1"] { (speed) "×" } }
+                    @for speed in ["0.5", "1", "2", "4", "8", "16"] { option value=(speed) selected[speed == "1"] { (decimal(speed.to_owned())) "×" } }
                 }
             }
             (checkbox("skip-idle", tr("Skip idle time"), true))

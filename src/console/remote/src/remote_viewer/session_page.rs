@@ -10,7 +10,7 @@ use elpis_console_core::http::security_headers::AllowDataImages;
 use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, mark, tr, tr_in};
 use elpis_remote_protocol::Protocol;
 use maud::Markup;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const EXTRA_KEYS: [(&str, &str, Option<&str>); 7] = [
     ("escape", "Esc", None),
     ("tab", "Tab", None),
-    ("interrupt", "Ctrl+C", None),
+    ("interrupt", mark("Ctrl+C"), None),
     ("left", "←", Some("Left arrow")),
     ("up", "↑", Some("Up arrow")),
     ("down", "↓", Some("Down arrow")),
@@ -56,8 +56,8 @@ pub(super) async fn show(
             @if is_vnc { (clipboard_panel()) }
             div.stage { div #screen {} (login_panel(offers_key)) }
             @if !is_vnc {
-                div #extra-keys role="group" aria-label="Keys" data-states="connected" hidden {
-                    @for (value, label, name) in EXTRA_KEYS { button.button type="button" value=(value) aria-label=[name] { (label) } }
+                div #extra-keys role="group" aria-label=(tr_in("keyboard", "Keys")) data-states="connected" hidden {
+                    @for (value, label, name) in EXTRA_KEYS { button.button type="button" value=(value) aria-label=[name.map(tr)] { (tr(label)) } }
                 }
             }
         }
@@ -72,11 +72,13 @@ pub(super) async fn show(
 }
 
 fn toolbar(is_vnc: bool) -> Markup {
-    let screen = if is_vnc { "desktop" } else { "terminal" };
     let menu = html! {
         @if is_vnc { (checkbox("scale", tr("Scale to fit"), true)) } @else { (checkbox("screen-reader", tr("Screen reader mode"), false)) }
         hr;
-        p #leave-hint { "To move the focus out of the " (screen) ", press " kbd { "Ctrl+Shift+F6" } "." }
+        p #leave-hint {
+            @if is_vnc { "To move the focus out of the desktop, press " kbd { "Ctrl+Shift+F6" } "." }
+            @else { "To move the focus out of the terminal, press " kbd { "Ctrl+Shift+F6" } "." }
+        }
         @if !is_vnc {
             p { "Copy with " kbd { "Ctrl+Shift+C" } " and paste with " kbd { "Ctrl+Shift+V" } ", or " kbd { "⌘C" } " and " kbd { "⌘V" } " on a Mac." }
         }

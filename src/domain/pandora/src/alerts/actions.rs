@@ -5,6 +5,7 @@
 
 use super::{MAX_NAME_CHARS, limited, line, or_else, variant_id};
 use crate::{Context, Item, Key, Kind, Row};
+use elpis_i18n::mark;
 use elpis_monitor::channel::Mailbox;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 const ACTION: Kind = Kind("alert action");
 const COMMAND: Kind = Kind("alert command");
 /// An email action together with the recipients that it takes from a template or a trap alert.
-const CHANNEL: Kind = Kind("channel");
+const CHANNEL: Kind = Kind(mark("channel"));
 /// The detail of a channel that was imported without a target.
 pub(super) const PLACEHOLDER: &str = "placeholder";
 const PLACEHOLDER_TARGET: &str = "command: replace-this-target";

@@ -7,6 +7,7 @@ use super::labels::{operating_system, tag_list};
 use super::temporary::TemporaryFlags;
 use super::{MODULE_REFERENCES, OPERATING_SYSTEM, REPORTED_VALUES, single_line};
 use crate::{Context, Item, Kind, Outcome, Row};
+use elpis_i18n::mark;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{AGENT_SETTINGS, parse_line};
 use elpis_monitor::{AgentSettings, normalize_name};
@@ -53,7 +54,7 @@ pub(super) fn translate(context: Context<'_>) -> Vec<Item> {
     }
     if !items.is_empty() {
         // The source does not record how an agent spells its name, so the affected agents cannot be named.
-        let mut item = Item::new(Kind("behavior"), "agent names", "Case of agent names");
+        let mut item = Item::new(Kind(mark("behavior")), "agent names", "Case of agent names");
         item.differs(
             "Elpis distinguishes upper and lower case in agent names. An agent that reports its name in another case \
              appears as a new or pending agent; set agent_name in its configuration to the imported spelling.",

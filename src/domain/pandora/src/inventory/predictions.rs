@@ -1,6 +1,7 @@
 //! Translates the modules of the prediction server.
 
 use crate::{Context, Item, Kind, Row};
+use elpis_i18n::mark;
 use serde_json::{Value, json};
 
 /// Returns the entry for the `predictions` section. An error is the reason to skip the module.
@@ -35,7 +36,7 @@ pub(super) fn entry(context: Context<'_>, item: &mut Item, row: &Row) -> Result<
         entry["ahead"] = parameter.to_string().into();
         return Ok(entry);
     }
-    let (direction, verb) = if parameter > 0.0 { ("up", "rises") } else { ("down", "falls") };
+    let (direction, verb) = if parameter > 0.0 { ("up", mark("rises")) } else { ("down", mark("falls")) };
     entry["limit"] = parameter.to_string().into();
     entry["direction"] = direction.into();
     item.differs(format!(

@@ -3,6 +3,7 @@
 use super::graphs::{CONTINUED_GRAPH, GRAPH};
 use super::{DEFAULT_PERIOD_S, MAX_NAME_CHARS, duration, html, one_line, sla};
 use crate::{Context, Item, Kind, Outcome, Row};
+use elpis_i18n::mark;
 use elpis_monitor::alert::name_list::exact;
 use elpis_monitor::format::ellipsize;
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 
 const REPORT_ITEM: Kind = Kind("report item");
 /// One module of an item with SLAs. Its ID is that of the item, a slash, and its own.
-const SLA: Kind = Kind("sla");
+const SLA: Kind = Kind(mark("sla"));
 const MAX_TEXT_CHARS: usize = 2000;
 const SLA_TYPES: [&str; 5] = ["SLA", "SLA_hourly", "SLA_weekly", "SLA_monthly", "availability_graph"];
 const EVENT_FILTERS: [&str; 5] = [

@@ -3,12 +3,13 @@
 use super::{MAX_NAME_CHARS, Namer, owned_item, period, split};
 use crate::inventory::module_type;
 use crate::{Context, Item, Kind, Outcome, Row};
+use elpis_i18n::mark;
 use elpis_monitor::ValueKind;
 use elpis_monitor::format::count_of;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-pub(super) const GRAPH: Kind = Kind("graph");
+pub(super) const GRAPH: Kind = Kind(mark("graph"));
 pub(super) const CONTINUED_GRAPH: Kind = Kind("continued graph");
 const MAX_MODULES: usize = 9;
 /// The values of `stacked` for plain areas and lines.

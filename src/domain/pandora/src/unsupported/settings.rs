@@ -2,12 +2,13 @@
 
 use crate::text::decode_secret;
 use crate::{Context, Item, Kind};
+use elpis_i18n::mark;
 use elpis_monitor::format::count_of;
 use elpis_monitor::time::{offset_at, zone_name};
 use elpis_monitor::trap::TrapReceiverSettings;
 use serde_json::{Value, json};
 
-const SETTING: Kind = Kind("setting");
+const SETTING: Kind = Kind(mark("setting"));
 /// Each token with its label, the section and key in a configuration file, and the command that sets it.
 const RETENTIONS: [(&str, &str, [&str; 2], &str); 5] = [
     ("days_purge", "Retention of numeric samples", ["retention", "samples"], "database retention --samples"),

@@ -3,9 +3,10 @@
 use super::needs_second_factor;
 use crate::{Context, Item, Kind, Row};
 use elpis_access::{Permission, Preset};
+use elpis_i18n::mark;
 use serde_json::json;
 
-pub(super) const ROLE: Kind = Kind("role");
+pub(super) const ROLE: Kind = Kind(mark("role"));
 /// The ID and name of the role that only requires a second factor.
 pub(super) const SECOND_FACTOR: &str = "second-factor";
 const MAX_NAME_CHARS: usize = 64;

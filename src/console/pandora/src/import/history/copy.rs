@@ -5,6 +5,7 @@ use super::tally::{Data, Fate, Tally};
 use super::{Importer, check_disk_space};
 use crate::import::run::Run;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_monitor::Value;
 use elpis_pandora::history::{Happening, spans, timeout_s};
 use elpis_pandora_reader::{ReadError, Sample, Selection};
@@ -57,7 +58,7 @@ impl Importer<'_> {
         let max_size = if data == Data::Texts { TEXTS_PER_BATCH } else { NUMBERS_PER_BATCH };
         pending.reverse();
         while !pending.is_empty() {
-            run.progress("samples", self.sample_count(), total).await?;
+            run.progress(mark("samples"), self.sample_count(), total).await?;
             let batch = next_batch(&mut pending, max_size);
             let selection = selection(&batch, jobs, period.start, run.dry_run);
             if run.dry_run {

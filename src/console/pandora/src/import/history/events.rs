@@ -5,6 +5,7 @@ use super::tally::{Data, Fate};
 use super::{Importer, check_disk_space};
 use crate::import::run::Run;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_monitor::Status;
 use elpis_pandora::history::notes::notes;
 use elpis_pandora::{Catalog, Kind, Row};
@@ -67,7 +68,7 @@ impl Importer<'_> {
         for (database, &(count, first_id)) in survey.iter().enumerate().rev() {
             let (mut after, mut limit) = ((count > 0).then_some(first_id - 1), EVENTS_PER_PAGE);
             while let Some(id) = after {
-                self.run.progress("events", self.tally.total(Data::Events).min(total), total).await?;
+                self.run.progress(mark("events"), self.tally.total(Data::Events).min(total), total).await?;
                 let page = match self.read_page(database, id, limit).await {
                     Err(ReadError::TooLarge(..)) if limit > 1 => {
                         limit /= 2;

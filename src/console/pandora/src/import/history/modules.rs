@@ -5,6 +5,7 @@ use super::survey::Surveyed;
 use super::tally::{Data, Fate};
 use crate::import::run::Run;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleState};
 use elpis_pandora::history::{self, Replay};
 use elpis_pandora::{Kind, Row, inventory};
@@ -57,7 +58,7 @@ impl Importer<'_> {
             modules.chunk_by(|a, b| a.local_id == b.local_id && a.local_id.0 != 0).collect();
         let mut own_since = OwnSince::new();
         for page in merged.chunks(MODULES_PER_PAGE) {
-            self.run.progress("samples", self.sample_count(), total).await?;
+            self.run.progress(mark("samples"), self.sample_count(), total).await?;
             let mut jobs = self.prepare(page).await?;
             for data in [Data::Numbers, Data::Texts] {
                 self.copy_samples(data, &mut jobs, total).await?;

@@ -4,6 +4,7 @@ use super::Importer;
 use super::tally::{Data, Fate};
 use crate::import::run::Run;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::mark;
 use elpis_monitor::{ModuleId, ValueKind};
 use elpis_pandora::{Kind, inventory};
 use elpis_pandora_reader::Extent;
@@ -28,7 +29,7 @@ impl Importer<'_> {
             for database in &mut self.databases {
                 let mut after = Some(-1);
                 while let Some(id) = after {
-                    run.progress("counting samples", counted, 0).await?;
+                    run.progress(mark("counting samples"), counted, 0).await?;
                     let found = database.survey(data.table(), id, &period).await.map_err(Run::read_error)?;
                     after = found.last().map(|(id, _)| *id);
                     for (id, extent) in found {

@@ -3,6 +3,7 @@
 use crate::import::run::Run;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::count_of;
+use elpis_i18n::{countable, mark};
 use elpis_pandora::{Kind, Outcome};
 use elpis_pandora_reader::SampleTable;
 use std::collections::BTreeMap;
@@ -27,9 +28,9 @@ impl Data {
 
     fn kind(self) -> Kind {
         Kind(match self {
-            Data::Numbers => "numeric sample",
-            Data::Texts => "text sample",
-            Data::Events => "event",
+            Data::Numbers => countable("numeric sample"),
+            Data::Texts => countable("text sample"),
+            Data::Events => mark("event"),
             Data::States => "module state",
         })
     }

@@ -9,7 +9,7 @@ use elpis_console_core::config::Plan;
 use elpis_console_core::http::error::ApiError;
 use elpis_store::access::NamedGrant;
 use elpis_store::api_tokens::{CreateApiToken, TokenActor};
-use elpis_store::{AddUser, Secret, SetUserTimeZone};
+use elpis_store::{AddUser, Secret, SetUserLanguage, SetUserTimeZone};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -26,6 +26,7 @@ struct User {
     /// Each role with its group.
     grants: Vec<(String, Option<String>)>,
     timezone: Option<String>,
+    language: Option<String>,
     /// The source's hash.
     password: Option<(String, PasswordUse)>,
     token: Option<String>,
@@ -35,7 +36,7 @@ async fn plan_users(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     // The parser's message could quote a secret.
     let users: Vec<User> =
         serde_json::from_value(value).map_err(|_| ApiError::internal("a translated user is malformed"))?;
-    for User { name, full_name, grants, timezone, password, token } in users {
+    for User { name, full_name, grants, timezone, language, password, token } in users {
         let password = match password {
             // Hashing is slow on purpose, and a dry run stores nothing.
             _ if plan.dry_run => Secret::default(),
@@ -54,6 +55,9 @@ async fn plan_users(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
         );
         if let Some(timezone) = timezone {
             plan.step(&subject, SetUserTimeZone { user: name.clone(), timezone });
+        }
+        if let Some(language) = language {
+            plan.step(&subject, SetUserLanguage { user: name.clone(), language });
         }
         if let Some(token) = token {
             let mut hash = [0; 32];

@@ -9,7 +9,6 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::pandora_api::Script;
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::Agent;
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_pandora::Kind;
@@ -39,7 +38,7 @@ impl Context {
 
     /// Counts the use of an option that Elpis lacks.
     pub(super) fn count_unsupported(&self, option: &str) {
-        self.script.count_unsupported(&self.app, &tr!("{} with {option}", self.parameters.call_name()));
+        self.script.count_unsupported(&self.app, &format!("{} with {option}", self.parameters.call_name()));
     }
 
     /// Counts and refuses a call with such an option.

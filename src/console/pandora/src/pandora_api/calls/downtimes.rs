@@ -7,7 +7,6 @@ use crate::pandora_api::parameters::Parameters;
 use crate::pandora_api::reply::Reply;
 use elpis_access::Permission::ScheduleDowntimes;
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::alert::Downtime;
 use elpis_monitor::{AgentId, GroupId};
 use elpis_pandora::Columns;
@@ -170,7 +169,7 @@ pub(super) async fn add_members(cx: &Context) -> CallResult {
     let omitted = if unknown.is_empty() {
         String::new()
     } else {
-        tr!("These agents do not exist: {}", unknown.join(", "))
+        format!("These agents do not exist: {}", unknown.join(", "))
     };
-    Ok(Reply::text(tr!("Successfully created items   {omitted}")))
+    Ok(Reply::text(format!("Successfully created items   {omitted}")))
 }

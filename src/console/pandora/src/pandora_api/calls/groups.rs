@@ -5,7 +5,6 @@ use crate::pandora_api::ids::native;
 use crate::pandora_api::reply::{Cell, Reply, Table, raw, text, unnamed};
 use elpis_access::Permission;
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_pandora::Kind;
 use elpis_store::AddGroup;
 
@@ -13,9 +12,8 @@ pub(super) async fn list(cx: &Context) -> CallResult {
     let mut groups = cx.store.groups().await?;
     groups.sort_by_cached_key(|group| group.name.to_lowercase());
     let ids = cx.id_map(Kind::GROUP, groups.iter().map(|group| group.id.0).collect()).await?;
-    let all = [(0, tr("All"))]
-        .into_iter()
-        .chain(groups.iter().map(|group| (ids.get(group.id.0), group.name.as_str())));
+    let all =
+        [(0, "All")].into_iter().chain(groups.iter().map(|group| (ids.get(group.id.0), group.name.as_str())));
     let rows = all.map(|(id, name)| unnamed([Cell::Number(id), text(name)]));
     Ok(Reply::Table(Table::new(rows, cx.parameters.separator(0, ";")?)))
 }

@@ -110,7 +110,8 @@ async fn a_password_opens_no_more_than_in_the_source() {
         row.as_object_mut().unwrap().extend(columns.as_object().unwrap().clone());
         row
     };
-    let newcomer = row("new&#x20;hire", &json!({ "force_change_pass": 1, "timezone": "Asia/Tokyo" }));
+    let newcomer =
+        row("new&#x20;hire", &json!({ "force_change_pass": 1, "timezone": "Asia/Tokyo", "language": "es" }));
     source
         .insert("tusuario", cases.iter().map(|case| row(case.0, &case.1)).chain([newcomer]).collect())
         .await;
@@ -125,6 +126,8 @@ async fn a_password_opens_no_more_than_in_the_source() {
     assert_eq!(sign_in(&world, "kim", roles::PASSWORD).await, 303);
     assert_eq!(grants_of(&world, "kim").await, "viewer in Web");
     assert_eq!(grants_of(&world, "robin").await, "");
+    let languages = world.db.rows("SELECT id_user, language FROM tuser WHERE language<>''").await.unwrap();
+    assert_eq!(languages, ["new_hire|es"]);
     assert_eq!(grants_of(&world, "careful").await, "administrator in all, second-factor in all");
 
     // The duty to change the password outlasts the rehash.

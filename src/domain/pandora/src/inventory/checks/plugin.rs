@@ -4,10 +4,11 @@
 use super::CheckDraft;
 use super::macros::Macros;
 use crate::{Context, Item, Kind, Row};
+use elpis_i18n::mark;
 use elpis_monitor::plugin::{arguments, builtin_plugin, validate_name};
 use serde_json::Value;
 
-const PLUGIN: Kind = Kind("plugin");
+const PLUGIN: Kind = Kind(mark("plugin"));
 const INTERPRETERS: [&str; 8] = ["bash", "env", "perl", "php", "python", "python3", "ruby", "sh"];
 /// The options of built-in plugins that take a password.
 const PASSWORD_OPTIONS: [(&str, &[&str]); 3] = [
