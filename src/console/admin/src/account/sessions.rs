@@ -7,7 +7,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, localize, trn};
+use elpis_i18n::{html, localize, tr_in, trn};
 use elpis_store::sign_in::{EndSessions, SessionOwner, SessionRow};
 use maud::Markup;
 use serde::Deserialize;

@@ -69,9 +69,9 @@ async fn translates_pages_but_neither_data_nor_what_programs_read() {
 
     let weekly = "agent=Sessions&start=now&for=2&for.unit=h&every=weekly&every.sat=yes&every.time=02:00";
     assert_eq!(ana.submit("/downtimes/new", weekly).await.status, 303);
-let latest = &ok(&world, "GET", "audit", Value::Null).await[0];
-assert_eq!(latest["summary"], "downtime Sessions added");
-let audit = ok(&world, "GET", &format!("audit/{}", latest["id"]), Value::Null).await.to_string();
+    let latest = &ok(&world, "GET", "audit", Value::Null).await[0];
+    assert_eq!(latest["summary"], "downtime Sessions added");
+    let audit = ok(&world, "GET", &format!("audit/{}", latest["id"]), Value::Null).await.to_string();
     assert!(audit.contains("Sat") && !audit.contains("sáb"), "{audit}");
 
     let mut english = WebClient::signed_in(&world).await;
