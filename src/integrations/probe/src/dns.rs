@@ -85,8 +85,8 @@ async fn look_up(
             Ok(Answer::Negative(_) | Answer::Failed(_)) if accepts_any_response => {
                 return Ok(Ok((Vec::new(), start.elapsed())));
             }
-            Ok(Answer::Negative(reason)) => return Ok(Err(Failure::Failed(format!("{server} {reason}")))),
-            Ok(Answer::Failed(reason)) => format!("{server} {reason}"),
+            Ok(Answer::Negative(reason)) => return Ok(Err(Failure::Failed(reason))),
+            Ok(Answer::Failed(reason)) => reason,
             Ok(Answer::FormatError) => format!("{server} does not understand the query (FORMERR)"),
             Ok(Answer::Truncated) => format!("{server} sent a truncated answer over TCP"),
             Err(Error::Remote(reason) | Error::Unrelated(reason) | Error::Local(reason)) => reason,

@@ -151,7 +151,7 @@ async fn run_exchanges(
         for (i, exchange) in exchanges.iter().enumerate() {
             let prefix = match exchanges.len() {
                 1 => String::new(),
-                total => format!("exchange {} of {total}: ", i + 1),
+                total => format!("exchange {} of {total}", i + 1) + ": ",
             };
             if !send(&mut stream, &exchange.send, deadline, guard).await? {
                 let reason = format!("{prefix}the connection was closed before all data was sent");

@@ -47,8 +47,10 @@ impl Outcome {
             _ => "the server refused the request",
         };
         let quoted: String = self.text.chars().filter(|c| !c.is_control()).take(MAX_QUOTED_CHARS).collect();
-        let separator = if quoted.is_empty() { "" } else { ": " };
-        format!("{meaning} (LDAP code {}{separator}{quoted})", self.code)
+        match quoted.is_empty() {
+            true => format!("{meaning} (LDAP code {})", self.code),
+            false => format!("{meaning} (LDAP code {}: {quoted})", self.code),
+        }
     }
 }
 

@@ -104,8 +104,11 @@ impl IdpMetadata {
     /// Describes the certificates. In SAML they only carry keys, so an expired one still verifies responses.
     pub(super) fn test_certificates(&self, now: i64) -> TestStep {
         let describe = |certificate: &Certificate| {
-            let state = if certificate.expires > now { "expires" } else { "is still accepted, but expired" };
-            format!("{} {state} at {}", quote(&certificate.subject), format_time(certificate.expires))
+            let (subject, time) = (quote(&certificate.subject), format_time(certificate.expires));
+            match certificate.expires > now {
+                true => format!("{subject} expires at {time}"),
+                false => format!("{subject} is still accepted, but expired at {time}"),
+            }
         };
         let detail = self.certificates.iter().map(describe).collect::<Vec<_>>().join("; ");
         TestStep::passed("Signing certificates", detail)

@@ -3,7 +3,7 @@
 use elpis_monitor::check::dns::parse_name;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The UDP payload size to advertise. Responses of this size are not fragmented on common networks.
 const EDNS_PAYLOAD_BYTES: u16 = 1232;
@@ -17,7 +17,7 @@ pub(super) struct Query {
     record_type: TYPE,
 }
 
-/// The meaning of a response. Reasons continue a sentence that starts with the server's address.
+/// The meaning of a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     /// The sorted records; at least one.
@@ -63,7 +63,7 @@ impl Query {
     }
 
     /// Decodes a response. Returns `None` if it does not belong to the query with this ID.
-    pub(super) fn decode(&self, id: u16, bytes: &[u8]) -> Option<Answer> {
+    pub(super) fn decode(&self, server: SocketAddr, id: u16, bytes: &[u8]) -> Option<Answer> {
         // The header functions panic on shorter input.
         let header = bytes.get(..HEADER_BYTES)?;
         let has_flag = |flag| header_buffer::has_flags(header, flag).unwrap_or(false);
@@ -75,7 +75,7 @@ impl Query {
             return Some(Answer::Truncated);
         }
         let Ok(packet) = Packet::parse(bytes) else {
-            return Some(Answer::Failed("sent a malformed response".to_owned()));
+            return Some(Answer::Failed(format!("{server} sent a malformed response")));
         };
         let is_for_query = match &packet.questions[..] {
             // A server may omit the question when it rejects a query.
@@ -87,10 +87,10 @@ impl Query {
             }
             _ => false,
         };
-        is_for_query.then(|| self.interpret(&packet))
+        is_for_query.then(|| self.interpret(server, &packet))
     }
 
-    fn interpret(&self, packet: &Packet<'_>) -> Answer {
+    fn interpret(&self, server: SocketAddr, packet: &Packet<'_>) -> Answer {
         let Query { name, record_type } = self;
         let is_referral = !packet.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)
             && !packet.has_flags(PacketFlag::RECURSION_AVAILABLE);
@@ -98,17 +98,19 @@ impl Query {
             RCODE::NoError => match self.records(packet) {
                 records if !records.is_empty() => Answer::Records(records),
                 _ if is_referral => Answer::Failed(format!(
-                    "is not authoritative for {name} and offers no recursion; ask another server"
+                    "{server} is not authoritative for {name} and offers no recursion; ask another server"
                 )),
-                _ => Answer::Negative(format!("answered that {name} has no {record_type:?} record")),
+                _ => Answer::Negative(format!("{server} answered that {name} has no {record_type:?} record")),
             },
-            RCODE::NameError => Answer::Negative(format!("answered that {name} does not exist (NXDOMAIN)")),
-            RCODE::ServerFailure => Answer::Failed(format!("failed to resolve {name} (SERVFAIL)")),
+            RCODE::NameError => {
+                Answer::Negative(format!("{server} answered that {name} does not exist (NXDOMAIN)"))
+            }
+            RCODE::ServerFailure => Answer::Failed(format!("{server} failed to resolve {name} (SERVFAIL)")),
             RCODE::Refused => Answer::Failed(format!(
-                "refused the query for {name} (REFUSED); check that it serves this name to this node"
+                "{server} refused the query for {name} (REFUSED); check that it serves this name to this node"
             )),
             RCODE::FormatError => Answer::FormatError,
-            code => Answer::Failed(format!("rejected the query for {name} ({code:?})")),
+            code => Answer::Failed(format!("{server} rejected the query for {name} ({code:?})")),
         }
     }
 
@@ -203,6 +205,8 @@ fn format_record(data: &RData<'_>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
     use proptest::prelude::*;
 
     /// Returns a response to `query` with ID 7 and one record, which belongs to the queried name.
@@ -217,18 +221,21 @@ mod tests {
     fn ignores_responses_to_other_queries() {
         let query = Query::new("a.test", "A").unwrap();
         let bytes = response(&query, 1, &[192, 0, 2, 1]);
-        assert_eq!(query.decode(7, &bytes), Some(Answer::Records(vec!["192.0.2.1".to_owned()])));
-        assert_eq!(query.decode(8, &bytes), None);
-        assert_eq!(query.decode(7, &bytes[..3]), None);
-        assert_eq!(query.decode(7, &query.encode(7, true).unwrap()), None);
-        assert_eq!(Query::new("b.test", "A").unwrap().decode(7, &bytes), None);
-        assert_eq!(Query::new("a.test", "MX").unwrap().decode(7, &bytes), None);
+        assert_eq!(query.decode(SERVER, 7, &bytes), Some(Answer::Records(vec!["192.0.2.1".to_owned()])));
+        assert_eq!(query.decode(SERVER, 8, &bytes), None);
+        assert_eq!(query.decode(SERVER, 7, &bytes[..3]), None);
+        assert_eq!(query.decode(SERVER, 7, &query.encode(7, true).unwrap()), None);
+        assert_eq!(Query::new("b.test", "A").unwrap().decode(SERVER, 7, &bytes), None);
+        assert_eq!(Query::new("a.test", "MX").unwrap().decode(SERVER, 7, &bytes), None);
     }
 
     #[test]
     fn alias_loop_has_no_records() {
         let query = Query::new("a.test", "A").unwrap();
-        assert!(matches!(query.decode(7, &response(&query, 5, &[0xc0, 12])), Some(Answer::Negative(_))));
+        assert!(matches!(
+            query.decode(SERVER, 7, &response(&query, 5, &[0xc0, 12])),
+            Some(Answer::Negative(_))
+        ));
     }
 
     proptest! {
@@ -240,7 +247,7 @@ mod tests {
         ) {
             for name in ["TXT", "CAA", "SOA"] {
                 let query = Query::new("a.test", name).unwrap();
-                prop_assert!(query.decode(7, &response(&query, record_type, &data)).is_some());
+                prop_assert!(query.decode(SERVER, 7, &response(&query, record_type, &data)).is_some());
             }
         }
     }

@@ -68,7 +68,7 @@ impl Exchange<'_> {
         let mut buffer = vec![0; MAX_DATAGRAM_BYTES];
         loop {
             let length = socket.recv(&mut buffer).await.map_err(|error| self.io_error("UDP", &error))?;
-            if let Some(answer) = self.query.decode(id, &buffer[..length]) {
+            if let Some(answer) = self.query.decode(self.server, id, &buffer[..length]) {
                 return Ok(answer);
             }
         }
@@ -86,7 +86,7 @@ impl Exchange<'_> {
         stream.read_exact(&mut response).await.map_err(failed)?;
         let unrelated =
             || Error::Unrelated(format!("{} sent a response that does not match the query", self.server));
-        self.query.decode(id, &response).ok_or_else(unrelated)
+        self.query.decode(self.server, id, &response).ok_or_else(unrelated)
     }
 
     fn ensure_lease(&self) -> Result<(), Error> {

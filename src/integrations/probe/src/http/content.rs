@@ -128,12 +128,14 @@ impl Content<'_> {
     }
 
     fn missing(&self, subject: &str) -> Error {
-        let limit = match self.cut {
-            Some(Cut::Size) => " in its first 2 MiB; the rest is not read",
-            Some(Cut::Stream) => " before the timeout",
-            None => "",
+        let reason = match self.cut {
+            Some(Cut::Size) => {
+                format!("the response does not contain {subject} in its first 2 MiB; the rest is not read")
+            }
+            Some(Cut::Stream) => format!("the response does not contain {subject} before the timeout"),
+            None => format!("the response does not contain {subject}"),
         };
-        Error::target("content", format!("the response does not contain {subject}{limit}"))
+        Error::target("content", reason)
     }
 
     fn find(&self, pattern: &str, regex: Result<Regex, elpis_regex::Error>) -> Result<Option<&str>, Error> {

@@ -150,8 +150,9 @@ impl Device<'_> {
         operation: Operation<'_>,
         deadline: Instant,
     ) -> Result<Pdu, ExchangeError> {
-        let fatal = |text: &str| ExchangeError::Fatal(Failure::failed(format!("{} {text}", self.peer)));
-        let unusable = |error: CodecError| fatal(&format!("cannot be queried with SNMPv3: {error}"));
+        let peer = self.peer;
+        let fatal = |text: String| ExchangeError::Fatal(Failure::failed(text));
+        let unusable = |error: CodecError| fatal(format!("{peer} cannot be queried with SNMPv3: {error}"));
         let mut corrections = 0;
         loop {
             self.guard.ensure_valid().map_err(ExchangeError::Fatal)?;
@@ -167,10 +168,10 @@ impl Device<'_> {
             let reply = handle.request_with(&data, RequestRegistration::v3(id, deadline), validate).await;
             match reply.inspect_err(|_| session.forget_engine())? {
                 Reply::Response(pdu) if pdu.error_status_enum() == ErrorStatus::AuthorizationError => {
-                    return Err(fatal(
-                        "denies this SNMPv3 user access; check that the user may read, and whether the device \
-                         requires auth_protocol or priv_protocol",
-                    ));
+                    return Err(fatal(format!(
+                        "{peer} denies this SNMPv3 user access; check that the user may read, and whether the device \
+                         requires auth_protocol or priv_protocol"
+                    )));
                 }
                 Reply::Response(pdu) => {
                     session.confirm();
@@ -188,7 +189,7 @@ impl Device<'_> {
                     if (engine.is_some() && !is_outdated) || corrections == MAX_ENGINE_CORRECTIONS {
                         // A device that replaced another may reject the old engine's key with any report.
                         session.forget_engine();
-                        return Err(fatal(&v3::describe_report(&status)));
+                        return Err(fatal(v3::describe_report(peer, &status)));
                     }
                     corrections += 1;
                     session.learn(keys, &security, Instant::now()).map_err(unusable)?;

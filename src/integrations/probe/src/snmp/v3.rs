@@ -12,6 +12,7 @@ use async_snmp::{DecodeConfig, LocalizedKey, Pdu, PduType, SecurityLevel, UDP_RE
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::error::Error;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -172,30 +173,39 @@ pub(super) fn decode(engine: Option<&Engine>, id: i32, data: &Bytes) -> Option<R
     }
 }
 
-/// Describes a report, in words that follow the device's address.
-pub(super) fn describe_report(status: &ReportStatus) -> String {
+/// Describes a report of the device at `peer`.
+pub(super) fn describe_report(peer: SocketAddr, status: &ReportStatus) -> String {
     match status {
-        ReportStatus::UnknownUserName { .. } => "does not know the SNMPv3 user; check snmp_user",
-        ReportStatus::WrongDigest { .. } => {
-            "rejected the SNMPv3 authentication; check auth_password and auth_protocol"
+        ReportStatus::UnknownUserName { .. } => {
+            format!("{peer} does not know the SNMPv3 user; check snmp_user")
         }
-        ReportStatus::DecryptionError { .. } => "cannot decrypt the request; check priv_password and priv_protocol",
+        ReportStatus::WrongDigest { .. } => {
+            format!("{peer} rejected the SNMPv3 authentication; check auth_password and auth_protocol")
+        }
+        ReportStatus::DecryptionError { .. } => {
+            format!("{peer} cannot decrypt the request; check priv_password and priv_protocol")
+        }
         ReportStatus::UnsupportedSecurityLevel { .. } => {
-            "does not support this security level for the SNMPv3 user; check auth_protocol and priv_protocol"
+            format!(
+                "{peer} does not support this security level for the SNMPv3 user; check auth_protocol and priv_protocol"
+            )
         }
         ReportStatus::NotInTimeWindow { .. } => {
-            "rejects every request as outside its time window; restart its SNMP agent, or check that no other \
+            format!(
+                "{peer} rejects every request as outside its time window; restart its SNMP agent, or check that no other \
              device has its address"
+            )
         }
         ReportStatus::UnknownEngineId { .. } => {
-            "rejects the engine ID that it reports; check that no other device has its address"
+            format!(
+                "{peer} rejects the engine ID that it reports; check that no other device has its address"
+            )
         }
         ReportStatus::Other { oid, .. } if CONTEXT_REPORTS.contains(&oid.to_string().as_str()) => {
-            "does not have the SNMPv3 context; check context"
+            format!("{peer} does not have the SNMPv3 context; check context")
         }
-        other => return format!("rejected the SNMPv3 request: {other}"),
+        other => format!("{peer} rejected the SNMPv3 request: {other}"),
     }
-    .to_owned()
 }
 
 #[cfg(test)]
