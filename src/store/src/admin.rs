@@ -63,7 +63,7 @@ const CORE: Entity = Entity {
             servers::STATEMENTS, history::archiver::test_statements(),
             retention::purge::sql_texts(), servers::sql_texts(), settings::remote::STATEMENTS;
         Console: settings::STATEMENTS, groups::STATEMENTS, history::settings::STATEMENTS,
-            jobs::commands::STATEMENTS, users::commands::STATEMENTS, users::STATEMENTS,
+            jobs::commands::STATEMENTS, users::commands::STATEMENTS, users::language::STATEMENTS, users::STATEMENTS,
             retention::downsample::settings::READ_SETTINGS, retention::downsample::settings::STATEMENTS,
             retention::downsample::READ_PROGRESS, retention::purge::manual::job::SELECTED_MODULES,
             retention::purge::manual::job::SELECTED_AGENTS, certificate::STATEMENTS, cluster_certificate::STATEMENTS,

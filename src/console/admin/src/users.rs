@@ -59,7 +59,7 @@ operations! {
         "Add a user")
         .body::<AddUserRequest>().response::<AddedUser>();
     SET = op!("user set", PATCH "/api/v1/users/{name}", ManageUsers, api::set, USER_NAME,
-        "Replace a user's roles with one, or change the user's time zone")
+        "Replace a user's roles with one, or change the user's time zone or language")
         .body::<SetUserRequest>().response::<UserRole>();
     GRANT = op!("user grant", POST "/api/v1/users/{name}/grant", ManageUsers, api::change_grant, USER_NAME,
         "Grant a user a role, in addition to the user's other roles")

@@ -39,6 +39,14 @@ impl ProgramKind {
         }
     }
 
+    /// Refers to a program in an error, with a phrase that can be translated on its own.
+    fn describe(self, name: &str) -> String {
+        match self {
+            ProgramKind::Plugin => format!("the plugin {name}"),
+            ProgramKind::AlertCommand => format!("the alert command {name}"),
+        }
+    }
+
     /// Returns the settings of an uploaded program.
     pub fn settings(self) -> &'static [Setting<ProgramInfo>] {
         match self {

@@ -15,6 +15,7 @@ use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::{Secret, Store, StoreError, boxed};
 use async_trait::async_trait;
+use elpis_i18n::mark;
 use elpis_monitor::alert::{format_calendar, parse_calendar};
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{
@@ -172,7 +173,7 @@ pub static GENERAL_SETTINGS: &[Setting<GeneralSettings>] = &[
     setting!(
         "new_agents",
         "New agents",
-        FieldType::Choice(&["accept", "hold", "refuse"]),
+        FieldType::Choice(&[mark("accept"), mark("hold"), mark("refuse")]),
         "What happens when an agent that is not enrolled reports for the first time: accept = create it; hold = \
          store its reports until it is approved; refuse = reject its reports",
         |g| g.monitoring.new_agents.name().to_owned(),

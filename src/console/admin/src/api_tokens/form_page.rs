@@ -11,7 +11,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use std::sync::Arc;
 
@@ -35,11 +35,11 @@ async fn render_form(view: &View, app: &App, mut form: FormState) -> Result<Resp
         }
         (form.field("role", tr("Limit to a role"))
             .hint(tr("The token gets at most the permissions that this role has now."))
-            .select([(tr(""), tr("No limit"))].into_iter().chain(roles)))
+            .select([("", tr("No limit"))].into_iter().chain(roles)))
         (form.field("groups", tr("Limit to groups"))
             .hint(tr("Groups, separated by commas; subgroups are included. Leave this empty for no limit."))
             .list_picker(Picker::Group))
-        (form.field("expires", tr("Expires")).select(LIFETIMES))
+        (form.field("expires", tr("Expires")).select(LIFETIMES.map(|(value, label)| (value, tr(label)))))
     };
     let body = html! {
         div.head { h1 { "Create an API token" } }
@@ -59,7 +59,7 @@ fn render_created(view: &View, created: &CreatedApiToken) -> Response {
     let title = tr!("API token {} of {}", created.name, created.user);
     let body = html! {
         div.head { h1 { (title) } }
-        @if let Some(notice) = &created.notice { p.note role="status" { (notice) } }
+        @if let Some(notice) = &created.notice { p.note role="status" { (localize(notice)) } }
         section.panel { div.pad {
             p { "Click the token to select it, and copy it now. It cannot be shown again." }
             p { code.command #api-token { (created.token.0) } }

@@ -11,7 +11,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use std::sync::Arc;
 
 fn revoke_url(name: &str, user: &str) -> String {
@@ -23,14 +23,14 @@ fn columns(view: &View) -> Vec<Column<'_, ApiToken>> {
         Column::new("name", tr("Token"), |one: &ApiToken| one.name.clone()).primary().markup(|one| {
             html! {
                 (one.name)
-                @if one.state == "expired" { " " (labelled_badge("warning", "expired")) }
+                @if one.state == "expired" { " " (labelled_badge("warning", tr("expired"))) }
                 @if one.created_by != one.user { span.under-line { "created by " (one.created_by) } }
             }
         }),
         Column::new("user", tr("User"), |one: &ApiToken| one.user.clone())
             .markup(|one| html! { span.phone-label { "User " } (one.user) }),
-        Column::new("limits", tr("Limits"), ApiToken::describe_limits)
-            .markup(|one| html! { span.phone-label { "Limits " } (one.describe_limits()) }),
+        Column::new("limits", tr("Limits"), |one: &ApiToken| localize(&one.describe_limits()))
+            .markup(|one| html! { span.phone-label { "Limits " } (localize(&one.describe_limits())) }),
         Column::new("expires", tr("Expires"), |one: &ApiToken| view.export_time(one.expires_at.unwrap_or(0)))
             .rank(|one| one.expires_at.unwrap_or(i64::MAX))
             .markup(|one| {
@@ -66,7 +66,7 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let tokens = service::list(&view.caller, &app, None).await?;
-    let list = List::new("token", columns(&view)).empty(html! {
+    let list = List::new(countable("token"), columns(&view)).empty(html! {
         strong { "No API tokens" }
         "A token lets a script or the command line use the API without a password."
     });

@@ -36,10 +36,10 @@ pub(super) async fn show(
         div.head { h1 { (title) } }
         section.panel { dl.facts.pad {
             dt { "Time" } dd { (view.exact_time(row.timestamp)) }
-            dt { "User" } dd { (row.user) }
-            dt { "Source" } dd { (row.source) @if !row.address.is_empty() { " from " (row.address) } @if !row.node.is_empty() { ", on node " (row.node) } }
-            dt { "Operation" } dd { (command_name(&row.operation)) @if row.refused { " " (labelled_badge("critical", "rejected")) } }
-            dt { "Result" } dd { (ellipsize(&row.summary, MAX_VALUE_CHARS)) }
+            dt { "User" } dd lang="en" { (row.user) }
+            dt { "Source" } dd { span lang="en" { (row.source) } @if !row.address.is_empty() { " from " (row.address) } @if !row.node.is_empty() { ", on node " (row.node) } }
+            dt { "Operation" } dd { span lang="en" { (command_name(&row.operation)) } @if row.refused { " " (labelled_badge("critical", tr("rejected"))) } }
+            dt { "Result" } dd lang="en" { (ellipsize(&row.summary, MAX_VALUE_CHARS)) }
         } }
         @for change in changes.into_iter().take(MAX_OBJECTS) { (object_panel(&audited_object(change))) }
         @if total > MAX_OBJECTS {
@@ -53,23 +53,23 @@ fn object_panel(object: &ChangedObject) -> Markup {
     let kind = if object.kind == "way" { "channel" } else { &object.kind };
     let changed = object.changes.iter().map(|(name, old, new)| (name, old.as_str(), new.as_str()));
     let snapshot = object.values.iter().map(|(name, value)| match object.action == "deleted" {
-        true => (name, value.as_str(), tr("")),
-        false => (name, tr(""), value.as_str()),
+        true => (name, value.as_str(), ""),
+        false => (name, "", value.as_str()),
     });
     let rows: Vec<_> = changed.chain(snapshot).collect();
     html! {
         section.panel {
             header {
-                h2 { (kind) " " (object.name) @if !object.agent.is_empty() { " of " (object.agent) } ": " (object.action) }
+                h2 lang="en" translate="no" { (kind) " " (object.name) @if !object.agent.is_empty() { " of " (object.agent) } ": " (object.action) }
                 a href={"/settings/audit?object=" (url_encode(&object.name))} { "All its records" }
             }
-            @if !object.summary.is_empty() { p.pad { (object.summary) } }
-            @if !rows.is_empty() { table {
+            @if !object.summary.is_empty() { p.pad lang="en" { (object.summary) } }
+            @if !rows.is_empty() { table.audit-values {
                 thead { tr { th { "Setting" } th { "Old value" } th { "New value" } } }
                 tbody { @for (name, old, new) in rows { tr {
-                    td { (current_name(name)) }
+                    td lang="en" { (current_name(name)) }
                     @if old.is_empty() && new.is_empty() { td.muted colspan="2" { "changed; secrets are not recorded" } }
-                    @else { td.text { (ellipsize(old, MAX_VALUE_CHARS)) } td.text { (ellipsize(new, MAX_VALUE_CHARS)) } }
+                    @else { td.text lang="en" { (ellipsize(old, MAX_VALUE_CHARS)) } td.text lang="en" { (ellipsize(new, MAX_VALUE_CHARS)) } }
                 } } }
             } }
         }

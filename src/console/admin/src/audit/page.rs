@@ -11,7 +11,7 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_store::{AuditFilter, AuditRow, Undo};
 use maud::Markup;
 use serde::Deserialize;
@@ -47,11 +47,9 @@ pub(crate) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let mut form = FormState::new(
-        ["user", "object", tr("from"), tr("to")]
-            .map(|name| (name.to_owned(), query.get(name).to_owned()))
-            .into(),
+        ["user", "object", "from", "to"].map(|name| (name.to_owned(), query.get(name).to_owned())).into(),
     );
-    let [from, to] = [tr("from"), tr("to")].map(|name| {
+    let [from, to] = ["from", "to"].map(|name| {
         let at = form.date_time(name, view.now, &view.zone)?;
         form.set_date_time(name, at, &view.zone);
         Some(at)
@@ -86,21 +84,24 @@ pub(crate) async fn show(
 
 fn audit_list<'a>(view: &'a View, query: &ListQuery, form: &FormState) -> List<'a, AuditRow> {
     let mut columns = vec![
-        Column::new(tr(""), tr("Time"), |row: &AuditRow| view.export_time(row.timestamp))
+        Column::new("", tr("Time"), |row: &AuditRow| view.export_time(row.timestamp))
             .markup(|row| view.exact_time(row.timestamp)),
-        Column::new(tr(""), tr("User"), |row: &AuditRow| row.user.clone()).primary(),
-        Column::new(tr(""), tr("Source"), |row: &AuditRow| match row.address.as_str() {
+        Column::new("", tr("User"), |row: &AuditRow| row.user.clone())
+            .markup(|row| html! { span lang="en" { (row.user) } })
+            .primary(),
+        Column::new("", tr("Source"), |row: &AuditRow| match row.address.as_str() {
             "" => row.source.clone(),
-            address => tr!("{} from {address}", row.source),
+            address => format!("{} from {address}", row.source),
         })
+        .markup(|row| html! { span lang="en" { (row.source) } @if !row.address.is_empty() { " from " (row.address) } })
         .class("muted"),
-        Column::new(tr(""), tr("Operation"), |row: &AuditRow| {
-            format!("{}{}", command_name(&row.operation), if row.refused { " (rejected)" } else { tr("") })
+        Column::new("", tr("Operation"), |row: &AuditRow| {
+            format!("{}{}", command_name(&row.operation), if row.refused { " (rejected)" } else { "" })
         })
-        .markup(|row| html! { a href={"/settings/audit/" (row.id)} { (command_name(&row.operation)) } @if row.refused { " " (labelled_badge("critical", "rejected")) } }),
-        Column::new(tr(""), tr("Result"), |row: &AuditRow| row.summary.clone())
+        .markup(|row| html! { a lang="en" href={"/settings/audit/" (row.id)} { (command_name(&row.operation)) } @if row.refused { " " (labelled_badge("critical", tr("rejected"))) } }),
+        Column::new("", tr("Result"), |row: &AuditRow| row.summary.clone())
             .class("text")
-            .markup(|row| html! { (ellipsize(&row.summary, 400)) }),
+            .markup(|row| html! { span lang="en" { (ellipsize(&row.summary, 400)) } }),
     ];
     if view.caller.may(&super::UNDO) {
         columns.push(Column::actions(|row| undo_button(view, row)));
@@ -108,10 +109,10 @@ fn audit_list<'a>(view: &'a View, query: &ListQuery, form: &FormState) -> List<'
     let filters = html! {
         (form.field("user", tr("User")).inline().placeholder(tr("Any user")).picker(Picker::User))
         (form.field("object", tr("Object")).inline().placeholder(tr("Any object")).text())
-        (query.select("result", tr("Result"), tr("Any result"), [("rejected", "rejected")]))
-        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
+        (query.select("result", tr("Result"), tr("Any result"), [("rejected", tr("rejected"))]))
+        div.time-range { (form.field("from", tr_in("time range", "From")).date_time()) (form.field("to", tr_in("time range", "To")).date_time()) }
     };
-    List::new(tr("audit record"), columns)
+    List::new(countable("audit record"), columns)
         .filters(filters)
         .empty(html! { strong { "No audit records" } "Every change and sign-in is listed here." })
 }

@@ -10,7 +10,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use maud::Markup;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub(super) async fn accept(
         Ok(count) => {
             flash::redirect_with_text(&view, PATH, &format!("{}.", verification::describe_acceptance(count)))
         }
-        Err(error) => (error.status, render(&view, &app, &form.with_errors(&error)).await?).into_response(),
+        Err(error) => (error.status, render(&view.placed_at(PATH), &app, &form.with_errors(&error)).await?)
+            .into_response(),
     })
 }
 
@@ -41,8 +42,8 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let is_broken = !result.findings.is_empty();
     let body = html! {
         div.head { h1 { "Audit log integrity" } span.sub { "verified just now" } }
-        p.note.bad[is_broken].info[result.state == "intact"] { (with_code(&result.summary)) ". " a href=(PATH) { "Verify again" } }
-        @if let Some(stall) = job.stall(view.now).filter(|_| result.head.is_some()) { p.note { (with_code(&stall)) } }
+        p.note.bad[is_broken].info[result.state == "intact"] { (with_code(&localize(&result.summary))) ". " a href=(PATH) { "Verify again" } }
+        @if let Some(stall) = job.stall(view.now).filter(|_| result.head.is_some()) { p.note { (with_code(&localize(&stall))) } }
         div.stack {
             @if is_broken { (findings_panel(view, &result, form)) }
             @if let Some(head) = &result.head { (head_panel(view, head)) }
@@ -59,7 +60,7 @@ fn findings_panel(view: &View, result: &AuditVerification, form: &FormState) -> 
     html! { section.panel {
         header { h2 { "Findings" } }
         div.pad {
-            ul { @for finding in &result.findings { li { (finding.description) } } }
+            ul { @for finding in &result.findings { li { (localize(&finding.description)) } } }
             @if unlisted > 0 { p.muted { "And " (unlisted) " more." } }
             p { "Compare these records with your syslog server or a backup, and find out who can write to the database." }
         }
@@ -77,7 +78,7 @@ fn head_panel(view: &View, head: &ChainHead) -> Markup {
         header { h2 { "Signed head" } span.muted { "stored by the cluster, outside the database" } }
         div.scroll tabindex="0" role="region" aria-label="Details of the signed head" { table { tbody {
             tr { th scope="row" { "Signed" } td { (view.timestamp(head.signed_at)) } }
-            tr { th scope="row" { "Link" } td { (head.sequence) } }
+            tr { th scope="row" { (tr_in("of a chain", "Link")) } td { (head.sequence) } }
             tr { th scope="row" { "Hash" } td { code { (head.hash) } } }
             tr { th scope="row" { "Public key" } td { code { (head.public_key) } } }
         } } }
@@ -88,9 +89,9 @@ fn notes_panel(view: &View, notes: &[ChainNote]) -> Markup {
     html! { section.panel {
         header { h2 { "Checkpoints" } }
         div.scroll tabindex="0" role="region" aria-label="List of checkpoints" { table {
-            thead { tr { th { "Time" } th.num { "Link" } th { "Event" } } }
+            thead { tr { th { "Time" } th.num { (tr_in("of a chain", "Link")) } th { "Event" } } }
             tbody { @for note in notes { tr {
-                td.nowrap { (view.timestamp(note.timestamp)) } td.num { (note.sequence) } td { (note.description) }
+                td.nowrap { (view.timestamp(note.timestamp)) } td.num { (note.sequence) } td { (localize(&note.description)) }
             } } }
         } }
     } }

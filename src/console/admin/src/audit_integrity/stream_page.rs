@@ -10,7 +10,7 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::{AUDIT_STREAM_SETTINGS, SetAuditStream, SettingsUpdate};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(super) async fn test(
     _: CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let result = stream::test(&view.caller, &app).await?;
-    render(&view, &app, &FormState::default(), Some(&result)).await
+    render(&view.placed_at(PATH), &app, &FormState::default(), Some(&result)).await
 }
 
 async fn render(
@@ -64,8 +64,8 @@ async fn render(
     };
     let body = html! {
         div.head { h1 { "Audit log streaming" } span.sub { "to a syslog server, over TLS" } }
-        @if let Some(test) = test { p.note.bad[!test.delivered].info[test.delivered] role="status" { "Test from " (test.node) ": " (test.summary) } }
-        p.note.bad[status.state == "failing"].info[status.state == "streaming"] { (with_code(&status.summary)) "." }
+        @if let Some(test) = test { p.note.bad[!test.delivered].info[test.delivered] role="status" { "Test from " (test.node) ": " (localize(&test.summary)) } }
+        p.note.bad[status.state == "failing"].info[status.state == "streaming"] { (with_code(&localize(&status.summary))) "." }
         @if view.may(&super::SET_STREAM) { section.panel {
             form.pad method="post" action=(PATH) {
                 (view.csrf())

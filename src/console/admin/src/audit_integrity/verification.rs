@@ -5,6 +5,7 @@ use elpis_api::audit_integrity::{AuditVerification, ChainFinding, ChainHead, Cha
 use elpis_console_core::app::App;
 use elpis_console_core::auth::{Caller, node_error};
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::{tr, trn};
 use elpis_monitor::format::count_of;
 use elpis_node_api::{AuditHead, AuditSeal, read_audit_seal};
 use elpis_store::audit_integrity::{
@@ -37,8 +38,12 @@ async fn run(caller: &Caller, app: &App) -> Result<Result<(SignedHead, Verificat
                 ("", error) => error.to_owned(),
                 (blocker, _) => format!("waiting for {blocker}"),
             };
-            let since = if seal.is_some() { "since the database was recovered" } else { "yet" };
-            return Ok(Err(format!("The audit log has not been sealed {since}; {advice}")));
+            return Ok(Err(match seal {
+                Some(_) => {
+                    format!("The audit log has not been sealed since the database was recovered; {advice}")
+                }
+                None => format!("The audit log has not been sealed yet; {advice}"),
+            }));
         }
     };
     let AuditHead { sequence, hash, settled_id, signed_at, public_key, signature } = head;
@@ -69,8 +74,8 @@ pub(super) async fn accept(caller: &Caller, app: &App, reason: String) -> Result
 /// Returns the confirmation for the number of accepted findings.
 pub(super) fn describe_acceptance(count: usize) -> String {
     match count {
-        0 => "Nothing was accepted, because there are no findings".to_owned(),
-        _ => format!("{} accepted", count_of(count, "finding")),
+        0 => tr("Nothing was accepted, because there are no findings").to_owned(),
+        _ => trn!(count, "{count} finding accepted", "{count} findings accepted"),
     }
 }
 

@@ -4,7 +4,6 @@ use super::ensure_supported;
 use elpis_access::Permission::{ManageCredentials, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_store::SaveMode;
 use elpis_store::credentials::{CREDENTIAL_SETTINGS, CredentialRow, SaveCredential, find_credential};
 use serde_json::Value;
@@ -34,7 +33,7 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
 async fn plan_credentials(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let rows = plan.store.credentials().await?;
     for (name, mut object) in Plan::named_items(value)? {
-        let (subject, is_stored) = (tr!("credential {name}"), find_credential(&rows, &name).is_ok());
+        let (subject, is_stored) = (format!("credential {name}"), find_credential(&rows, &name).is_ok());
         if !is_stored {
             ensure_supported(&plan.app)?;
         }

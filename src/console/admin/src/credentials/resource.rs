@@ -9,7 +9,7 @@ use elpis_console_core::resource::{self, Description, FormContent, Operations, R
 use elpis_console_core::ui::form::{self, FormState, Picker};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, count_of, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::GroupId;
 use elpis_monitor::setting::{Invalid, Setting};
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
@@ -38,7 +38,7 @@ impl Resource for Credentials {
         purpose: "Store a password or an SNMP community once, and refer to it in checks as `${credential:NAME}`.",
         name_hint: "Checks refer to it as ${credential:NAME}. It cannot be changed later.",
         saved: "Saved. Checks use it within seconds, and new remote sessions at once.",
-        ..Description::new("credential", "Credentials")
+        ..Description::new(countable("credential"), "Credentials")
     };
     const OPERATIONS: Operations = Operations { list: &LIST, add: &ADD, set: &SET, delete: &DELETE };
     const ROUTES: Routes = Routes::new(
@@ -148,7 +148,7 @@ impl Resource for Credentials {
             @for setting in CREDENTIAL_SETTINGS {
                 @match setting.name {
                     "secret" => {
-                        (form.setting_with(setting, tr(""), |field| match is_new {
+                        (form.setting_with(setting, "", |field| match is_new {
                             true => field.hint(tr("The password, token or SNMP community. It is never shown again.")).secret(),
                             false => field.hint(tr("Leave this empty to keep the stored secret. It is required if you allow more targets.")).secret(),
                         }))
@@ -178,9 +178,9 @@ impl Resource for Credentials {
         match input.get(PRIVATE_KEY) {
             "" => resource::save::<Self>(&view.caller, app, save).await,
             key if !is_private_key(key) && !is_client_certificate(key) => {
-                refuse(tr("this is not a private key; paste the whole file, not the .pub file"))
+                refuse("this is not a private key; paste the whole file, not the .pub file")
             }
-            _ if save.values.contains_key("secret") => refuse(tr("enter either a secret or a private key")),
+            _ if save.values.contains_key("secret") => refuse("enter either a secret or a private key"),
             key => {
                 save.values.insert("secret".to_owned(), key.to_owned());
                 resource::save::<Self>(&view.caller, app, save).await.map_err(at_private_key)
@@ -195,11 +195,14 @@ impl Resource for Credentials {
                 html! { "No check or remote target uses it. Its secret will be deleted permanently." },
             );
         }
-        let uses = [(credential.checks, "check"), (credential.remote_targets, tr("remote target"))];
-        let uses: Vec<String> =
-            uses.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| count_of(*count, noun)).collect();
+        let uses = [
+            (credential.checks, countable("check")),
+            (credential.remote_targets, countable("remote target")),
+        ];
+        let uses = uses.iter().filter(|(count, _)| *count > 0).map(|(count, noun)| count_of(*count, noun));
+        let uses = uses.reduce(|first, second| tr!("{first} and {second}")).unwrap_or_default();
         Err(
-            html! { "To delete it, first change or delete " (uses.join(" and ")) ": " (use_links(&credential, usize::MAX)) "." },
+            html! { "To delete it, first change or delete " (uses) ": " (use_links(&credential, usize::MAX)) "." },
         )
     }
 }

@@ -3,7 +3,6 @@
 use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_store::{ConfigGroup, GROUP_SETTINGS};
 use serde_json::Value;
@@ -30,7 +29,7 @@ async fn plan_groups(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let by_name = Plan::by_name(&groups, |one| &one.group.name);
     for (name, object) in Plan::named_items(value)? {
         let stored = by_name.get(&normalize_name(&name)).copied();
-        let values = plan.values(&tr!("group {name}"), GROUP_SETTINGS, stored, object);
+        let values = plan.values(&format!("group {name}"), GROUP_SETTINGS, stored, object);
         plan.inventory.groups.push(ConfigGroup { name, values });
     }
     Ok(())

@@ -12,7 +12,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use elpis_monitor::setting::format_bool;
 use elpis_monitor::{GroupId, SettingValues};
 use elpis_reports::labels::group_label;
@@ -79,12 +79,12 @@ fn columns<'a>(view: &'a View, groups: &'a Groups, is_tree: bool) -> Vec<Column<
                 @if group_label(&group.name) != group.name { small { "named " (group.name) " in settings, commands and YAML" } }
                 @if !groups.pinned_nodes(group).is_empty() { small { "checks pinned to " (pinning::summary::nodes(view, groups.pinned_nodes(group), groups.falling_back.contains(&group.id))) } }
                 @if !group.password.expose().is_empty() {
-                    small { @if groups.requiring_password.contains(&group.id) { "every report needs" } @else { "new agents need" } " the group password" }
+                    small { @if groups.requiring_password.contains(&group.id) { "every report needs the group password" } @else { "new agents need the group password" } }
                 }
             } },
         ),
         Column::new("parent", tr("Parent group"), |(group, _): &Row| groups.tree.label(group.parent).to_owned()).hide_on_phone(),
-        Column::new(tr("agents"), tr("Agents"), |(group, _): &Row| groups.agent_count(group).to_string()).numeric(),
+        Column::new("agents", tr("Agents"), |(group, _): &Row| groups.agent_count(group).to_string()).numeric(),
     ];
     if view.may(&SET) {
         columns.push(Column::actions(|(group, _): &Row| html! {
@@ -103,7 +103,7 @@ fn name_and_parent(view: &View, form: &FormState, tree: &GroupTree, group: Optio
     });
     let parents = view
         .may_in(&SET, NO_PARENT)
-        .then_some((tr(""), tr("None")))
+        .then_some(("", tr("None")))
         .into_iter()
         .chain(parents.map(|one| (one.name.as_str(), group_label(&one.name))));
     html! {
@@ -118,7 +118,10 @@ fn list_page(
     query: &ListQuery,
     form: &FormState,
 ) -> Result<Response, ApiError> {
-    let list = List::new("group", columns(view, groups, query.sort_key().is_empty() && !query.is_filtered()));
+    let list = List::new(
+        countable("group"),
+        columns(view, groups, query.sort_key().is_empty() && !query.is_filtered()),
+    );
     let page = list.paginate(query, groups.tree.rows().to_vec());
     if query.wants_csv() {
         return list.csv(&page);
@@ -142,11 +145,11 @@ fn list_page(
 
 fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -> Response {
     form.set_default("name", &group.name);
-    form.set_default("parent", groups.tree.get(group.parent).map_or(tr(""), |parent| parent.name.as_str()));
+    form.set_default("parent", groups.tree.get(group.parent).map_or("", |parent| parent.name.as_str()));
     form.set_default("require_password", format_bool(groups.requiring_password.contains(&group.id)));
     form.set_default("pinned_nodes", groups.pinned_nodes(group).join(", "));
     form.set_default("pin_fallback", format_bool(groups.falling_back.contains(&group.id)));
-    form.set("group_password", tr(""));
+    form.set("group_password", "");
     let has_password = !group.password.expose().is_empty();
     let hint = match has_password {
         true => tr("Leave empty to keep the current password."),
@@ -188,7 +191,7 @@ fn delete_page(view: &View, groups: &Groups, group: &Group, error: &str) -> Resp
         section.panel.sheet {
             header { h1 #group-title { (title) } }
             form.pad method="post" action=(PATH) {
-                @if !error.is_empty() { p.note.bad role="alert" { (error) } }
+                @if !error.is_empty() { p.note.bad role="alert" { (localize(error)) } }
                 @if is_empty { p { "The group has no agents or subgroups. New agents that name it in their reports will be ungrouped. This cannot be undone." } }
                 @else { p { "Only an empty group can be deleted. This one has " a href={"/agents?group=" (group.id)} { (count_of(agents, "agent")) } " and " (count_of(subgroups, "subgroup")) ". Move them first." } }
                 (view.csrf()) input type="hidden" name="group" value=(group.name);
@@ -229,7 +232,7 @@ pub(crate) async fn show_delete(
     let groups = Groups::load(&view, &app).await?;
     let group = groups.find(&id)?;
     view.require_in(&DELETE, group.parent)?;
-    Ok(delete_page(&view, &groups, group, tr("")))
+    Ok(delete_page(&view, &groups, group, ""))
 }
 
 /// Executes the submitted action, and returns the key of its confirmation.

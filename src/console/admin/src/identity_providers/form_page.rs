@@ -54,7 +54,7 @@ fn stored_values(provider: &Provider, catalog: &Catalog) -> FormState {
         form.set(&group, grant.group.unwrap_or_default());
     }
     for row in 0..EMPTY_ROWS {
-        form.set(&row_fields(provider.mappings.len() + row)[0], tr(""));
+        form.set(&row_fields(provider.mappings.len() + row)[0], "");
     }
     form
 }
@@ -95,7 +95,7 @@ fn read_mappings(
 }
 
 fn setting_field(form: &FormState, setting: &ProviderSetting, provider: &Provider) -> Markup {
-    let field = form.field(setting.name, setting.label).hint(setting.help).default(setting.default);
+    let field = form.field(setting.name, tr(setting.label)).hint(tr(setting.help)).default(setting.default);
     if setting.name == SECRET_SETTING && !provider.secret.expose().is_empty() {
         let hint =
             tr("Leave this empty to keep the stored one. It is required if you change where it is sent.");
@@ -118,7 +118,7 @@ fn mapping_fields(form: &FormState, provider_type: ProviderType, catalog: &Catal
             catalog.roles.iter().map(|one| (one.name.as_str(), one.name.clone())).collect();
         // Otherwise the browser would silently select another role.
         if !form.get(role).is_empty() && catalog.role(form.get(role)).is_err() {
-            roles.push((form.get(role), format!("{} (deleted)", form.get(role))));
+            roles.push((form.get(role), tr!("{} (deleted)", form.get(role))));
         }
         html! { div.sentence {
             (form.field(external, &external_label).placeholder(tr("External group")).inline().text())
@@ -159,13 +159,13 @@ fn render(view: &View, provider: &Provider, catalog: &Catalog, form: &FormState)
         }
         @for setting in types::settings(provider_type) { (setting_field(form, setting, provider)) }
         @if types::reports_second_factor(provider_type) {
-            (form.field(TRUST_SECOND_FACTOR.0, tr("Trust its second factor")).hint(TRUST_SECOND_FACTOR.2).checkbox())
+            (form.field(TRUST_SECOND_FACTOR.0, tr("Trust its second factor")).hint(tr(TRUST_SECOND_FACTOR.2)).checkbox())
         }
         (form.field(ENABLED.0, tr("Enabled")).hint(tr("Disabling a provider ends its users' sessions and deletes their API tokens.")).checkbox())
         (mapping_fields(form, provider_type, catalog))
     };
     let body = html! {
-        div.head { h1 { (title) } span.sub { (types::title(provider_type)) } }
+        div.head { h1 { (title) } span.sub { (tr(types::title(provider_type))) } }
         section.panel { form.pad method="post" action=(action) {
             (view.csrf())
             (form.with_summary(&fields))
@@ -184,7 +184,7 @@ fn render_type_choice(view: &View) -> Response {
         section.panel { div.pad {
             p { "Select its type." }
             div.tools { @for one in ProviderType::ALL {
-                a.button href={(LIST_PATH) "/new?type=" (one.name())} { (types::title(one)) }
+                a.button href={(LIST_PATH) "/new?type=" (one.name())} { (tr(types::title(one))) }
             } }
         } }
     };
@@ -200,7 +200,7 @@ pub(super) async fn show_new(
         return Ok(render_type_choice(&view));
     };
     let (provider, catalog) =
-        (Provider::new(tr(""), provider_type), service::load(&view.caller, &app).await?.catalog);
+        (Provider::new("", provider_type), service::load(&view.caller, &app).await?.catalog);
     Ok(render(&view, &provider, &catalog, &stored_values(&provider, &catalog)))
 }
 

@@ -10,8 +10,8 @@ use elpis_console_core::auth::providers::{ProviderType, types};
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
+use elpis_i18n::{countable, html, localize, tr, trn};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -20,19 +20,19 @@ fn state(view: &View, provider: &IdentityProvider) -> Markup {
         @match provider.state.as_str() {
             "failing" => {
                 (labelled_badge("critical", tr("Failing")))
-                span.under-line { (view.relative_time(provider.last_error_time)) ": " (provider.last_error) }
+                span.under-line { (view.relative_time(provider.last_error_time)) ": " (localize(&provider.last_error)) }
             }
             "disabled" => "Disabled",
             _ => "Enabled",
         }
-        @if !provider.warning.is_empty() { span.under-line { strong { "Warning: " } (provider.warning) } }
+        @if !provider.warning.is_empty() { span.under-line { strong { "Warning: " } (localize(&provider.warning)) } }
         @if provider.mappings.is_empty() { span.under-line { "No mappings, so no new user can sign in" } }
     }
 }
 
 fn columns(view: &View) -> Vec<Column<'_, IdentityProvider>> {
     let type_title = |one: &IdentityProvider| {
-        ProviderType::from_name(&one.provider_type).map_or(tr(""), types::title).to_owned()
+        ProviderType::from_name(&one.provider_type).map_or("", |kind| tr(types::title(kind))).to_owned()
     };
     vec![
         Column::new("name", tr("Provider"), |one: &IdentityProvider| one.name.clone()).primary().markup(
@@ -63,7 +63,7 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let providers = service::load(&view.caller, &app).await?;
-    let list = List::new("provider", columns(&view)).empty(html! {
+    let list = List::new(countable("provider"), columns(&view)).empty(html! {
         strong { "No sign-in providers" }
         "Add one to let people sign in with their company account. Local users can always sign in."
     });
@@ -96,8 +96,10 @@ pub(super) async fn confirm_deletion(
             div.pad {
                 (view.csrf())
                 p {
-                    "This will also delete its " (count_of(provider.users, "user")) ", with their roles, sessions, API \
-                     tokens and second factors. To keep the accounts, disable the provider instead."
+                    (trn!(provider.users,
+                        "This will also delete its {count} user, with their roles, sessions, API tokens and second factors.",
+                        "This will also delete its {count} users, with their roles, sessions, API tokens and second factors."))
+                    " To keep the accounts, disable the provider instead."
                 }
                 div.tools {
                     button.button.danger disabled[!view.writable] { "Delete provider" }

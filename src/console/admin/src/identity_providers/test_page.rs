@@ -11,7 +11,7 @@ use elpis_console_core::auth::providers::{ProviderType, types};
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::identity_providers::{ProviderList, ProviderRow};
 use maud::Markup;
@@ -22,8 +22,8 @@ fn result_panel(test: &ProviderTest) -> Markup {
         section.panel { div.pad {
             h2 { (if test.ok { tr("The test passed") } else { tr("The test failed") }) }
             ol { @for step in &test.steps { li {
-                (if step.ok { labelled_badge("normal", "OK") } else { labelled_badge("critical", tr("Failed")) })
-                " " strong { (step.name) } ": " (step.detail)
+                (if step.ok { labelled_badge("normal", tr("OK")) } else { labelled_badge("critical", tr("Failed")) })
+                " " strong { (localize(&step.name)) } ": " (localize(&step.detail))
             } } }
             @if !test.groups.is_empty() {
                 h3 { "External groups" }
@@ -44,17 +44,17 @@ fn render(
     let title = tr!("Test the provider {}", provider.name);
     let body = html! {
         div.head {
-            h1 { (title) } span.sub { (types::title(provider_type)) }
+            h1 { (title) } span.sub { (tr(types::title(provider_type))) }
             div.tools.end { a.button href={(LIST_PATH) "/" (provider.name) "/edit"} { "Edit provider" } }
         }
         @if !provider.last_error.is_empty() {
-            div.note.bad { strong { "Last error, " (view.relative_time(provider.last_error_time)) ": " } (provider.last_error) }
+            div.note.bad { strong { "Last error, " (view.relative_time(provider.last_error_time)) ": " } (localize(&provider.last_error)) }
         }
-        @if !provider.warning.is_empty() { div.note.bad { strong { "Warning: " } (provider.warning) } }
+        @if !provider.warning.is_empty() { div.note.bad { strong { "Warning: " } (localize(&provider.warning)) } }
         @if let Some(test) = test { (result_panel(test)) }
         section.panel { form.pad method="post" action={(LIST_PATH) "/" (provider.name) "/test"} {
             (view.csrf())
-            @for (label, url) in &provider.service_urls { p { (label) ": " code { (url) } } }
+            @for (label, url) in &provider.service_urls { p { (tr(label)) ": " code { (url) } } }
             @if provider_type == ProviderType::Ldap {
                 (form.field("user", tr("User name")).hint(tr("Optional. Shows this user's groups and roles.")).text())
                 (form.field("password", tr("Password")).hint(tr("Optional. A wrong one counts towards the directory's lock-out.")).secret())

@@ -10,7 +10,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{self, Description, Operations, Resource, Routes, Save};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
 use elpis_store::menu_links::{MenuLink, parse_url};
@@ -25,12 +25,12 @@ impl Resource for MenuLinks {
     type Response = api::MenuLink;
 
     const DESCRIPTION: Description = Description {
-        short_noun: "link",
+        short_noun: countable("link"),
         subtitle: "shown to all users",
         purpose: "Add a link to your wiki, ticket system or another website.",
         name_hint: "The label in the menu. An existing link with this name gets the new URL.",
         deletion: "It is removed from the menu of all users.",
-        ..Description::new("menu link", "Menu links")
+        ..Description::new(countable("menu link"), "Menu links")
     };
     const OPERATIONS: Operations = Operations { list: &LIST, add: &SET, set: &SET, delete: &DELETE };
     const ROUTES: Routes =
@@ -78,7 +78,7 @@ impl Resource for MenuLinks {
 
     fn export(exporter: &mut Exporter, name: &str, link: &MenuLink) -> Option<Object> {
         // An invalid URL is reported as omitted, and the link cannot be applied without it.
-        let item = exporter.settings(&[tr("menu link"), name], Self::SETTINGS, link, &MenuLink::default());
+        let item = exporter.settings(&["menu link", name], Self::SETTINGS, link, &MenuLink::default());
         Some(item).filter(|item| !item.is_empty())
     }
 }

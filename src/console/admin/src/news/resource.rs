@@ -9,7 +9,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{self, Description, Operations, Resource, Routes, Save};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
 use elpis_store::news::NewsItem;
@@ -29,7 +29,7 @@ impl Resource for News {
         deletion: "It is removed from the start page of all users.",
         name_key: "title",
         is_newest_first: true,
-        ..Description::new("news item", "News")
+        ..Description::new(countable("news item"), "News")
     };
     const OPERATIONS: Operations = Operations { list: &LIST, add: &ADD, set: &SET, delete: &DELETE };
     const ROUTES: Routes =
@@ -56,7 +56,9 @@ impl Resource for News {
 
     fn columns(view: &View) -> Vec<Column<'_, api::NewsItem>> {
         let expiry = |item: &api::NewsItem| match item.expires_at {
-            Some(at) => html! { @if item.expired { "Expired " } @else { "Until " } (view.timestamp(at)) },
+            Some(at) => {
+                html! { @if item.expired { "Expired " (view.timestamp(at)) } @else { "Until " (view.timestamp(at)) } }
+            }
             None => html! { "Does not expire" },
         };
         vec![

@@ -2,7 +2,7 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::layout::View;
-use elpis_i18n::{html, tr};
+use elpis_i18n::html;
 use elpis_store::ScopedStore;
 use elpis_store::news::NewsItem;
 use maud::Markup;
@@ -12,7 +12,7 @@ const MAX_UNFOLDED: usize = 2;
 
 /// An item that is edited appears again for users who have dismissed it.
 fn dismissal_key(item: &NewsItem) -> String {
-    tr!("news {} {} {}", item.id, item.title, item.text)
+    format!("news {} {} {}", item.id, item.title, item.text)
 }
 
 fn content(view: &View, item: &NewsItem) -> Markup {

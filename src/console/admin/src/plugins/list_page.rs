@@ -10,7 +10,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::format::{ellipsize, format_size};
 use elpis_monitor::plugin::builtin_plugin;
 use maud::Markup;
@@ -37,13 +37,20 @@ fn actions(plugin: &Plugin) -> Markup {
     html! { @if plugin.size.is_some() { (form_page::actions::<Plugins>(&plugin.name)) } }
 }
 
+/// Translates the description of a built-in plugin. That of an uploaded one is a user's text.
+fn description(plugin: &Plugin) -> &str {
+    if plugin.size.is_none() { tr(&plugin.description) } else { &plugin.description }
+}
+
 fn columns(view: &View) -> Vec<Column<'_, Plugin>> {
     let mut columns = vec![
         Column::new("name", tr("Plugin"), |one: &Plugin| one.name.clone()).primary().markup(|one| {
-            html! { (one.name) @if !one.description.is_empty() { span.under-line { (one.description) } } }
+            html! { (one.name) @if !one.description.is_empty() { span.under-line { (description(one)) } } }
         }),
-        Column::new("output", tr("Output format"), |one: &Plugin| one.output.clone()).hide_when_narrow(),
-        Column::new("sha256", tr("SHA-256"), |one: &Plugin| one.sha256.clone()).hide_when_narrow().markup(|one| {
+        Column::new("output", tr("Output format"), |one: &Plugin| one.output.clone())
+            .markup(|one| html! { span translate="no" { (one.output) } })
+            .hide_when_narrow(),
+        Column::new("sha256", "SHA-256", |one: &Plugin| one.sha256.clone()).hide_when_narrow().markup(|one| {
             html! { @if let Some(size) = one.size {
                 span.mono title=(one.sha256) { (ellipsize(&one.sha256, SHORT_HASH_CHARS)) }
                 span.under-line { (format_size(f64::from(size))) }
@@ -74,7 +81,7 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let rows = view.caller.store(&app)?.plugins().await?;
     let (pending, policy) = review_page::panels::<Plugins>(&view, &app).await?;
-    let list = List::new("plugin", columns(&view));
+    let list = List::new(countable("plugin"), columns(&view));
     let page = list.paginate(&query, rows.iter().map(service::describe).collect());
     if query.wants_csv() {
         return Ok(list.csv(&page)?);

@@ -13,10 +13,10 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::plugin::MAX_FILE_BYTES;
-use elpis_store::plugins::{ProgramInfo, find_pending};
+use elpis_store::plugins::{ProgramInfo, ProgramKind, find_pending};
 use elpis_store::{SaveMode, SettingsUpdate};
 use maud::Markup;
 use std::sync::Arc;
@@ -49,18 +49,25 @@ async fn load<P: Programs>(view: &View, app: &App, name: &str) -> Result<Stored,
 }
 
 fn render<P: Programs>(view: &View, stored: Option<&Stored>, form: &FormState) -> Response {
-    let (kind, new) = (P::KIND.name(), ProgramInfo::default());
+    let new = ProgramInfo::default();
     let program = stored.map_or(&new, |stored| &stored.program);
     let url = format!("{}/{}", P::PAGE, program.name);
-    let (title, action, verb) = match stored {
-        None => (tr!("Upload a new {kind}"), format!("{}/new", P::PAGE), tr("Upload")),
-        Some(_) => (tr!("Edit the {kind} {}", program.name), format!("{url}/edit"), tr("Save")),
+    let action = if stored.is_some() { format!("{url}/edit") } else { format!("{}/new", P::PAGE) };
+    let (title, button) = match (P::KIND, stored) {
+        (ProgramKind::Plugin, None) => (tr("Upload a new plugin").to_owned(), tr("Upload plugin")),
+        (ProgramKind::Plugin, Some(_)) => (tr!("Edit the plugin {}", program.name), tr("Save plugin")),
+        (ProgramKind::AlertCommand, None) => {
+            (tr("Upload a new alert command").to_owned(), tr("Upload alert command"))
+        }
+        (ProgramKind::AlertCommand, Some(_)) => {
+            (tr!("Edit the alert command {}", program.name), tr("Save alert command"))
+        }
     };
-    let keep = if stored.is_some() { tr(" Leave this empty to keep the stored file.") } else { tr("") };
-    let hint = tr!(
-        "A script that starts with #!, or a Linux executable, of up to {} MiB.{keep}",
-        MAX_FILE_BYTES >> 20
-    );
+    let mut hint =
+        tr!("A script that starts with #!, or a Linux executable, of up to {} MiB.", MAX_FILE_BYTES >> 20);
+    if stored.is_some() {
+        hint.extend([" ", tr("Leave this empty to keep the stored file.")]);
+    }
     let file = form.field("file", tr("File")).hint(&hint);
     let fields = html! {
         @if stored.is_none() {
@@ -81,7 +88,7 @@ fn render<P: Programs>(view: &View, stored: Option<&Stored>, form: &FormState) -
             }
             (form.with_summary(&fields))
             div.tools {
-                button.button.main disabled[!view.writable] { (verb) " " (kind) }
+                button.button.main disabled[!view.writable] { (button) }
                 a.button.quiet href=(P::PAGE) { "Cancel" }
             }
         } }
@@ -132,8 +139,10 @@ struct Submission {
 
 async fn read_submission(mut form: Multipart) -> Result<Submission, ApiError> {
     let invalid = |error: MultipartError| {
-        let text =
-            tr!("cannot read the upload ({error}); choose a file of at most {} MiB", MAX_FILE_BYTES >> 20);
+        let text = format!(
+            "cannot read the upload ({error}); choose a file of at most {} MiB",
+            MAX_FILE_BYTES >> 20
+        );
         ApiError::new(error.status(), text)
     };
     let mut submission = Submission::default();
@@ -156,7 +165,7 @@ async fn submit<P: Programs>(
     form: Multipart,
 ) -> Result<Response, ErrorPage> {
     let Submission { texts, file } = read_submission(form).await?;
-    let text = |name: &str| texts.get(name).map_or(tr(""), |text| text.trim());
+    let text = |name: &str| texts.get(name).map_or("", |text| text.trim());
     check_csrf(&view.person, text("csrf"))?;
     let (name, mode) = match (stored, &file) {
         (Some(stored), _) => (stored.program.name.clone(), SaveMode::Change),
@@ -166,9 +175,13 @@ async fn submit<P: Programs>(
     let (values, mut expected) = form::changed_values(&texts);
     expected.retain(|_, _| stored.is_some());
     let update = SettingsUpdate { expected, ..SettingsUpdate::new(name, values.clone()) };
-    let saved = tr!("The {} {} was saved.", P::KIND.name(), update.id);
+    let saved = match P::KIND {
+        ProgramKind::Plugin => tr!("The plugin {} was saved.", update.id),
+        ProgramKind::AlertCommand => tr!("The alert command {} was saved.", update.id),
+    };
     match service::save(&view.caller, app, P::KIND, update, file.map(|(_, content)| content), mode).await {
         Ok((_, notices)) => {
+            let notices = Vec::from_iter(notices.iter().map(|notice| localize(notice)));
             Ok(flash::redirect_with_text(view, P::PAGE, &[vec![saved], notices].concat().join(" ")))
         }
         Err(error) => {

@@ -13,7 +13,7 @@ use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_i18n::{html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::approval::ApprovalSubject;
-use elpis_store::plugins::ApproveProgram;
+use elpis_store::plugins::{ApproveProgram, ProgramKind};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -43,7 +43,11 @@ pub async fn show<P: Programs>(
 ) -> Result<Response, ErrorPage> {
     let review = service::review(&view.caller, &app, P::KIND, &name).await?;
     let policy = view.caller.store(&app)?.approval_policy(SUBJECT).await?;
-    let (title, url) = (tr!("Review the {} {name}", P::KIND.name()), format!("{}/{name}", P::PAGE));
+    let title = match P::KIND {
+        ProgramKind::Plugin => tr!("Review the plugin {name}"),
+        ProgramKind::AlertCommand => tr!("Review the alert command {name}"),
+    };
+    let url = format!("{}/{name}", P::PAGE);
     let page =
         ReviewPage { title: &title, url: &url, download: &format!("{url}/file?pending=true"), back: P::PAGE };
     Ok(page.render(&view, &policy, &review))

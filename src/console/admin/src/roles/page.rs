@@ -11,7 +11,7 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::format_bool;
 use elpis_store::access::{DeleteRole, Role, RoleUpdate, SaveRole};
@@ -27,9 +27,11 @@ fn optional_permissions() -> impl Iterator<Item = Permission> {
 }
 
 fn permission_hint(permission: Permission) -> String {
-    let condition =
-        if permission.is_cluster_wide() { tr(" Only in a grant for all groups.") } else { tr("") };
-    format!("{}.{condition}", permission.description())
+    let description = tr(permission.description());
+    match permission.is_cluster_wide() {
+        true => format!("{description}. {}", tr("Only in a grant for all groups.")),
+        false => format!("{description}."),
+    }
 }
 
 /// Renders the fields of a role. It offers only the permissions that the signed-in user can put into a role.
@@ -71,13 +73,14 @@ async fn render_list(
         Column::new("name", tr("Name"), |role: &Role| role.name.clone())
             .markup(|role| html! { a.identifier href={(PAGE_PATH) "/" (url_encode(&role.name))} { (role.name) } @if role.is_preset() { small { "preset" } } })
             .primary(),
-        Column::new("permissions", tr("Permissions"), |role: &Role| role.permission_names().join(", ")),
+        Column::new("permissions", tr("Permissions"), |role: &Role| role.permission_names().join(", "))
+            .markup(|role| html! { span translate="no" { (role.permission_names().join(", ")) } }),
         Column::new("second_factor", tr("Second factor"), |role: &Role| {
             if role.requires_second_factor { tr("Required") } else { tr("Optional") }.to_owned()
         })
         .hide_on_phone(),
     ];
-    let list = List::new("role", columns);
+    let list = List::new(countable("role"), columns);
     let page = list.paginate(query, view.caller.store(app)?.roles().await?);
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
@@ -133,11 +136,11 @@ async fn render_role(view: &View, app: &App, name: &str, form: &FormState) -> Re
         && view.caller.access().first_missing(&Access::in_all_groups(&role.permissions)).is_none();
     let body = html! {
         nav.crumbs aria-label="Breadcrumb" { a href=(PAGE_PATH) { "Roles" } }
-        div.head { h1 { (role.name) } span.sub { (role.description) } }
+        div.head { h1 { (role.name) } span.sub { @if role.is_preset() { (tr(&role.description)) } @else { (role.description) } } }
         div.cols {
             section.panel {
                 header { h2 { "Permissions" } }
-                dl.facts.pad { @for permission in &role.permissions { dt { (permission.name()) } dd { (permission_hint(*permission)) } } }
+                dl.facts.pad { @for permission in &role.permissions { dt translate="no" { (permission.name()) } dd { (permission_hint(*permission)) } } }
                 @if role.requires_second_factor { p.pad { "This role requires a second factor." } }
             }
             @if may_edit { section.panel {

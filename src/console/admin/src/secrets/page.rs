@@ -15,7 +15,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ fn if_entered(field: SecretString) -> Option<SecretString> {
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    render(&view, &app, tr("")).await
+    render(&view, &app, "").await
 }
 
 pub(super) async fn encrypt(
@@ -51,7 +51,7 @@ pub(super) async fn encrypt(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     let result = service::encrypt(&view.caller, &app).await;
-    respond(&view, &app, result, tr("Encryption is enabled.")).await
+    respond(view, &app, result, tr("Encryption is enabled.")).await
 }
 
 pub(super) async fn rotate(
@@ -60,7 +60,7 @@ pub(super) async fn rotate(
     CsrfForm(form): CsrfForm<KeyForm>,
 ) -> Result<Response, ErrorPage> {
     let result = service::rotate(&view.caller, &app, RotateKeyRequest { key: if_entered(form.key) }).await;
-    respond(&view, &app, result, tr("The new key is active.")).await
+    respond(view, &app, result, tr("The new key is active.")).await
 }
 
 pub(super) async fn decrypt(
@@ -69,7 +69,7 @@ pub(super) async fn decrypt(
     _: CsrfForm<EmptyForm>,
 ) -> Result<Response, ErrorPage> {
     let result = service::decrypt(&view.caller, &app).await;
-    respond(&view, &app, result, tr("Encryption is off for seven days.")).await
+    respond(view, &app, result, tr("Encryption is off for seven days.")).await
 }
 
 pub(super) async fn recover(
@@ -79,7 +79,7 @@ pub(super) async fn recover(
 ) -> Result<Response, ErrorPage> {
     let request = RecoverKeysRequest { backup_key: if_entered(form.backup_key), key: None };
     let result = service::recover(&view.caller, &app, request).await;
-    respond(&view, &app, result, tr("Keys recovered.")).await
+    respond(view, &app, result, tr("Keys recovered.")).await
 }
 
 pub(super) async fn discard(
@@ -89,19 +89,21 @@ pub(super) async fn discard(
 ) -> Result<Response, ErrorPage> {
     let confirm = form.confirm.trim().eq_ignore_ascii_case("discard");
     let result = service::discard(&view.caller, &app, DiscardRequest { confirm }).await;
-    respond(&view, &app, result, tr("The unreadable values that cannot be entered again were discarded."))
+    respond(view, &app, result, tr("The unreadable values that cannot be entered again were discarded."))
         .await
 }
 
 async fn respond(
-    view: &View,
+    view: View,
     app: &App,
     result: Result<(), ApiError>,
     confirmation: &str,
 ) -> Result<Response, ErrorPage> {
     match result {
-        Ok(()) => Ok(flash::redirect_with_text(view, PATH, confirmation)),
-        Err(error) => Ok((error.status, render(view, app, &error.message).await?).into_response()),
+        Ok(()) => Ok(flash::redirect_with_text(&view, PATH, confirmation)),
+        Err(error) => {
+            Ok((error.status, render(&view.placed_at(PATH), app, &error.message).await?).into_response())
+        }
     }
 }
 
@@ -113,12 +115,12 @@ async fn render(view: &View, app: &App, error: &str) -> Result<Response, ErrorPa
     let needs_recovery = is_unreadable && status.keys.iter().any(|key| !key.readable);
     let body = html! {
         div.head { h1 { "Encryption" } span.sub { "of the credentials in the database" } }
-        @if !error.is_empty() { p.note.bad role="alert" { "Nothing was changed: " (with_code(error)) } }
+        @if !error.is_empty() { p.note.bad role="alert" { "Nothing was changed: " (with_code(&localize(error))) } }
         div.note.bad[is_unreadable].info[status.enabled && !is_unreadable] {
-            p { (status.summary) @if is_converting { " " a href=(PATH) { "Refresh" } } }
-            @if !status.unreadable_objects.is_empty() { ul { @for name in &status.unreadable_objects { li { (name) } } } }
+            p { (localize(&status.summary)) @if is_converting { " " a href=(PATH) { "Refresh" } } }
+            @if !status.unreadable_objects.is_empty() { ul lang="en" { @for name in &status.unreadable_objects { li { (name) } } } }
         }
-        @for warning in &status.warnings { p.note { (with_code(warning)) } }
+        @for warning in &status.warnings { p.note { (with_code(&localize(warning))) } }
         div.stack {
             @if needs_recovery && view.may(&RECOVER) { (recover_panel(view)) }
             @if !status.enabled && view.may(&ENCRYPT) { (encrypt_panel(view)) }
@@ -144,7 +146,7 @@ fn credentials_panel(kinds: &[CredentialCounts]) -> Markup {
             div.scroll tabindex="0" role="region" aria-label="Credentials by kind" { table {
                 thead { tr { th { "Kind" } @for label in labels { th.num { (label) } } } }
                 tbody { @for kind in stored { tr {
-                    td.name { (kind.kind) }
+                    td.name { (tr(&kind.kind)) }
                     @for (label, count) in labels.into_iter().zip(counts(kind)) { td.num { span.phone-label { (label) " " } (count) } }
                 } } }
             } }
@@ -160,11 +162,11 @@ fn keys_panel(view: &View, keys: &[DataKey]) -> Markup {
             tbody { @for key in keys { tr {
                 td.nowrap { code { (key.id) } }
                 td { @match (key.readable, key.retired) {
-                    (false, _) => (labelled_badge("critical", "unreadable")),
-                    (true, None) => (labelled_badge("normal", "active")),
-                    (true, Some(_)) => "retired",
+                    (false, _) => (labelled_badge("critical", tr("unreadable"))),
+                    (true, None) => (labelled_badge("normal", tr_in("key", "active"))),
+                    (true, Some(_)) => (tr_in("key", "retired")),
                 } }
-                td { span.phone-label { "Source " } (key.source) }
+                td { span.phone-label { "Source " } (tr(&key.source)) }
                 td.nowrap { span.phone-label { "Created " } (view.timestamp(key.created)) }
                 td.nowrap { span.phone-label { "Backup key " } @if key.has_backup_copy { "can recover it" } @else { "cannot recover it" } }
             } } }

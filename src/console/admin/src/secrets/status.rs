@@ -1,7 +1,8 @@
 //! Describes the state of encryption for the page, the API and the CLI. Performs no I/O.
 
 use elpis_api::secrets::{CredentialCounts, DataKey, EncryptionStatus};
-use elpis_console_core::ui::count_of;
+use elpis_i18n::mark;
+use elpis_monitor::format::count_of;
 use elpis_node_api::ENCRYPTED_SECRETS_LEVEL;
 use elpis_store::EncryptionSummary;
 use elpis_store::secrets::{DataKeyInfo, OLD_NODE_WARNING, SecretCounts, SecretStatus};
@@ -92,7 +93,7 @@ fn warnings(status: &SecretStatus, totals: &EncryptionSummary, has_old_node: boo
 fn data_key(key: DataKeyInfo) -> DataKey {
     DataKey {
         id: key.id,
-        source: if key.is_supplied { "supplied" } else { "generated" }.to_owned(),
+        source: if key.is_supplied { mark("supplied") } else { mark("generated") }.to_owned(),
         created: key.created,
         retired: key.retired,
         readable: key.is_readable,

@@ -10,8 +10,8 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, count_of, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, flash, url_encode};
+use elpis_i18n::{countable, html, localize, tr, tr_in, trn};
 use elpis_store::sign_in::{Lockout, SessionRow, UserFactors};
 use maud::Markup;
 use serde::Deserialize;
@@ -59,7 +59,7 @@ fn columns<'a>(view: &'a View, shown: &'a str) -> Vec<Column<'a, SessionRow>> {
         }),
         Column::new("method", tr("Method"), describe_method),
         Column::new("address", tr("Address"), |one: &SessionRow| one.address.clone()),
-        Column::new("browser", tr("Browser"), |one: &SessionRow| one.browser.clone()),
+        Column::new("browser", tr("Browser"), |one: &SessionRow| localize(&one.browser)),
         Column::new("started", tr("Signed in"), move |one: &SessionRow| view.export_time(one.created))
             .rank(|one| one.created)
             .markup(move |one| view.timestamp(one.created))
@@ -68,7 +68,7 @@ fn columns<'a>(view: &'a View, shown: &'a str) -> Vec<Column<'a, SessionRow>> {
             .rank(|one| one.last_activity)
             .markup(move |one| html! { span.phone-label { "Last activity " } (view.timestamp(one.last_activity)) }),
         Column::actions(move |one: &SessionRow| {
-            post_button(view, shown, "end", ("id", &one.id), &html! { "End" span.vh { " session of " (one.user) } })
+            post_button(view, shown, "end", ("id", &one.id), &html! { (tr_in("session", "End")) span.vh { " session of " (one.user) } })
         }),
     ]
 }
@@ -82,7 +82,7 @@ fn lockout_panel(view: &View, shown: &str, lockouts: &[Lockout]) -> Markup {
                     @let field = if lockout.user.is_empty() { ("address", lockout.source.as_str()) } else { ("user", lockout.user.as_str()) };
                     li {
                         div {
-                            strong { @if lockout.user.is_empty() { "All users" } @else { (lockout.user) } } " · " (lockout.source)
+                            strong { @if lockout.user.is_empty() { "All users" } @else { (lockout.user) } } " · " (localize(&lockout.source))
                             small { "until " (view.timestamp(lockout.expires)) }
                         }
                         (post_button(view, shown, "unlock", field, &html! { "Unlock" span.vh { " " (field.1) } }))
@@ -130,7 +130,7 @@ pub(super) async fn show(
         false => tr("who is signed in or locked out, of the users whom you manage"),
     };
     let factors = store.factors(user).await?;
-    let list = List::new("session", columns(&view, user)).filters(query.hidden("user"));
+    let list = List::new(countable("session"), columns(&view, user)).filters(query.hidden("user"));
     let page = list.paginate(&query, sessions);
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
@@ -150,7 +150,12 @@ pub(super) async fn end(
     CsrfForm(form): CsrfForm<Selection>,
 ) -> Result<Response, ErrorPage> {
     let result = service::end_managed(&view.caller, &app, form.id, form.user).await?;
-    let text = tr!("{} of {} ended.", count_of(result.ended, "session"), result.user);
+    let text = trn!(
+        result.ended,
+        "{count} session of {user} ended.",
+        "{count} sessions of {user} ended.",
+        user = result.user
+    );
     Ok(flash::redirect_with_text(&view, &page_url(&form.shown), &text))
 }
 
@@ -191,6 +196,6 @@ pub(super) async fn reset_factors(
     CsrfForm(form): CsrfForm<Selection>,
 ) -> Result<Response, ErrorPage> {
     let removed = service::reset_factors(&view.caller, &app, &form.user).await?;
-    let text = tr!("{} removed.", count_of(removed as u64, "second factor"));
+    let text = trn!(removed, "{count} second factor removed.", "{count} second factors removed.");
     Ok(flash::redirect_with_text(&view, &page_url(&form.user), &text))
 }

@@ -6,15 +6,18 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::sign_in::network;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::tr;
 use elpis_store::sign_in::{EndSessions, ResetFactors, SessionOwner, SessionRow, Unlock};
 
 /// Describes how a session's user signed in, such as `password and passkey`.
 pub(crate) fn describe_method(session: &SessionRow) -> String {
+    // Any other method is the name of a provider.
+    let method = if session.method == "password" { tr("password") } else { &session.method };
     match session.second_factor.as_str() {
-        "" => session.method.clone(),
-        "totp" => format!("{} and authenticator app", session.method),
-        "provider" => format!("{} with its second factor", session.method),
-        factor => format!("{} and {factor}", session.method),
+        "" => method.to_owned(),
+        "totp" => tr!("{method} and authenticator app"),
+        "provider" => tr!("{method} with its second factor"),
+        factor => tr!("{method} and {factor}", factor = tr(factor)),
     }
 }
 

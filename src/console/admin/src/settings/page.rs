@@ -69,7 +69,7 @@ async fn render_page(
 }
 
 pub(crate) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, &SettingValues::new(), tr("")).await
+    render_page(&view, &app, &SettingValues::new(), "").await
 }
 
 pub(crate) async fn submit(

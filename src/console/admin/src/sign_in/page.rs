@@ -26,7 +26,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let stored = view.caller.store(app)?.sign_in_settings().await?;
     let fields = html! {
         @for setting in SIGN_IN_SETTINGS {
-            @for (_, heading) in HEADINGS.iter().filter(|(first, _)| *first == setting.name) { h2 { (heading) } }
+            @for (_, heading) in HEADINGS.iter().filter(|(first, _)| *first == setting.name) { h2 { (tr(heading)) } }
             (form.setting(setting, &stored))
         }
     };

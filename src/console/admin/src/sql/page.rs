@@ -12,9 +12,8 @@ use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{count_of, html, localize, tr};
 use elpis_monitor::SettingValues;
-use elpis_monitor::format::count_of;
 use elpis_store::SettingsUpdate;
 use elpis_store::sql::{SQL_ACCESS_SETTINGS, SetSqlAccess};
 use maud::Markup;
@@ -71,7 +70,7 @@ fn result_table(result: &SqlQueryResponse) -> Markup {
             div.scroll tabindex="0" role="region" aria-label="Result" { table {
                 thead { tr { @for column in &result.columns { th scope="col" { (column.name) } } } }
                 tbody { @for row in result.rows.iter().take(MAX_SHOWN_ROWS) { tr { @for value in row {
-                    td.nowrap { @match value { Some(value) => { (value) } None => { em { "NULL" } } } }
+                    td.nowrap { @match value { Some(value) => { (value) } None => { em translate="no" { "NULL" } } } }
                 } } } }
             } }
         }
@@ -82,7 +81,7 @@ fn query_panel(view: &View, input: &Input) -> Markup {
     let statement = input
         .query
         .field("statement", tr("Statement"))
-        .hint("One SELECT statement. SHOW TABLES lists the views");
+        .hint(tr("One SELECT statement. SHOW TABLES lists the views"));
     html! { section.panel {
         header { h2 { "Query" } }
         form.pad method="post" action="/settings/sql/query" {
@@ -100,8 +99,8 @@ async fn render_page(view: &View, app: &App, input: &Input) -> Result<Response, 
     let fields =
         html! { @for setting in SQL_ACCESS_SETTINGS { (input.settings.setting(setting, &access.settings)) } };
     let body = html! {
-        div.head { h1 { (TITLE) } span.sub { "read-only, on " @if status.uses_replica { "a replica" } @else { "the primary" } } }
-        @for problem in &status.problems { p.note.bad { (with_code(problem)) } }
+        div.head { h1 { (tr(TITLE)) } span.sub { @if status.uses_replica { "read-only, on a replica" } @else { "read-only, on the primary" } } }
+        @for problem in &status.problems { p.note.bad { (with_code(&localize(problem))) } }
         div.stack {
             @if view.caller.may(&QUERY) { (query_panel(view, input)) }
             (account_panel(view, &status))
@@ -115,7 +114,7 @@ async fn render_page(view: &View, app: &App, input: &Input) -> Result<Response, 
             }
         }
     };
-    Ok(view.render(TITLE, &LiveUpdate::Refresh(0), &body))
+    Ok(view.render(tr(TITLE), &LiveUpdate::Refresh(0), &body))
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>) -> Result<Response, ErrorPage> {
@@ -143,6 +142,7 @@ pub(super) async fn query(
     State(app): State<Arc<App>>,
     CsrfForm(values): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
+    let view = view.placed_at(PAGE_PATH);
     let mut input = Input { query: FormState::new(values), ..Input::default() };
     let outcome = service::query(&view.caller, &app, input.query.get("statement")).await;
     match outcome {
@@ -167,9 +167,7 @@ pub(super) async fn new_password(
     if let Some(current) = &access.password {
         // Reloading the result submits the form again, which must not replace the password that was just copied.
         if form.get(REPLACED_FIELD).parse::<i64>() != Ok(current.created) {
-            let text = tr(
-                "The password has already been changed. To replace it, open Administration > Integrations > SQL access again.",
-            );
+            let text = "The password has already been changed. To replace it, open Administration > Integrations > SQL access again.";
             return Err(ApiError::new(StatusCode::CONFLICT, text).into());
         }
         if !form.is_checked(CONFIRM_FIELD) {

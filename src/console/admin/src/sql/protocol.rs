@@ -1,6 +1,5 @@
 //! The server's side of the MySQL client/server protocol, as far as text queries need it. Performs no I/O.
 
-use elpis_i18n::tr;
 use elpis_store::sql::{AuthMethod, SqlColumn, SqlError, SqlResult};
 
 /// The largest payload of one packet. A message of this size or more continues in the next packet.
@@ -55,7 +54,7 @@ fn plugin_name(method: AuthMethod) -> &'static [u8] {
 /// Returns the server's first message.
 pub(super) fn greeting(server_version: &str, connection_id: u32, challenge: &[u8; CHALLENGE_LEN]) -> Vec<u8> {
     // Clients of MariaDB 10 expect this prefix, and remove it.
-    let prefix = if server_version.starts_with("10.") { "5.5.5-" } else { tr("") };
+    let prefix = if server_version.starts_with("10.") { "5.5.5-" } else { "" };
     let capabilities = CAPABILITIES.to_le_bytes();
     let parts: [&[u8]; 16] = [
         &[10],
@@ -171,7 +170,7 @@ fn column_definition(column: &SqlColumn) -> Vec<u8> {
         _ => (VAR_STRING, 0xffff * 4, 0),
     };
     let mut out = Vec::new();
-    for text in ["def", tr(""), &column.table, tr(""), &column.name, &column.name] {
+    for text in ["def", "", &column.table, "", &column.name, &column.name] {
         put_text(&mut out, text.as_bytes());
     }
     out.extend([12, if type_code == VAR_STRING && !column.is_binary { UTF8MB4 } else { BINARY }, 0]);

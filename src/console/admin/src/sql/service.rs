@@ -5,7 +5,6 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::sql::{database_endpoint, run_query};
 use elpis_console_core::auth::{Caller, secrets};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_store::Secret;
 use elpis_store::sql::{
     self, SQL_USER, SessionSettings, SetSqlPassword, SqlError, Statement, classify, mask_strings,
@@ -73,20 +72,20 @@ pub(super) async fn status(app: &App, access: &sql::SqlAccess) -> SqlAccess {
         Some(endpoint) => {
             tokio::time::timeout(REPLICA_TIMEOUT, sql::replica_problem(endpoint, settings, app.now()))
                 .await
-                .unwrap_or_else(|_| Some(tr("it did not respond").to_owned()))
+                .unwrap_or_else(|_| Some("it did not respond".to_owned()))
         }
-        None => Some(tr("the database is not ready").to_owned()),
+        None => Some("the database is not ready".to_owned()),
     };
     let listen_error = app.sql.listen_error.lock().clone();
     let problems = [
-        access.schema_problem.as_ref().map(|why| tr!("The reporting schema is not ready: {why}")),
+        access.schema_problem.as_ref().map(|why| format!("The reporting schema is not ready: {why}")),
         (settings.enabled && access.password.is_none()).then(|| {
-            tr("The account has no password; generate one with `elpis database sql-access new-password`")
+            "The account has no password; generate one with `elpis database sql-access new-password`"
                 .to_owned()
         }),
         Some(listen_error).filter(|why| !why.is_empty()),
         (replica_problem.as_ref().filter(|_| !settings.replica.is_empty())).map(|why| {
-            tr!("The primary runs the statements, because {} cannot be used: {why}", settings.replica)
+            format!("The primary runs the statements, because {} cannot be used: {why}", settings.replica)
         }),
     ];
     SqlAccess {

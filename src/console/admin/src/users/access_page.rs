@@ -11,7 +11,7 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, error_banner};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::group_label;
 use elpis_store::access::{Catalog, Role};
@@ -24,6 +24,20 @@ pub(super) fn url(user: &str) -> String {
     format!("{PAGE_PATH}?name={}", url_encode(user))
 }
 
+/// Like [`Grant::describe`], in the current language.
+pub(super) fn describe_grants(grants: &[Grant]) -> String {
+    let text = |Grant { role, group, .. }: &Grant| match group {
+        Some(group) => tr!("{role} in {group}"),
+        None => tr!("{role} in all groups"),
+    };
+    if grants.is_empty() { tr("none").to_owned() } else { Vec::from_iter(grants.iter().map(text)).join(", ") }
+}
+
+/// Like [`describe_second_factors`], in the current language.
+pub(super) fn describe_factors(types: &[String], provider: &str) -> String {
+    Vec::from_iter(describe_second_factors(types, provider).split(", ").map(tr)).join(", ")
+}
+
 /// Renders the fields for a role and a group, with the choices that the signed-in user can grant.
 pub(super) fn grant_fields(view: &View, catalog: &Catalog, form: &FormState) -> Markup {
     let access = view.caller.access();
@@ -32,7 +46,7 @@ pub(super) fn grant_fields(view: &View, catalog: &Catalog, form: &FormState) -> 
     let is_grantable =
         |role: &&Role| role.permissions.iter().all(|one| one.is_cluster_wide() || access.has(*one));
     let roles = catalog.roles.iter().filter(is_grantable).map(|role| (&role.name, &role.name));
-    let all_groups = scope.is_all().then_some((tr(""), tr("All groups")));
+    let all_groups = scope.is_all().then_some(("", tr("All groups")));
     let groups = all_groups
         .into_iter()
         .chain(catalog.group_names(&scope).into_iter().map(|name| (name, group_label(name))));
@@ -55,7 +69,7 @@ fn revoke_button(view: &View, user: &str, grant: &Grant) -> Markup {
             input type="hidden" name="role" value=(grant.role);
             input type="hidden" name="group" value=[&grant.group];
             button.button name=(ACTION_FIELD) value="revoke" disabled[!view.writable] {
-                "Revoke" span.vh { " " (Grant::describe(std::slice::from_ref(grant))) }
+                "Revoke" span.vh { " " (describe_grants(std::slice::from_ref(grant))) }
             }
         }
     }
@@ -70,7 +84,7 @@ fn roles_panel(view: &View, access: &UserAccess, may_revoke: bool, is_emergency_
         section.panel {
             header { h2 { "Roles" } }
             @if access.grants.is_empty() { p.pad { "No roles." } } @else {
-                table {
+                table.grants {
                     thead { tr { th { "Role" } th { "Group" } th { "Granted" } @if may_revoke { th { span.vh { "Actions" } } } } }
                     tbody { @for grant in &access.grants { tr {
                         td { a href={"/settings/roles/" (url_encode(&grant.role))} { (grant.role) } }
@@ -84,7 +98,7 @@ fn roles_panel(view: &View, access: &UserAccess, may_revoke: bool, is_emergency_
                 }
             }
             p.pad {
-                "Second factor: " (describe_second_factors(&access.second_factors, &access.provider)) "."
+                "Second factor: " (describe_factors(&access.second_factors, &access.provider)) "."
                 @if access.requires_second_factor { " One of these roles requires a second factor." }
             }
         }
@@ -98,7 +112,9 @@ fn permissions_panel(access: &UserAccess) -> Markup {
             table {
                 thead { tr { th { "Permission" } th { "Allows" } th { "Groups" } } }
                 tbody { @for permission in &access.permissions { tr {
-                    td { (permission.name) } td { (permission.description) } td { (permission.place()) }
+                    td translate="no" { (permission.name) }
+                    td { (tr(&permission.description)) }
+                    td { @if permission.all_groups { "all groups" } @else { (permission.place()) } }
                 } } }
             }
         } }
@@ -146,7 +162,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
-    render_page(&view, &app, query.get("name"), &FormState::default(), tr("")).await
+    render_page(&view, &app, query.get("name"), &FormState::default(), "").await
 }
 
 /// Shows the signed-in user's own access. A user without a role is sent here.
@@ -184,7 +200,11 @@ pub(crate) async fn submit(
             let is_visible = report::directory(&view.caller, &app).await?.account(&name).is_ok();
             let target = if is_visible { url(&name) } else { page::PAGE_PATH.to_owned() };
             return Ok(match result.notice {
-                Some(notice) => flash::redirect_with_text(&view, &target, &tr!("Saved. {notice}")),
+                Some(notice) => flash::redirect_with_text(
+                    &view,
+                    &target,
+                    &format!("{} {}", tr("Saved."), localize(&notice)),
+                ),
                 None => flash::redirect_with(&target, if result.changed { "saved" } else { "same" }),
             });
         }
@@ -192,7 +212,7 @@ pub(crate) async fn submit(
     };
     let page = match view.caller.performs(&REVOKE) {
         true => render_page(&view, &app, &name, &FormState::default(), &error.message).await?,
-        false => render_page(&view, &app, &name, &form.with_errors(&error), tr("")).await?,
+        false => render_page(&view, &app, &name, &form.with_errors(&error), "").await?,
     };
     Ok((error.status, page).into_response())
 }

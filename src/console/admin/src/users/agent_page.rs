@@ -3,13 +3,13 @@
 use super::{access_page, report};
 use axum::extract::{Path, State};
 use axum::response::Response;
-use elpis_api::access::{AgentViewer, Grant};
+use elpis_api::access::AgentViewer;
 use elpis_console_core::app::App;
 use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use std::sync::Arc;
 
 pub(crate) async fn show(
@@ -26,9 +26,9 @@ pub(crate) async fn show(
             .primary(),
         Column::new("full_name", tr("Full name"), |user: &AgentViewer| user.full_name.clone())
             .hide_on_phone(),
-        Column::new("roles", tr("Roles"), |user: &AgentViewer| Grant::describe(&user.grants)),
+        Column::new("roles", tr("Roles"), |user: &AgentViewer| access_page::describe_grants(&user.grants)),
     ];
-    let list = List::new("user", columns);
+    let list = List::new(countable("user"), columns);
     let page = list.paginate(&query, access.users);
     if query.wants_csv() {
         return Ok(list.csv(&page)?);

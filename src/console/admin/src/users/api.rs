@@ -27,6 +27,7 @@ pub(crate) async fn list(
 ) -> ApiResult {
     let Directory { catalog, accounts } = report::directory(&caller, &app).await?;
     let factors = caller.store(&app)?.factor_types().await?;
+    let languages = caller.store(&app)?.languages_of(&accounts).await?;
     let user = |account: &Account| User {
         name: account.name.clone(),
         full_name: account.full_name.clone(),
@@ -35,6 +36,7 @@ pub(crate) async fn list(
         provider: account.provider.clone(),
         second_factors: report::second_factors(&factors, account),
         last_sign_in: account.last_sign_in,
+        language: report::visible_language(&caller, account, &languages).to_owned(),
         timezone: report::visible_time_zone(&caller, account).to_owned(),
     };
     Ok(page_response(&accounts.iter().map(user).collect::<Vec<_>>(), page))

@@ -1,7 +1,7 @@
 //! The `users` section of configuration files. A file never changes an existing user's password, or the grants that come
 //! from an identity provider.
 
-use super::report::visible_time_zone;
+use super::report::{visible_language, visible_time_zone};
 use super::service::grants_of;
 use elpis_access::Permission::{ManageUsers, ViewSystem};
 use elpis_access::{PasswordPolicy, Preset};
@@ -14,12 +14,12 @@ use elpis_monitor::setting::{FieldType, parse_line};
 use elpis_store::access::{
     Account, Catalog, ChangeGrants, Directory, GrantChange, ManageUser, NamedGrant, Role,
 };
-use elpis_store::{AddUser, Command, ConfigFullName, Secret, SetUserTimeZone};
+use elpis_store::{AddUser, Command, ConfigFullName, Secret, SetUserLanguage, SetUserTimeZone};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "initial_password";
 const GRANTS: &str = "grants";
-const KEYS: [schema::Key; 5] = [
+const KEYS: [schema::Key; 6] = [
     ("full_name", FieldType::Text, "Display name"),
     (
         "role",
@@ -28,6 +28,7 @@ const KEYS: [schema::Key; 5] = [
     ),
     (GRANTS, FieldType::Text, "Instead of role: all of the user's roles, each with its group"),
     ("timezone", FieldType::Text, "Time zone in which the console shows times; empty = the browser's"),
+    ("language", FieldType::Language, "Language of the console; empty = the browser's"),
     (PASSWORD, FieldType::Secret, "Password of a user who does not exist yet"),
 ];
 const GRANT_KEYS: [schema::Key; 2] = [
@@ -72,6 +73,7 @@ fn export_grant(grant: NamedGrant) -> Value {
 async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let Directory { catalog, accounts } =
         exporter.store.directory(exporter.caller.name(), exporter.caller.access()).await?;
+    let languages = exporter.store.languages_of(&accounts).await?;
     let mut items = Vec::new();
     for user in &accounts {
         let grants = manual_grants(&catalog, user);
@@ -89,9 +91,11 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
             None => item[GRANTS] = grants.into_iter().map(export_grant).collect(),
         }
         item[PASSWORD] = Exporter::reference(&["user", &user.name, "password"]);
-        for (key, text) in
-            [("full_name", user.full_name.as_str()), ("timezone", visible_time_zone(&exporter.caller, user))]
-        {
+        for (key, text) in [
+            ("full_name", user.full_name.as_str()),
+            ("timezone", visible_time_zone(&exporter.caller, user)),
+            ("language", visible_language(&exporter.caller, user, &languages)),
+        ] {
             if !text.is_empty() {
                 item[key] = text.into();
             }
@@ -107,6 +111,7 @@ struct Requested {
     /// Sorted, with canonical role names.
     grants: Option<Vec<NamedGrant>>,
     timezone: Option<String>,
+    language: Option<String>,
     password: Option<String>,
 }
 
@@ -139,6 +144,7 @@ fn parse(mut object: Object, stored: Option<&Account>) -> Result<Requested, ApiE
         full_name: full_name.map_err(|why| ApiError::bad_request(format!("full_name: {why}")))?,
         grants,
         timezone: values.remove("timezone").filter(|zone| stored.map_or("", |user| &user.timezone) != zone),
+        language: values.remove("language"),
         password: values.remove(PASSWORD),
     })
 }
@@ -151,6 +157,7 @@ fn manage(plan: &mut Plan, user: &str, command: impl Command + Send + 'static) {
 
 async fn plan_users(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let directory = plan.store.directory(plan.caller.name(), plan.caller.access()).await?;
+    let languages = plan.store.languages_of(&directory.accounts).await?;
     let policy = match plan.password_policy.clone() {
         Some(policy) => policy,
         None => plan.store.password_policy().await?,
@@ -183,6 +190,11 @@ async fn plan_users(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
         }
         if let Some(timezone) = requested.timezone {
             manage(plan, &name, SetUserTimeZone { user: name.clone(), timezone });
+        }
+        if let Some(language) =
+            requested.language.filter(|new| new != languages.get(&name).map_or("", String::as_str))
+        {
+            manage(plan, &name, SetUserLanguage { user: name.clone(), language });
         }
         if plan.steps.len() > step_count {
             changed.push(name);

@@ -5,7 +5,6 @@ use super::{ADD, DELETE, SET, report, service};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use elpis_access::Preset;
-use elpis_api::access::describe_second_factors;
 use elpis_api::users::{AddUserRequest, SetUserRequest};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
@@ -14,7 +13,7 @@ use elpis_console_core::ui::form::{ACTION_FIELD, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View, error_banner};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::access::{Account, Directory};
 use elpis_store::sign_in::FactorTypesByUser;
@@ -62,10 +61,12 @@ fn user_list<'a>(
             .markup(|user| html! { a.identifier href=(access_page::url(&user.name)) { (user.name) } })
             .primary(),
         Column::new("full_name", tr("Full name"), |user: &Account| user.full_name.clone()).hide_on_phone(),
-        Column::new("role", tr("Roles"), |user: &Account| catalog.describe(user)),
+        Column::new("role", tr("Roles"), |user: &Account| {
+            access_page::describe_grants(&report::grants(catalog, user))
+        }),
         Column::new("provider", tr("Signs in with"), sign_in_method).hide_when_narrow(),
         Column::new("second_factor", tr("Second factor"), |user: &Account| {
-            describe_second_factors(&report::second_factors(factors, user), &user.provider)
+            access_page::describe_factors(&report::second_factors(factors, user), &user.provider)
         })
         .hide_on_phone(),
         Column::new("sign_in", tr("Last sign-in"), |user: &Account| match user.last_sign_in {
@@ -81,7 +82,7 @@ fn user_list<'a>(
             @if emergency_account == Some(user.name.as_str()) { (emergency_account_label()) } @else { (row_actions(view, user)) }
         }
     }).class("wrap-actions")));
-    List::new("user", columns)
+    List::new(countable("user"), columns)
 }
 
 /// Renders the page. `notice` reports the result of the previous action.
@@ -106,7 +107,7 @@ async fn render_page(
     let body = html! {
         div.head { h1 { "Users" } span.sub { (subtitle) } }
         (notice)
-        div.cols {
+        div.cols.user-list {
             section.panel { (list.render(view, query, &page)) }
             @if view.caller.may(&ADD) { section.panel {
                 header { h2 { "Add a user" } }
@@ -145,21 +146,24 @@ pub(crate) async fn confirm_switch(
             "To change this user's roles, select the user's name in Administration > Users and roles.",
         )
     })?;
-    let (noun, effect) = match role {
+    let (question, effect) = match role {
         Preset::Administrator => (
-            tr("an administrator"),
+            tr!("Make {} an administrator?", user.name),
             tr(
-                "have every permission in all groups except upload-plugins, and can manage users and the cluster",
+                "The user will have every permission in all groups except upload-plugins, and can manage users and the cluster.",
             ),
         ),
-        _ => (tr("a viewer"), tr("still see all groups, but will no longer be able to make changes")),
+        _ => (
+            tr!("Make {} a viewer?", user.name),
+            tr("The user will still see all groups, but will no longer be able to make changes."),
+        ),
     };
     let body = html! {
         form.panel.sheet method="post" action=(PAGE_PATH) {
-            header { h1 #switch-role { "Make " (user.name) " " (noun) "?" } }
+            header { h1 #switch-role { (question) } }
             div.pad {
                 (view.csrf()) input type="hidden" name="name" value=(user.name);
-                p { @if user.name == view.person.name { strong { "This is your own account. " } } "The user will " (effect) "." }
+                p { @if user.name == view.person.name { strong { "This is your own account. " } } (effect) }
                 div.tools {
                     button.button.main name="role" value=(role.name()) disabled[!view.writable] { (label) }
                     a.button.quiet href=(PAGE_PATH) data-close { "Cancel" }
@@ -211,7 +215,7 @@ pub(crate) async fn submit(
                         (name) " can sign in with this password. It is shown only once and must be changed at the first sign-in."
                         code.command { (user.password.unwrap_or_default()) }
                     }
-                    @if let Some(warning) = user.notice { p.note role="status" { (warning) } }
+                    @if let Some(warning) = user.notice { p.note role="status" { (localize(&warning)) } }
                 };
                 render_page(&view, &app, &query, &FormState::default(), &notice).await
             }

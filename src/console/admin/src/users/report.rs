@@ -9,6 +9,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_store::access::{Account, Catalog, Directory, RoleGrant};
 use elpis_store::sign_in::FactorTypesByUser;
 use elpis_store::{AgentRow, StoreError};
+use std::collections::BTreeMap;
 
 /// Returns the users that the caller may see.
 pub(crate) async fn directory(caller: &Caller, app: &App) -> Result<Directory, ApiError> {
@@ -28,6 +29,16 @@ pub(super) fn released_role(catalog: &Catalog, account: &Account) -> String {
 /// Returns a user's time zone, which only that user and the managers of users may see.
 pub(super) fn visible_time_zone<'a>(caller: &Caller, account: &'a Account) -> &'a str {
     if caller.may(&SET) || caller.name() == account.name { &account.timezone } else { "" }
+}
+
+/// Like [`visible_time_zone`], for a user's entry in `languages`.
+pub(super) fn visible_language<'a>(
+    caller: &Caller,
+    account: &Account,
+    languages: &'a BTreeMap<String, String>,
+) -> &'a str {
+    let is_visible = caller.may(&SET) || caller.name() == account.name;
+    languages.get(&account.name).filter(|_| is_visible).map_or("", String::as_str)
 }
 
 pub(super) fn grants(catalog: &Catalog, account: &Account) -> Vec<Grant> {

@@ -10,7 +10,7 @@ use elpis_console_core::auth::password::{given_or_generated, policy};
 use elpis_console_core::auth::sign_in::{PasswordOrigin, hash_password};
 use elpis_console_core::http::error::ApiError;
 use elpis_store::access::{ChangeGrants, GrantChange, ManageUser, NamedGrant, Role};
-use elpis_store::{AddUser, ApplySteps, ConfigStep, DeleteUser, SetUserTimeZone};
+use elpis_store::{AddUser, ApplySteps, ConfigStep, DeleteUser, SetUserLanguage, SetUserTimeZone};
 
 /// The role name that stands for no access.
 pub(super) const NO_ROLE: &str = "none";
@@ -103,8 +103,11 @@ pub(super) async fn set(
     if let Some(timezone) = request.timezone {
         steps.push(ConfigStep::new("", SetUserTimeZone { user: user.clone(), timezone }));
     }
+    if let Some(language) = request.language {
+        steps.push(ConfigStep::new("", SetUserLanguage { user: user.clone(), language }));
+    }
     if steps.is_empty() {
-        return Err(ApiError::bad_request("nothing to change; specify role, timezone or both"));
+        return Err(ApiError::bad_request("nothing to change; specify role, timezone or language"));
     }
     caller
         .execute(app, &ManageUser { actor, user, command: ApplySteps(&steps) })

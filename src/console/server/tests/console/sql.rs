@@ -72,7 +72,10 @@ async fn runs_the_manuals_examples_within_limits_and_audits_them() {
     let mut admin = Client::sign_in(&world, "admin", &world.password().await).await;
     let page = admin.submit("/settings/sql/query", "statement=SELECT+'<b>'+AS+tag").await;
     assert!(page.status == 200 && page.text.contains(">&lt;b&gt;</td>"), "{}", page.text);
+    let current_tab = r#"<a href="/settings/sql" aria-current="page">"#;
+    assert!(page.text.contains(current_tab), "{}", page.text);
     let page = admin.submit("/settings/sql/query", "statement=SELECT+nothing").await;
+    assert!(page.text.contains(current_tab), "{}", page.text);
     assert!(page.status == 400 && page.text.contains("Unknown column"), "{}", page.text);
     assert!(page.text.contains("Query failed.") && page.text.contains(r#"rows="10""#), "{}", page.text);
     let page = admin.web.get("/settings/sql/query").await;

@@ -7,6 +7,7 @@ use crate::sign_in::{between, sign_in, signed_in, submit};
 use crate::support::console_process::{ConsoleProcess, elpis};
 use crate::support::driver::Driver;
 use crate::support::web::WebClient;
+use elpis_i18n::{Language, localize};
 use serde_json::{Value, json};
 
 /// Returns the distinct values of the field `user`, sorted.
@@ -196,7 +197,12 @@ async fn panels_do_not_touch_and_names_do_not_wrap() {
     driver.goto(&base).await;
     driver.sign_in(&password).await;
     driver.wait_text("Times are in").await;
-    for (width, gap) in [(1200, 16), (390, 12)] {
+    for (width, gap, language) in
+        [(1440, 16, "es"), (1200, 16, "en"), (1120, 16, "es"), (390, 12, "en"), (390, 12, "es")]
+    {
+        ok(&world, "PATCH", "users/admin", json!({ "language": language })).await;
+        let (loaded, verdict) =
+            if language == "es" { ("Horas en", "Prueba superada") } else { ("Times are in", "The test ") };
         driver.set_viewport(width, 900).await;
         for (name, path, script, expected) in [
             ("user", "/settings/users/access?name=admin", GAPS, json!([gap])),
@@ -207,7 +213,7 @@ async fn panels_do_not_touch_and_names_do_not_wrap() {
             ("users", "/settings/users", LINES, json!([1, 1, 1])),
         ] {
             driver.goto(&format!("{base}{path}")).await;
-            driver.wait_text("Times are in").await;
+            driver.wait_text(loaded).await;
             driver.screenshot(&format!("{name}-{width}")).await;
             assert_eq!(driver.run(script).await, expected, "{path} at {width} px");
             let is_clipped = "return [...document.querySelectorAll('.scroll')].some(one => one.scrollWidth > one.clientWidth)";
@@ -215,7 +221,47 @@ async fn panels_do_not_touch_and_names_do_not_wrap() {
         }
         driver.goto(&format!("{base}/settings/identity-providers/portal/test")).await;
         driver.click("main button.main").await;
-        driver.wait_text("The test ").await;
+        driver.wait_text(verdict).await;
         assert_eq!(driver.run(GAPS).await, json!([gap]), "the provider test at {width} px");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_and_errors_are_translated_but_audit_records_are_not() {
+    let world = start().await;
+    add_user(&world, "ana", "administrator", None).await;
+    ok(&world, "PATCH", "users/ana", json!({ "language": "es" })).await;
+    let mut ana = Client::sign_in(&world, "ana", PASSWORD).await;
+    let record =
+        world.db.rows("SELECT id_audit FROM taudit WHERE operation='user add'").await.unwrap().remove(0);
+    let entry = format!("/settings/audit/{record}");
+    let link = format!(r#"<a lang="en" href="{entry}">user add</a>"#);
+    for (path, text) in [
+        ("/settings/users", "administrator en todos los grupos"),
+        ("/settings/audit", "<h1>Registro de auditoría</h1>"),
+        ("/settings/audit", link.as_str()),
+        ("/settings/audit?from=2020-01-02T00:00&to=2020-01-01T00:00", "fin es anterior al inicio"),
+        (entry.as_str(), "Valor nuevo"),
+        (entry.as_str(), r#"lang="en">administrator in all groups<"#),
+    ] {
+        let page = ana.web.get(path).await.text;
+        assert!(page.contains(text), "{text} in {page}");
+    }
+    for (error, expected) in [
+        (
+            "192.0.2.1:53 answered that a.test does not exist (NXDOMAIN)",
+            "192.0.2.1:53 respondió que a.test no existe (NXDOMAIN)",
+        ),
+        (
+            "the alert command sms already exists; edit it, or run `elpis alert command set sms --file FILE`",
+            "el comando de alerta sms ya existe; edítelo o ejecute `elpis alert command set sms --file FILE`",
+        ),
+        (
+            "The audit log has been tampered with: audit record 5 was modified (link 7); 9 records sealed, 0 not sealed yet",
+            "El registro de auditoría ha sido manipulado: se modificó la entrada de auditoría 5 (eslabón 7); \
+             9 registros con sello, 0 aún sin sellar",
+        ),
+    ] {
+        assert_eq!(Language::find("es").unwrap().with(|| localize(error)), expected);
     }
 }

@@ -91,16 +91,18 @@ impl std::fmt::Display for Finding {
         };
         let record =
             self.record_id.map_or_else(|| "a checkpoint".to_owned(), |id| format!("audit record {id}"));
-        let subject = match self.count {
-            ..2 => format!("{record} was"),
-            count => format!("{record} and {} more were", count - 1),
-        };
+        let others = self.count.saturating_sub(1);
         let after =
             self.record_id.map_or_else(|| "at its start".to_owned(), |id| format!("after audit record {id}"));
         match self.kind {
-            FindingKind::Modified => write!(f, "{subject} modified ({links})"),
-            FindingKind::Deleted => write!(f, "{subject} deleted ({links})"),
-            FindingKind::Inserted => write!(f, "{subject} inserted among sealed records"),
+            FindingKind::Modified if others == 0 => write!(f, "{record} was modified ({links})"),
+            FindingKind::Modified => write!(f, "{record} and {others} more were modified ({links})"),
+            FindingKind::Deleted if others == 0 => write!(f, "{record} was deleted ({links})"),
+            FindingKind::Deleted => write!(f, "{record} and {others} more were deleted ({links})"),
+            FindingKind::Inserted if others == 0 => write!(f, "{record} was inserted among sealed records"),
+            FindingKind::Inserted => {
+                write!(f, "{record} and {others} more were inserted among sealed records")
+            }
             FindingKind::Missing => write!(f, "the log has a gap {after} ({links} missing)"),
             FindingKind::Truncated => write!(f, "the log was truncated {after} ({links} missing)"),
             FindingKind::Unconfirmed => {

@@ -74,9 +74,9 @@ impl SaveProgram {
             info.file = Some(ProgramFile { sha256, size, uploader: self.uploader.clone(), uploaded_at: now });
         }
         if self.mode == SaveMode::Add && stored.is_some() && !changes.is_empty() {
-            let kind = self.kind.name();
+            let (kind, program) = (self.kind.name(), self.kind.describe(name));
             return Err(StoreError::Conflict(format!(
-                "name: the {kind} {name} already exists; edit it, or run `elpis {kind} set {name} --file FILE`"
+                "name: {program} already exists; edit it, or run `elpis {kind} set {name} --file FILE`"
             )));
         }
         Ok((info, changes))
@@ -88,14 +88,14 @@ impl SaveProgram {
         catalog: &Catalog,
         now: i64,
     ) -> Result<(SaveOutcome, ProgramInfo, Vec<SettingChange>), StoreError> {
-        let (kind, name) = (self.kind.name(), &self.update.id);
+        let (name, program) = (&self.update.id, self.kind.describe(&self.update.id));
         let (active, pending) = catalog.find(name);
         let pending = pending.filter(|_| catalog.policy.is_required);
         // An author may set a pending value back to the active one.
         let is_amendment = self.mode == SaveMode::Change
             && pending.is_some_and(|one| is_same_user(&one.requested_by, &self.uploader));
         if let Some(active) = active {
-            self.update.ensure_unchanged(&format!("the {kind} {name}"), self.kind.settings(), active)?;
+            self.update.ensure_unchanged(&program, self.kind.settings(), active)?;
             if !is_amendment && self.preview(Some(active), now)?.1.is_empty() {
                 return Ok((SaveOutcome::Active, active.clone(), Vec::new()));
             }
@@ -106,7 +106,7 @@ impl SaveProgram {
             pending.filter(|one| !changes.is_empty() && !is_same_user(&one.requested_by, &self.uploader))
         {
             return Err(StoreError::Conflict(format!(
-                "the {kind} {name} has a change by {} that awaits approval; approve or reject it first",
+                "{program} has a change by {} that awaits approval; approve or reject it first",
                 other.requested_by
             )));
         }
@@ -129,7 +129,7 @@ fn require_fit<'a>(
     stored: impl Iterator<Item = &'a ProgramInfo>,
     new: &'a ProgramInfo,
 ) -> Result<(), StoreError> {
-    let (kind, mut names, mut sizes) = (kind.name(), BTreeSet::new(), BTreeMap::new());
+    let (mut names, mut sizes) = (BTreeSet::new(), BTreeMap::new());
     for one in stored.filter(|other| other.name != new.name).chain([new]) {
         names.insert(one.name.as_str());
         sizes.extend(one.file.as_ref().map(|file| ((&one.name, &file.sha256), u64::from(file.size))));
@@ -137,9 +137,10 @@ fn require_fit<'a>(
     let problem = if let Some(other) =
         names.iter().find(|name| **name != new.name && name.eq_ignore_ascii_case(&new.name))
     {
-        format!("name: the {kind} {other} differs only in case; use its spelling, or another name")
+        let program = kind.describe(other);
+        format!("name: {program} differs only in case; use its spelling, or another name")
     } else if names.len() > MAX_PROGRAMS || sizes.values().sum::<u64>() > MAX_TOTAL_BYTES {
-        let mib = MAX_TOTAL_BYTES >> 20;
+        let (kind, mib) = (kind.name(), MAX_TOTAL_BYTES >> 20);
         format!(
             "a cluster can have at most {MAX_PROGRAMS} uploaded {kind}s with {mib} MiB in total; delete unused ones"
         )

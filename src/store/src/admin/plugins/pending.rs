@@ -59,10 +59,8 @@ pub fn find_pending<'a>(
     name: &str,
 ) -> Result<&'a PendingProgram, StoreError> {
     all.iter().find(|one| one.kind == kind && one.program.name == name).ok_or_else(|| {
-        let kind = kind.name();
-        StoreError::NotFound(format!(
-            "pending version of the {kind} {name:?}; `elpis {kind} approval` lists them"
-        ))
+        let (program, kind) = (kind.describe(&format!("{name:?}")), kind.name());
+        StoreError::NotFound(format!("pending version of {program}; `elpis {kind} approval` lists them"))
     })
 }
 

@@ -8,6 +8,7 @@ use crate::db::scoped::ungrouped_reads;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::{ScopedStore, Secret, Store, StoreError, boxed};
+use elpis_i18n::mark;
 use sqlx::mysql::MySqlConnection;
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ impl FactorType {
     pub fn name(self) -> &'static str {
         match self {
             FactorType::Totp => "totp",
-            FactorType::Passkey => "passkey",
+            FactorType::Passkey => mark("passkey"),
         }
     }
 }

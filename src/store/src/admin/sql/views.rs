@@ -1,6 +1,7 @@
 //! The definitions of the views, which are read from `views.sql`.
 
 use elpis_access::Preset;
+use elpis_i18n::Language;
 use elpis_monitor::channel::SERVICES;
 
 /// A view of the reporting schema.
@@ -33,9 +34,15 @@ impl View {
         let presets: Vec<String> = Preset::ALL.iter().map(preset).collect();
         let channel_types: Vec<String> =
             SERVICES.iter().map(|name| format!("SELECT '{name}' AS name")).collect();
+        let language = |language: Language| {
+            let name = language.name().replace('\'', "''");
+            format!("SELECT '{}' AS id_language, '{name}' AS name", language.code())
+        };
+        let languages: Vec<String> = Language::all().map(language).collect();
         let select = self
             .select
             .replace("{reporting}", &format!("`{schema}`"))
+            .replace("{languages}", &languages.join(" UNION ALL "))
             .replace("{presets}", &presets.join(" UNION ALL "))
             .replace("{channel_types}", &channel_types.join(" UNION ALL "));
         format!("CREATE SQL SECURITY DEFINER VIEW `{schema}`.`{}` AS {select}", self.name)
