@@ -41,7 +41,7 @@ pub(crate) async fn render(view: &View, app: &App, store: &ScopedStore) -> Resul
         section.panel.checklist aria-labelledby="checklist" {
             header { h2 #checklist { "Finish setting up" } span.muted { (done) " of " (steps.len()) " done" } (view.dismiss_button(NOTICE)) }
             ol { @for step in &steps { li.done[step.is_done] {
-                (labelled_badge(if step.is_done { "normal" } else { "not_init" }, tr("")))
+                (labelled_badge(if step.is_done { "normal" } else { "not_init" }, ""))
                 div {
                     a href=(step.url) { (step.title) }
                     @if step.is_done { small { "Done" } } @else { small { span.vh { "To do: " } (step.hint) } }

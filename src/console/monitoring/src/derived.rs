@@ -52,38 +52,57 @@ struct Pages {
     title: &'static str,
     /// What the type is for.
     purpose: &'static str,
+    if_empty: &'static str,
+    add_title: &'static str,
+    edit_title: &'static str,
+    save_button: &'static str,
+    delete_button: &'static str,
     /// The operation whose permission every change needs.
     edit: &'static Operation,
 }
 
 fn pages(kind: Kind) -> Pages {
-    let (path, title, purpose, edit) = match kind {
-        Kind::Service => (
-            "/services",
-            tr("Services"),
-            tr(
+    match kind {
+        Kind::Service => Pages {
+            path: "/services",
+            title: tr("Services"),
+            purpose: tr(
                 "A service combines modules, agents and other services into one status, and shows the root cause.",
             ),
-            &SET_SERVICE,
-        ),
-        Kind::Synthetic => (
-            "/synthetic-modules",
-            tr("Synthetic modules"),
-            tr(
+            if_empty: tr("No services"),
+            add_title: tr("Add a service"),
+            edit_title: tr("Edit the service"),
+            save_button: tr("Save service"),
+            delete_button: tr("Delete service"),
+            edit: &SET_SERVICE,
+        },
+        Kind::Synthetic => Pages {
+            path: "/synthetic-modules",
+            title: tr("Synthetic modules"),
+            purpose: tr(
                 "A synthetic module calculates a value from other modules, such as a ratio or a sum over many agents.",
             ),
-            &SET_SYNTHETIC,
-        ),
-        Kind::Prediction => (
-            "/predictions",
-            tr("Predictions"),
-            tr(
+            if_empty: tr("No synthetic modules"),
+            add_title: tr("Add a synthetic module"),
+            edit_title: tr("Edit the synthetic module"),
+            save_button: tr("Save synthetic module"),
+            delete_button: tr("Delete synthetic module"),
+            edit: &SET_SYNTHETIC,
+        },
+        Kind::Prediction => Pages {
+            path: "/predictions",
+            title: tr("Predictions"),
+            purpose: tr(
                 "A prediction tells when a disk will be full, or whether a value is unusual for the time of the week.",
             ),
-            &SET_PREDICTION,
-        ),
-    };
-    Pages { path, title, purpose, edit }
+            if_empty: tr("No predictions"),
+            add_title: tr("Add a prediction"),
+            edit_title: tr("Edit the prediction"),
+            save_button: tr("Save prediction"),
+            delete_button: tr("Delete prediction"),
+            edit: &SET_PREDICTION,
+        },
+    }
 }
 
 pub(super) static FEATURE: Feature = Feature {

@@ -13,9 +13,9 @@ use elpis_console_core::http::operation::Operation;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::http::routing::get;
 use elpis_console_core::ui::form::Picker;
-use elpis_i18n::tr;
+use elpis_i18n::count_of;
 use elpis_monitor::alert::name_list::entry_for;
-use elpis_monitor::format::{count_of, natural_cmp};
+use elpis_monitor::format::natural_cmp;
 use elpis_monitor::tags::TagCondition;
 use elpis_reports::labels::group_label;
 use serde::{Deserialize, Serialize};
@@ -85,7 +85,7 @@ async fn suggest(
 async fn tags(caller: &Caller, app: &App, picker: Picker, search: &str) -> Result<Vec<Suggestion>, ApiError> {
     let has_modules = picker == Picker::ModuleName && search.starts_with(&TagCondition::entry_for(""));
     let suggestion = |(tag, (agents, modules)): (String, _)| {
-        let counts = [(agents, tr("agent")), (modules, "module")].into_iter().filter(|(count, _)| *count > 0);
+        let counts = [(agents, "agent"), (modules, "module")].into_iter().filter(|(count, _)| *count > 0);
         let counts: Vec<String> = counts.map(|(count, noun): (usize, _)| count_of(count, noun)).collect();
         Suggestion::new(TagCondition::entry_for(&tag), counts.join(", "))
     };

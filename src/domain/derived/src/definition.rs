@@ -4,6 +4,7 @@ use crate::expression::{self, Expression};
 use crate::prediction::Prediction;
 use crate::service::Service;
 use crate::snapshot::{GroupTree, Selector};
+use elpis_i18n::countable;
 use elpis_monitor::{AgentId, ModuleId, SettingValues};
 use serde::{Deserialize, Serialize};
 
@@ -27,9 +28,9 @@ impl Kind {
     /// Returns the type's name in messages.
     pub fn noun(self) -> &'static str {
         match self {
-            Kind::Prediction => "prediction",
-            Kind::Service => "service",
-            Kind::Synthetic => "synthetic module",
+            Kind::Prediction => countable("prediction"),
+            Kind::Service => countable("service"),
+            Kind::Synthetic => countable("synthetic module"),
         }
     }
 
@@ -215,6 +216,12 @@ impl Definition {
         };
         Selector { agent: pattern.agent.to_lowercase(), module: pattern.module.to_lowercase(), groups }
     }
+}
+
+/// Finds a comma between digits, as in `1,5`, and returns it with the digits.
+pub(crate) fn find_decimal_comma(text: &str) -> Option<&str> {
+    let numbers = text.split(|c: char| !c.is_ascii_digit() && c != ',');
+    numbers.map(|number| number.trim_matches(',')).find(|number| number.contains(','))
 }
 
 /// Parses a finite number.

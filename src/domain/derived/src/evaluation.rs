@@ -1,5 +1,6 @@
 //! Evaluates services and synthetic modules from the current state of their inputs.
 
+use crate::condition::Condition;
 use crate::definition::{Definition, Formula, Input, Pattern, Reference};
 use crate::expression::Operand;
 use crate::graph::Definitions;
@@ -15,8 +16,6 @@ const MAX_CAUSES: usize = 20;
 /// Maximum number of root causes in a status text.
 const MAX_NAMED_CAUSES: usize = 3;
 const MAX_NAME_CHARS: usize = 100;
-/// The condition of an input that has never had a value.
-const NO_DATA_YET: &str = "has no data yet";
 
 /// The state of a service's member, or of another input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,8 +30,8 @@ pub struct Member {
     pub group: u32,
     /// The status with which the member counts. It is unknown if there is no current one.
     pub status: Status,
-    /// The status or the reason why there is none, worded to follow the name: `is critical`, `was deleted`.
-    pub condition: &'static str,
+    /// The status or the reason why there is none.
+    pub condition: Condition,
     /// Whether the member contributes to a status of its service other than normal.
     pub is_cause: bool,
 }
@@ -67,7 +66,10 @@ impl Evaluation {
 
     /// Like [`Evaluation::unknown`], for a reason that may end with the condition of an input.
     pub fn from_input_error(reason: &str) -> Evaluation {
-        Evaluation { awaits_data: reason.ends_with(NO_DATA_YET), ..Evaluation::unknown(reason) }
+        Evaluation {
+            awaits_data: reason.ends_with(&Condition::NoDataYet.predicate()),
+            ..Evaluation::unknown(reason)
+        }
     }
 
     /// Returns the module's status if there is no value. A new module is no problem while it awaits data.
@@ -152,20 +154,20 @@ struct Evaluator<'a> {
     results: HashMap<ModuleId, Evaluation>,
 }
 
-fn member(label: String, group: u32, status: Result<Status, &'static str>) -> Member {
+fn member(label: String, group: u32, status: Result<Status, Condition>) -> Member {
     let (status, condition) = match status {
-        Ok(Status::Normal) => (Status::Normal, "is normal"),
-        Ok(Status::Warning) => (Status::Warning, "is in warning"),
-        Ok(Status::Critical) => (Status::Critical, "is critical"),
-        Ok(Status::Unknown) => (Status::Unknown, "is unknown"),
-        Ok(Status::NotInit) => (Status::Unknown, NO_DATA_YET),
+        Ok(Status::Normal) => (Status::Normal, Condition::Normal),
+        Ok(Status::Warning) => (Status::Warning, Condition::Warning),
+        Ok(Status::Critical) => (Status::Critical, Condition::Critical),
+        Ok(Status::Unknown) => (Status::Unknown, Condition::Unknown),
+        Ok(Status::NotInit) => (Status::Unknown, Condition::NoDataYet),
         Err(condition) => (Status::Unknown, condition),
     };
     Member { module: None, agent: None, label, group, status, condition, is_cause: false }
 }
 
 fn deleted(reference: &Reference) -> Member {
-    member(reference.name.clone(), reference.group, Err("was deleted"))
+    member(reference.name.clone(), reference.group, Err(Condition::Deleted))
 }
 
 /// Returns `status`, or the reason why an input's status does not count.
@@ -174,10 +176,10 @@ fn usable(
     group: u32,
     is_disabled: bool,
     status: Status,
-) -> Result<Status, &'static str> {
+) -> Result<Status, Condition> {
     match () {
-        () if !definition.may_read(group) => Err("was moved out of the author's groups"),
-        () if is_disabled => Err("is disabled"),
+        () if !definition.may_read(group) => Err(Condition::OutOfScope),
+        () if is_disabled => Err(Condition::Disabled),
         () => Ok(status),
     }
 }
@@ -193,7 +195,7 @@ impl Evaluator<'_> {
         };
         let status = match usable(definition, module.group, module.is_disabled, status) {
             Ok(Status::Normal | Status::Warning | Status::Critical) if module.is_outdated => {
-                Err("has an agent that stopped reporting")
+                Err(Condition::Outdated)
             }
             status => status,
         };
@@ -224,9 +226,9 @@ impl Evaluator<'_> {
         let value = match (module, self.results.get(&id).and_then(|result| result.value)) {
             (Some(module), Some(value)) if !module.has_multiplier => Ok(value),
             _ if input.status == Status::Unknown => Err(input.condition),
-            _ => module.and_then(|module| module.value).ok_or("has no numeric value"),
+            _ => module.and_then(|module| module.value).ok_or(Condition::NotNumeric),
         };
-        value.map_err(|condition| format!("{} {condition}", self.public_name(&input, owner, false)))
+        value.map_err(|condition| condition.describe(&self.public_name(&input, owner, false)))
     }
 
     fn matches(&self, pattern: &Pattern, definition: &Definition) -> Result<&[ModuleId], String> {
@@ -268,7 +270,7 @@ impl Evaluator<'_> {
         members.iter_mut().zip(assessment.is_cause).for_each(|(member, is_cause)| member.is_cause = is_cause);
         let root_causes = self.root_causes(&members, definition);
         let describe = |cause: &Member| {
-            format!("{} {}", self.public_name(cause, owner, service.names_all_members), cause.condition)
+            cause.condition.describe(&self.public_name(cause, owner, service.names_all_members))
         };
         let named = root_causes.iter().take(MAX_NAMED_CAUSES).map(describe).collect::<Vec<_>>().join("; ");
         let note = match root_causes.len() {
@@ -278,7 +280,9 @@ impl Evaluator<'_> {
         };
         let status = Some(assessment.status).filter(|status| *status != Status::Unknown);
         let awaits_data = status.is_none()
-            && members.iter().all(|one| one.status != Status::Unknown || one.condition == NO_DATA_YET);
+            && members
+                .iter()
+                .all(|one| one.status != Status::Unknown || one.condition == Condition::NoDataYet);
         Evaluation {
             value: status.map(|_| assessment.value),
             awaits_data,

@@ -1,6 +1,6 @@
 //! The expressions of synthetic modules: `100 * {web-1/Errors} / sum({web-*/Requests} in {Shop})`.
 
-use crate::definition::{InputName, parse_number};
+use crate::definition::{InputName, find_decimal_comma, parse_number};
 use serde::{Deserialize, Serialize};
 
 /// Maximum nesting of parentheses and signs, which bounds the parser's recursion.
@@ -48,6 +48,21 @@ pub struct Expression {
 /// Formats a name as a reference.
 pub fn in_braces(name: &str) -> String {
     format!("{{{}}}", name.replace('}', "}}"))
+}
+
+/// Checks an expression whose author writes decimals with a comma, to whom `max(1,5)` may have one argument.
+///
+/// # Errors
+/// If it has a comma between digits, other than in a name.
+pub fn reject_decimal_comma(expression: &str) -> Result<(), String> {
+    let text = expression.replace("}}", "");
+    let mut between_names = text.split('}').filter_map(|part| part.split('{').next());
+    match between_names.find_map(find_decimal_comma) {
+        Some(number) => Err(format!(
+            "{number:?} is ambiguous; use a point for decimals, or a space after the comma between two values"
+        )),
+        None => Ok(()),
+    }
 }
 
 impl Expression {

@@ -4,6 +4,7 @@
 use crate::definition::parse_number;
 use crate::evaluation::Evaluation;
 use crate::snapshot::ModuleInfo;
+use elpis_i18n::{countable, decimal, tr};
 use elpis_monitor::UNCHANGED_STORE_INTERVAL_S;
 use elpis_monitor::format::{count_of, plain_number};
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
@@ -127,9 +128,9 @@ impl Trend {
 /// Formats a number of seconds in its largest unit.
 fn approximate(seconds: f64) -> String {
     let (length_s, unit) = match seconds {
-        ..5400.0 => (60.0, "minute"),
-        ..172_800.0 => (3600.0, "hour"),
-        _ => (86_400.0, "day"),
+        ..5400.0 => (60.0, countable("minute")),
+        ..172_800.0 => (3600.0, countable("hour")),
+        _ => (86_400.0, countable("day")),
     };
     count_of((seconds / length_s).round() as i64, unit)
 }
@@ -199,15 +200,18 @@ impl Prediction {
     pub fn describe(&self, source: &str) -> String {
         match *self {
             Prediction::Limit { limit, is_falling, period_s } => {
-                let (verb, period) = (if is_falling { "falls" } else { "rises" }, format_duration(period_s));
-                format!("Days until {source} {verb} to {limit}, by the trend of the last {period}")
+                let (limit, period) = (decimal(limit.to_string()), format_duration(period_s));
+                match is_falling {
+                    true => tr!("Days until {source} falls to {limit}, by the trend of the last {period}"),
+                    false => tr!("Days until {source} rises to {limit}, by the trend of the last {period}"),
+                }
             }
             Prediction::Forecast { ahead_s, period_s } => {
                 let (ahead, period) = (format_duration(ahead_s), format_duration(period_s));
-                format!("Value of {source} in {ahead}, by the trend of the last {period}")
+                tr!("Value of {source} in {ahead}, by the trend of the last {period}")
             }
             Prediction::Weekly => {
-                format!("Deviation of {source} from its weekly pattern, in standard deviations")
+                tr!("Deviation of {source} from its weekly pattern, in standard deviations")
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Services: one status from the statuses of several members.
 
-use crate::definition::{InputName, parse_number};
+use crate::definition::{InputName, find_decimal_comma, parse_number};
+use elpis_i18n::{decimal, tr};
 use elpis_monitor::Status;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,9 @@ impl Weights {
 
     /// Parses text such as `critical=2 warning=1`.
     fn parse(text: &str) -> Result<Weights, String> {
+        if let Some(number) = find_decimal_comma(text) {
+            return Err(format!("{number:?} has a comma; use a point for decimals, as in 0.5"));
+        }
         let mut given = Vec::new();
         let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=").to_lowercase();
         for pair in text.split([' ', ',']).filter(|pair| !pair.is_empty()) {
@@ -154,10 +158,11 @@ impl Service {
     /// Describes the rule in one sentence.
     pub fn describe(&self, members: usize) -> String {
         match &self.rule {
-            Rule::All => "Needs all members".to_owned(),
-            Rule::AtLeast(minimum) => format!("Needs at least {minimum} of {members} members"),
+            Rule::All => tr("Needs all members").to_owned(),
+            Rule::AtLeast(minimum) => tr!("Needs at least {minimum} of {members} members"),
             Rule::Weights { warning, critical, .. } => {
-                format!("Sum of weights: warning at ≥ {warning}, critical at ≥ {critical}")
+                let [warning, critical] = [warning, critical].map(|level| decimal(level.to_string()));
+                tr!("Sum of weights: warning at ≥ {warning}, critical at ≥ {critical}")
             }
         }
     }

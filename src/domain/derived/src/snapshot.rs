@@ -1,5 +1,6 @@
 //! The current state of everything that derived modules are calculated from.
 
+use elpis_i18n::tr;
 use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::{AgentId, ModuleId, Status};
 use std::collections::{BTreeMap, HashMap};
@@ -99,7 +100,7 @@ impl ModuleInfo {
 
     /// Returns the name to display.
     pub fn label(&self) -> String {
-        format!("{} on {}", self.name, self.agent_alias)
+        tr!("{} on {}", self.name, self.agent_alias)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Additional information from an agent's reports, and remarks on the parts of them that could not be used.
 
 use crate::ModuleId;
+use elpis_i18n::mark;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
@@ -60,9 +61,9 @@ impl AgentInfo {
         }
         let remark = |name: &String| {
             let content = match name.as_str() {
-                "events" => "events",
+                "events" => mark("events"),
                 "cmd_report" => "command results",
-                _ => "data",
+                _ => mark("data"),
             };
             let text = format!(
                 "<{name}> is not supported: the {content} in it are not stored. The rest of the report is used"

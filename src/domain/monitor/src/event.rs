@@ -52,12 +52,11 @@ pub(crate) fn status_change_event(
 pub fn agent_no_data_event(agent: &Agent, modules: &[&str], ctx: &Context<'_>) -> Event {
     let named: Vec<&str> = modules.iter().take(5).copied().collect();
     let more = if modules.len() > named.len() { ", …" } else { "" };
-    let count_text = match modules.len() {
-        1 => "1 module is".to_owned(),
-        n => format!("{n} modules are"),
+    let (alias, names) = (&agent.alias, named.join(", ") + more);
+    let text = match modules.len() {
+        1 => format!("No data from agent '{alias}': 1 module is unknown ({names})"),
+        n => format!("No data from agent '{alias}': {n} modules are unknown ({names})"),
     };
-    let text =
-        format!("No data from agent '{}': {count_text} unknown ({}{more})", agent.alias, named.join(", "));
     agent_event(agent, EventType::GoingUnknown, Severity::Minor, text, Status::Unknown, ctx)
 }
 

@@ -1,9 +1,10 @@
-//! Formats values, thresholds and sizes for display.
+//! Formats values, thresholds and sizes for display, in the current language.
 
 mod quantity;
 mod sample;
 
-use crate::{Module, Status};
+use crate::{Module, Status, Threshold};
+use elpis_i18n::{decimal, tr};
 pub use quantity::{format_number, format_quantity, format_seconds, format_size, format_span, scale_unit};
 pub use sample::{display_sample, plain_number, reformat_value};
 use std::cmp::Ordering;
@@ -14,7 +15,7 @@ const MAX_THRESHOLD_CHARS: usize = 80;
 /// Formats a rate as a whole number, or below 10 with two significant digits.
 pub fn format_rate(rate: f64) -> String {
     let scale = 10_f64.powf((1.0 - rate.log10().floor()).clamp(0.0, 6.0));
-    ((rate * scale).round() / scale).to_string()
+    decimal(((rate * scale).round() / scale).to_string())
 }
 
 /// Removes the trailing zeros from a number that is stored with five decimals. Any other text is returned unchanged.
@@ -68,27 +69,24 @@ fn take_number<'a>(text: &mut &'a str) -> (usize, &'a str) {
 impl Module {
     /// Describes the threshold for this status, such as `critical at ≥ 90 %`; empty = none.
     pub fn describe_threshold(&self, status: Status) -> String {
-        let (threshold, status_name) = match status {
-            Status::Critical => (&self.critical, "critical"),
-            Status::Warning => (&self.warning, "warning"),
-            _ => return String::new(),
+        let condition =
+            |threshold: &Threshold| Some(threshold.describe(&self.unit)).filter(|text| !text.is_empty());
+        let description = match status {
+            Status::Critical => condition(&self.critical).map(|condition| tr!("critical {condition}")),
+            Status::Warning => condition(&self.warning).map(|condition| tr!("warning {condition}")),
+            _ => None,
         };
-        let description = threshold.describe(&self.unit);
-        if description.is_empty() {
-            String::new()
-        } else {
-            ellipsize(&format!("{status_name} {description}"), MAX_THRESHOLD_CHARS)
-        }
+        ellipsize(&description.unwrap_or_default(), MAX_THRESHOLD_CHARS)
     }
 }
 
 /// Returns the label of an agent group. The default group is named "Unknown", as in Pandora FMS, which would
 /// read like the status.
 pub fn group_label(name: &str) -> &str {
-    if name == "Unknown" { "Ungrouped" } else { name }
+    if name == "Unknown" { tr("Ungrouped") } else { name }
 }
 
-/// Formats a count with a noun whose plural ends in "s", such as `1 day` or `2 days`.
+/// Formats a count with a noun whose plural ends in "s", such as `1 day` or `2 days`. It is always English.
 pub fn count_of(count: impl std::fmt::Display, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })

@@ -11,6 +11,7 @@ pub use invalid::{FieldError, Invalid};
 pub use module::module_settings;
 
 use crate::secret_url::UrlSecrets;
+use elpis_i18n::Language;
 use std::collections::BTreeMap;
 
 /// Requested changes: the value as entered, by setting name.
@@ -38,6 +39,8 @@ pub enum FieldType {
     Range,
     /// One of the listed values.
     Choice(&'static [&'static str]),
+    /// The code of an installed language; empty = the default.
+    Language,
     /// A single line that must never be displayed.
     Secret,
     /// A single line that is entered like text, but may contain a password and is therefore not displayed again.
@@ -177,6 +180,17 @@ pub fn parse_bool(input: &str) -> Result<bool, String> {
 /// Formats a boolean in the syntax that [`parse_bool`] accepts.
 pub fn format_bool(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
+}
+
+/// Parses a language's code or name, and returns its code. Empty input stays empty.
+///
+/// # Errors
+/// If the language is not installed.
+pub fn parse_language(input: &str) -> Result<String, String> {
+    match input.trim() {
+        "" => Ok(String::new()),
+        name => Language::parse(name).map(|language| language.code().to_owned()),
+    }
 }
 
 /// Parses an integer within `min..=max`.

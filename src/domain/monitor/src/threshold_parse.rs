@@ -26,8 +26,14 @@ pub fn parse_threshold_bound(input: &str, bound: RangeBound, unit: &str) -> Resu
         RangeBound::Upper => !operator.contains(['>', '≥']),
     };
     if !operator_fits {
-        let side = if bound == RangeBound::Lower { "lower" } else { "upper" };
-        return Err(format!("{input:?} is not valid as the {side} bound of a range; enter only the number"));
+        return Err(match bound {
+            RangeBound::Lower => {
+                format!("{input:?} is not valid as the lower bound of a range; enter only the number")
+            }
+            RangeBound::Upper => {
+                format!("{input:?} is not valid as the upper bound of a range; enter only the number")
+            }
+        });
     }
     let bare = bare.trim();
     let unit = unit.trim();

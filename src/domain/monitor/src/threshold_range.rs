@@ -2,6 +2,7 @@
 //! (docs/reference/settings.md, "Set thresholds").
 
 use crate::{RangeBound, Threshold, parse_threshold_bound};
+use elpis_i18n::{decimal, tr};
 
 const OFF: &str = "none";
 
@@ -99,32 +100,37 @@ impl Threshold {
     }
 
     /// Describes the threshold as a phrase that follows "critical" or "warning"; empty = off.
-    /// `AlertPayload::threshold_bounds` looks for "contains" and "at once" in this text.
+    /// `AlertPayload::threshold_bounds` looks for "contains" and "at once" in the English text.
     pub fn describe(&self, unit: &str) -> String {
         let pattern = self.text.as_str();
         if !pattern.is_empty() {
-            let verb = if self.inverse { "unless it contains" } else { "if it contains" };
-            return format!("{verb} {pattern}");
+            return if self.inverse {
+                tr!("unless it contains {pattern}")
+            } else {
+                tr!("if it contains {pattern}")
+            };
         }
-        let number = |n: f64| if unit.is_empty() { n.to_string() } else { format!("{n}\u{a0}{unit}") };
+        let unit = if self.percentage { "%" } else { unit };
+        let [low, high, limit] = [self.min, self.max, self.entered_min()].map(|number| {
+            let number = decimal(number.to_string());
+            if unit.is_empty() { number } else { format!("{number}\u{a0}{unit}") }
+        });
         if self.percentage {
-            let part =
-                |word: &str, n: f64| (n != 0.0).then(|| format!("when it {word} by {n}\u{a0}% at once"));
-            let parts: Vec<String> =
-                [part("falls", self.min), part("rises", self.max)].into_iter().flatten().collect();
-            return parts.join(" or ");
+            return match (self.min != 0.0, self.max != 0.0) {
+                (true, true) => tr!("when it falls by {low} at once or when it rises by {high} at once"),
+                (true, false) => tr!("when it falls by {low} at once"),
+                (false, true) => tr!("when it rises by {high} at once"),
+                (false, false) => String::new(),
+            };
         }
         match (self.min, self.max) {
             (min, max) if min == max => String::new(),
-            (min, max) if max > min && self.inverse => {
-                format!("at < {} or ≥ {}", number(min), number(max))
-            }
-            (min, max) if max > min => format!("at ≥ {} and < {}", number(min), number(max)),
-            (min, _) if min != self.entered_min() => {
-                format!("{} {}", if self.inverse { "at ≤" } else { "above" }, number(self.entered_min()))
-            }
-            (min, _) if self.inverse => format!("below {}", number(min)),
-            (min, _) => format!("at ≥ {}", number(min)),
+            (min, max) if max > min && self.inverse => tr!("at < {low} or ≥ {high}"),
+            (min, max) if max > min => tr!("at ≥ {low} and < {high}"),
+            (min, _) if min != self.entered_min() && self.inverse => tr!("at ≤ {limit}"),
+            (min, _) if min != self.entered_min() => tr!("above {limit}"),
+            _ if self.inverse => tr!("below {limit}"),
+            _ => tr!("at ≥ {limit}"),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Availability and SLA metrics. Times are Unix seconds, and durations seconds.
 
 use crate::time::TimeInput;
-use elpis_monitor::format::count_of;
+use elpis_i18n::{count_of, countable, decimal, tr, tr_in, trn};
 pub use elpis_monitor::format::format_seconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -80,11 +80,11 @@ impl RowKind {
     /// Returns the kind's name within a sentence.
     pub fn noun(self) -> &'static str {
         match self {
-            RowKind::Host => "host",
-            RowKind::Url => "URL",
-            RowKind::Service => "service",
-            RowKind::Component => "component",
-            RowKind::Module => "module",
+            RowKind::Host => countable("host"),
+            RowKind::Url => countable("URL"),
+            RowKind::Service => countable("service"),
+            RowKind::Component => countable("component"),
+            RowKind::Module => countable("module"),
         }
     }
 }
@@ -126,11 +126,11 @@ impl AvailabilityMetrics {
     /// Returns the status and the label of a target's result. Only one that the data proves is shown as healthy.
     pub fn verdict(&self) -> (&'static str, &'static str) {
         match self.target_met {
-            Some(true) if is_low_coverage(self.coverage_percent) => ("unknown", "Met, low coverage"),
-            Some(true) => ("normal", "Met"),
-            Some(false) => ("critical", "Missed"),
-            None if self.availability_percent.is_some() => ("unknown", "Inconclusive"),
-            None => ("unknown", "No data"),
+            Some(true) if is_low_coverage(self.coverage_percent) => ("unknown", tr("Met, low coverage")),
+            Some(true) => ("normal", tr("Met")),
+            Some(false) => ("critical", tr_in("SLA", "Missed")),
+            None if self.availability_percent.is_some() => ("unknown", tr("Inconclusive")),
+            None => ("unknown", tr("No data")),
         }
     }
 }
@@ -222,7 +222,7 @@ impl AvailabilityReport {
             (count > 0).then(|| count_of(count, kind.noun()))
         });
         match self.modules.is_empty() {
-            true => "No hosts, URLs or services".to_owned(),
+            true => tr("No hosts, URLs or services").to_owned(),
             false => Vec::from_iter(counts).join(", "),
         }
     }
@@ -230,12 +230,16 @@ impl AvailabilityReport {
     /// Returns `23 of 25` for the rows that met the target, and `1 missed, 1 inconclusive` for the others.
     pub fn score(&self) -> Option<(String, String)> {
         let met = self.met_count.filter(|_| self.is_per_row())?;
-        let others =
-            [(Some(false), "missed"), (None, "inconclusive")].into_iter().filter_map(|(verdict, label)| {
-                let count = self.modules.iter().filter(|row| row.metrics.target_met == verdict).count();
-                (count > 0).then(|| format!("{count} {label}"))
-            });
-        Some((format!("{met} of {}", self.modules.len()), Vec::from_iter(others).join(", ")))
+        let count = |verdict| self.modules.iter().filter(|row| row.metrics.target_met == verdict).count();
+        let (missed, inconclusive) = (count(Some(false)), count(None));
+        let others = [
+            (missed > 0).then(|| trn!(missed, "{count} missed", "{count} missed")),
+            (inconclusive > 0).then(|| trn!(inconclusive, "{count} inconclusive", "{count} inconclusive")),
+        ];
+        Some((
+            tr!("{met} of {total}", total = self.modules.len()),
+            Vec::from_iter(others.into_iter().flatten()).join(", "),
+        ))
     }
 }
 
@@ -256,11 +260,11 @@ pub fn format_percent(percent: Option<f64>) -> String {
 /// Like [`format_percent`], with at least the decimals of the target, so that rounding never crosses it.
 pub fn format_for_target(percent: Option<f64>, target: Option<f64>) -> String {
     let to_ppm = |percent: f64| (percent * 10_000.0).round() as i64;
-    let Some(ppm) = percent.map(to_ppm) else { return "n/a".to_owned() };
+    let Some(ppm) = percent.map(to_ppm) else { return tr("n/a").to_owned() };
     let is_fine_enough = |step: &i64| {
         let shows_shortfall = ppm < 990_000 || (*step <= 100 && ppm + step < 1_000_000);
         ppm >= step * 100 && shows_shortfall && target.is_none_or(|target| to_ppm(target) % step == 0)
     };
     let step = [1000, 100, 10].into_iter().find(is_fine_enough).unwrap_or(1);
-    format!("{}%", (ppm - ppm % step) as f64 / 10_000.0)
+    decimal(format!("{}%", (ppm - ppm % step) as f64 / 10_000.0))
 }

@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, localize, tr};
 use elpis_monitor::Agent;
 use elpis_monitor::time::{format_duration, format_time, format_time_range};
 use elpis_store::{ModuleRow, ScopedStore};
@@ -27,7 +27,7 @@ pub(crate) async fn panel(view: &View, store: &ScopedStore, agent: &Agent, modul
             header { h2 { "Contacts per hour" } a.end href={"/agents/id:" (agent.id) "/contacts"} { "Last 7 days" } }
             @match contacts {
                 Ok(contacts) => (graph(view, &contacts)),
-                Err(error) => { p.pad.muted { "Not shown: " (error.message) "." } }
+                Err(error) => { p.pad.muted { "Not shown: " (localize(&error.message)) "." } }
             }
         }
     }
@@ -68,7 +68,7 @@ fn format_hours(view: &View, start: i64, count: usize) -> String {
 }
 
 fn format_count(count: f64) -> String {
-    ((count * 10.0).round() / 10.0).to_string()
+    decimal(((count * 10.0).round() / 10.0).to_string())
 }
 
 fn summary(contacts: &AgentContacts) -> String {
@@ -88,14 +88,18 @@ fn summary(contacts: &AgentContacts) -> String {
         (_, 0) => tr!("No dips in {monitored} monitored hours"),
         (_, dips) => tr!("Dips in {dips} of {monitored} monitored hours"),
     };
-    let contact = if contacts.source == "checks" { tr("response to a check") } else { "report" };
-    // Shorter intervals are raised to one minute.
-    if interval_s <= 60 {
-        return tr!(
-            "{result}. At least one {contact} per minute is expected, and at most one contact per minute is counted."
-        );
-    }
-    tr!("{result}. A {contact} is expected every {}.", format_duration(interval_s))
+    let interval = format_duration(interval_s);
+    let expectation = match (contacts.source == "checks", interval_s <= 60) {
+        (true, true) => tr("At least one response to a check per minute is expected, and at most \
+            one contact per minute is counted.")
+        .to_owned(),
+        (false, true) => tr("At least one report per minute is expected, and at most \
+            one contact per minute is counted.")
+        .to_owned(),
+        (true, false) => tr!("A response to a check is expected every {interval}."),
+        (false, false) => tr!("A report is expected every {interval}."),
+    };
+    format!("{result}. {expectation}")
 }
 
 /// Draws a bar for each hour and a line at its expected height. In a dip, the space between them is shaded.

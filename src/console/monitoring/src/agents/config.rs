@@ -5,7 +5,6 @@ mod plan;
 
 use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Section, schema};
-use elpis_i18n::tr;
 use elpis_monitor::setting::{AGENT_SETTINGS, FieldType, module_settings};
 use serde_json::{Value, json};
 
@@ -20,7 +19,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
 }];
 
 fn agents_schema() -> Value {
-    let module_type = ("type", FieldType::Text, tr("Module type, such as generic_data"));
+    let module_type = ("type", FieldType::Text, "Module type, such as generic_data");
     let mut module = schema::object(schema::keys(module_settings()).chain([module_type]));
     module["properties"]["check"] = json!({
         "type": ["string", "boolean"],

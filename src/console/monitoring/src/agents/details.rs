@@ -6,7 +6,7 @@ use elpis_console_admin::pinning;
 use elpis_console_collection::enrollment;
 use elpis_console_core::app::App;
 use elpis_console_core::ui::{ErrorPage, View, ellipsize, format, tags};
-use elpis_i18n::html;
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::custom_field::{DisplayedField, display_all};
 use elpis_monitor::time::format_duration;
 use elpis_monitor::{AgentInfo, AgentOverrides, CLOCK_SKEW_WARNING_S, Remark, safe_mode};
@@ -84,7 +84,7 @@ fn notices(row: &AgentRow, modules: &[ModuleRow], info: &AgentInfo, overrides: &
 fn report_errors(list: &[Remark]) -> Markup {
     html! {
         table { tbody { @for remark in list.iter().take(20) { tr {
-            td.text { @if !remark.module.is_empty() { strong { (ellipsize(&remark.module, 60)) } ": " } (ellipsize(&remark.text, 300)) }
+            td.text { @if !remark.module.is_empty() { strong { (ellipsize(&remark.module, 60)) } ": " } (ellipsize(&localize(&remark.text), 300)) }
         } } } }
         @if list.len() > 20 { div.empty { (list.len() - 20) " more" } }
     }
@@ -109,7 +109,7 @@ fn address_history(view: &View, changes: &[AddressChangeRow]) -> Markup {
 /// Formats an agent's clock skew, such as `5 min behind`.
 fn format_clock_skew(behind_s: i64) -> String {
     let skew = format::format_elapsed(behind_s.abs() + 1, 1);
-    format!("{skew} {}", if behind_s > 0 { "behind" } else { "ahead" })
+    if behind_s > 0 { tr!("{skew} behind") } else { tr!("{skew} ahead") }
 }
 
 fn facts(
@@ -132,9 +132,9 @@ fn facts(
             @if !agent.tags.is_empty() { dt { "Tags" } dd { (tags::links(&agent.tags, "/agents")) } }
             (pin)
             (policies)
-            @if !row.is_agentless() || !matches!(system, "" | "Other") { dt { "Operating system" } dd { (system) " " (agent.os_version) } }
+            @if !row.is_agentless() || !matches!(system, "" | "Other") { dt { "Operating system" } dd { @if system == "Other" { "Other" } @else { (system) } " " (agent.os_version) } }
             dt { "Interval" } dd { (format_duration(agent.interval_s)) }
-            dt { "Last contact" } dd { (view.relative_time(agent.last_contact)) @if agent.last_contact > 0 { " ago" } }
+            dt { "Last contact" } dd { @if agent.last_contact > 0 { (view.relative_time(agent.last_contact)) " ago" } @else { (view.relative_time(agent.last_contact)) } }
             @if info.clock_behind_s != 0 { dt { "Clock skew" } dd { (format_clock_skew(info.clock_behind_s)) } }
             @for field in fields { dt { (ellipsize(&field.name, 60)) } dd { (custom_fields::agent_page::value(field)) } }
             @if !agent.custom_id.is_empty() { dt { "Custom ID" } dd.mono { (agent.custom_id) } }

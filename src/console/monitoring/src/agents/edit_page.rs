@@ -13,8 +13,8 @@ use elpis_console_core::ui::bulk_edit::{BulkEdit, FormPairs, Selector, value};
 use elpis_console_core::ui::edit::{check_confirmation, delete_form, settings_form};
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
-use elpis_console_core::ui::{ErrorPage, agent_tabs, count_of, flash, form};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, agent_tabs, flash, form};
+use elpis_i18n::{countable, html, tr, trn};
 use elpis_monitor::setting::AGENT_SETTINGS;
 use elpis_monitor::{AgentId, AgentSettings, SettingValues};
 use elpis_store::{DeleteAgent, ScopedStore, SetAgents, SettingsUpdate};
@@ -25,7 +25,7 @@ const BASIC_SETTINGS: &[&str] =
     &["alias", "group", "tags", "parent", "description", "address", "os", "interval", "disabled"];
 
 static BULK_EDIT: BulkEdit<AgentSettings> = BulkEdit {
-    noun: "agent",
+    noun: countable("agent"),
     list: "/agents",
     settings: AGENT_SETTINGS,
     basic: &["group", "tags", "parent", "interval", "disabled", "quiet"],
@@ -36,10 +36,10 @@ async fn render_page(view: &View, app: &App, key: &str, form: FormState) -> Resu
     let row = lookup::find_agent(&store, key, view.now).await?;
     view.require_in(&SET, row.agent.group)?;
     let settings = service::load_settings(&store, &row, view.now).await?;
-    let modules = count_of(row.counts.total(), "module");
-    let consequences = tr!(
-        "This deletes {} and its {modules}. If the agent is still reporting, its next report \
-         will create it again.",
+    let consequences = trn!(
+        row.counts.total(),
+        "This deletes {} and its {count} module. If the agent is still reporting, its next report will create it again.",
+        "This deletes {} and its {count} modules. If the agent is still reporting, its next report will create it again.",
         row.agent.alias
     );
     let delete =
@@ -104,7 +104,7 @@ pub(super) async fn selected_ids(
             let all = AgentList::load(store, &query, now).await?;
             all.sorted(all.matching()?, usize::MAX).iter().map(|row| row.agent.id.0).collect()
         }
-        (Selector::Patterns, tr("")) => {
+        (Selector::Patterns, "") => {
             return Err(ApiError::bad_request("Select some agents first, or specify a name."));
         }
         (Selector::Patterns, name) => store.find_agents(name).await?.iter().map(|(id, _)| id.0).collect(),

@@ -14,7 +14,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery, search_words};
 use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr, tr_in, trn};
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{GroupId, RollupStatus};
 use elpis_store::{AgentSummary, ScopedStore, WordMatches};
@@ -145,7 +145,7 @@ impl<'a> AgentList<'a> {
         }
         html! {
             nav.side-nav.wide aria-label="Groups" {
-                a href=(query.url_with("group", tr(""))) aria-current=[selected.is_none().then_some("true")] { "All groups" span.end { (self.agents.len()) } }
+                a href=(query.url_with("group", "")) aria-current=[selected.is_none().then_some("true")] { "All groups" span.end { (self.agents.len()) } }
                 @for (group, depth) in self.groups.rows() { @if let Some((state, count)) = totals.get(&group.id) {
                     a href=(query.url_with("group", &group.id.to_string())) aria-current=[(selected == Some(group.id)).then_some("true")] {
                         span class={"depth-" ((*depth).min(4))} { (state.icon()) (self.groups.label(group.id)) } span.end { (count) }
@@ -158,13 +158,13 @@ impl<'a> AgentList<'a> {
 }
 
 fn describe_problems(row: &AgentSummary) -> String {
-    let counts = [
-        (row.counts.critical, "critical"),
-        (row.counts.warning, "warning"),
-        (row.counts.unknown, tr("unknown")),
+    let counts = &row.counts;
+    let parts = [
+        (counts.critical > 0).then(|| trn!(counts.critical, "{count} critical", "{count} critical")),
+        (counts.warning > 0).then(|| format!("{} {}", counts.warning, tr_in("after a count", "warning"))),
+        (counts.unknown > 0).then(|| trn!(counts.unknown, "{count} unknown", "{count} unknown")),
     ];
-    let parts: Vec<String> =
-        counts.iter().filter(|(n, _)| *n > 0).map(|(n, status)| format!("{n} {status}")).collect();
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
     // Unless its modules explain the status, an agent is unknown because it has stopped reporting.
     let has_no_data = row.severity == RollupStatus::Unknown
         && (row.counts.unknown == 0
@@ -198,7 +198,7 @@ fn columns<'a>(
             .numeric(),
     ];
     if all.agents.iter().any(|row| !row.agent.tags.is_empty()) {
-        let column = Column::new(tr(""), tr("Tags"), |row: &Row| row.agent.tags.as_str().to_owned());
+        let column = Column::new("", tr("Tags"), |row: &Row| row.agent.tags.as_str().to_owned());
         columns.push(column.markup(|row| tags::links(&row.agent.tags, "/agents")).hide_when_narrow());
     }
     columns
@@ -236,7 +236,7 @@ pub(crate) async fn list(
     };
     let actions =
         BULK_ACTIONS.into_iter().filter(|(_, route, form)| view.may_open(route) && view.may_open(form));
-    let list = List::new(tr("agent"), columns(&view, &all, &configured))
+    let list = List::new(countable("agent"), columns(&view, &all, &configured))
         .filters(html! {
             (tags::filter_input(&query))
             (query.select("state", tr("State"), tr("Any state"), states)) (query.select("group", tr("Group"), tr("All groups"), groups)) (query.hidden("parent"))
@@ -249,20 +249,20 @@ pub(crate) async fn list(
             @if may_add { a href="/add" { "add a host or URL" } } "."
         })
         .row_class(|row| AgentState::of(row).class())
-        .bulk_actions(selectable_id, actions.map(|(label, route, _)| BulkAction::get(label, route)).collect());
+        .bulk_actions(selectable_id, actions.map(|(label, route, _)| BulkAction::get(tr(label), route)).collect());
     if query.wants_csv() {
         return Ok(list.csv(&page)?);
     }
     let body = html! {
         div.head {
-            h1 { "Agents" @if let Some(group) = group.filter(|id| all.groups.get(*id).is_some()) { " in " (all.groups.label(group)) } }
+            h1 { @if let Some(group) = group.filter(|id| all.groups.get(*id).is_some()) { "Agents in " (all.groups.label(group)) } @else { "Agents" } }
             @if let Some(parent) = parent { span.sub { "whose parent is " (parent.agent.alias) } }
             @if may_add { div.tools.end { a.button href="/add" { "Add a host" } } }
         }
         (admission::pending_notice(pending))
         @if !rejected.is_empty() {
             ul.note aria-label="Agents that cannot connect" {
-                @for (agent, text) in &rejected { li { strong { "Cannot connect: " } @if !agent.is_empty() { (agent) " at " } (text) } }
+                @for (agent, text) in &rejected { li { strong { "Cannot connect: " } @if agent.is_empty() { (localize(text)) } @else { (agent) " " (tr_in("before an address", "at")) " " (localize(text)) } } }
             }
         }
         @if page.total == 0 && !query.search().is_empty() {

@@ -20,7 +20,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, agent_tabs};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_store::{AgentRow, EventFilter, ModuleRow, ScopedStore};
 use maud::Markup;
@@ -128,7 +128,7 @@ async fn overview(
         _ => Box::pin(agent_contacts::page::panel(view, store, agent, modules)).await,
     };
     Ok(html! {
-        (agent_tabs::header(view, row, tr("")))
+        (agent_tabs::header(view, row, ""))
         (downtime)
         (details.notices)
         div.cols.agent-overview {
@@ -158,7 +158,7 @@ async fn timeline(store: &ScopedStore, agent: AgentId, range: &TimeRange) -> Mar
             div.heading { h2 { "Reachability" } (picker::render(range, &[])) }
             @match timelines {
                 Ok(timelines) => (availability::chart::render(&timelines, &period, range.now, &range.zone)),
-                Err(error) => { p.muted { "Reachability is not shown: " (error.message) "." } }
+                Err(error) => { p.muted { "Reachability is not shown: " (localize(&error.message)) "." } }
             }
         }
     }

@@ -11,7 +11,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::sparkline::{Span, Sparklines};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, fill, html, tr, tr_in};
 use elpis_monitor::format::{format_number, natural_cmp, trim_stored_number};
 use elpis_monitor::{AgentId, Check, Status};
 use elpis_store::{ModuleRow, ScopedStore, severity_rank};
@@ -88,8 +88,8 @@ impl<'a> Port<'a> {
 
     fn state(&self) -> &'static str {
         match (self.value(Metric::Link).map(|value| value == 1.0), self.status()) {
-            (Some(false), _) => "down",
-            (Some(true), Status::Normal) => "up",
+            (Some(false), _) => tr_in("value", "down"),
+            (Some(true), Status::Normal) => tr_in("value", "up"),
             (_, status) => elpis_console_core::ui::format::state_label(status.as_str()),
         }
     }
@@ -123,7 +123,7 @@ impl<'a> Port<'a> {
 
 fn traffic<'a>(key: &'static str, label: &'static str, metric: Metric) -> Column<'a, Port<'a>> {
     let exact = move |port: &Port<'a>| {
-        port.current(metric).map_or(tr(""), |row| trim_stored_number(&row.state.data)).to_owned()
+        port.current(metric).map_or("", |row| trim_stored_number(&row.state.data)).to_owned()
     };
     Column::new(key, label, exact).rank(move |port| -(port.value(metric).unwrap_or(-1.0) as i64)).numeric().markup(move |port| {
         html! { @if let Some(row) = port.metrics.get(&metric) {
@@ -143,9 +143,9 @@ fn list<'a>(sparklines: Option<&'a Sparklines>) -> List<'a, Port<'a>> {
         Column::new("name", tr("Port"), |port: &Port<'a>| port.name.clone()).primary().markup(Port::link),
         Column::new("description", tr("Description"), Port::description).class("muted").hide_on_phone(),
         Column::display_only(tr("Trend in"), trend).class("trend").hide_on_phone(),
-        traffic(tr("in"), tr("In"), Metric::In),
-        traffic("out", tr("Out"), Metric::Out),
-        Column::new("errors", "Errors/s", |port: &Port<'a>| {
+        traffic("in", tr_in("traffic", "In"), Metric::In),
+        traffic("out", tr_in("traffic", "Out"), Metric::Out),
+        Column::new("errors", tr("Errors/s"), |port: &Port<'a>| {
             port.errors().map(|rate| rate.to_string()).unwrap_or_default()
         })
         .rank(|port| (port.errors().unwrap_or(-1.0) * -1e5) as i64)
@@ -153,7 +153,7 @@ fn list<'a>(sparklines: Option<&'a Sparklines>) -> List<'a, Port<'a>> {
         .numeric()
         .hide_on_phone(),
     ];
-    List::new("port", columns).row_class(|port| port.status().as_str()).empty(
+    List::new(countable("port"), columns).row_class(|port| port.status().as_str()).empty(
         html! { strong { "No ports" } "Ports appear when the agent has SNMP checks of its interfaces." },
     )
 }
@@ -169,7 +169,12 @@ async fn panel(
     for port in &ports {
         *counts.entry(port.state()).or_default() += 1;
     }
-    let summary: Vec<String> = counts.iter().map(|(state, count)| format!("{count} {state}")).collect();
+    // Languages that inflect the state can put it first, as a label.
+    let template = tr_in("ports by state", "{count} {state}");
+    let describe = |(state, count): (&str, usize)| {
+        fill(template, &[("count", count.to_string()), ("state", state.to_owned())])
+    };
+    let summary: Vec<String> = counts.into_iter().map(describe).collect();
     let may_browse = ports
         .first()
         .and_then(|port| port.modules().next())
@@ -219,6 +224,6 @@ pub(super) async fn show(
         return Ok(list.csv(&list.paginate(&query, find_all(&modules)))?);
     }
     let panel = panel(&view, &store, row.agent.id, &query, find_all(&modules)).await?;
-    let body = html! { (agent_tabs::header(&view, &row, tr(""))) (panel) };
+    let body = html! { (agent_tabs::header(&view, &row, "")) (panel) };
     Ok(view.render(&tr!("Ports of {}", row.agent.alias), &LiveUpdate::Refresh(10), &body))
 }

@@ -1,6 +1,7 @@
 //! PURE: Chooses the modules for the graphs of a host's resources. It knows the names that the Elpis and Pandora FMS
 //! agents, the shipped templates and the exporters' rules use.
 
+use elpis_i18n::tr;
 use elpis_monitor::format::{ellipsize, natural_cmp};
 use elpis_monitor::{Module, ValueKind};
 use elpis_store::{ModuleRow, severity_rank};
@@ -89,11 +90,11 @@ fn card(resource: Resource, mut rows: Vec<&ModuleRow>) -> Card<'_> {
     rows.truncate(MAX_SERIES);
     // A series keeps its colour when the values change.
     rows.sort_by(|a, b| natural_cmp(&a.module.name, &b.module.name));
-    let label = resource.label();
+    let label = tr(resource.label());
     let title = match rows[..] {
         // A single series may be the idle or the free share.
         [only] => ellipsize(&only.module.name, 80),
-        _ if rows.len() < total => format!("{label} (top {} of {total})", rows.len()),
+        _ if rows.len() < total => tr!("{label} (top {} of {total})", rows.len()),
         _ => label.to_owned(),
     };
     Card { resource, title, rows }

@@ -41,12 +41,12 @@ impl AgentState {
         match self {
             AgentState::Critical => "critical",
             AgentState::Warning => "warning",
-            AgentState::Unknown => tr("unknown"),
+            AgentState::Unknown => "unknown",
             AgentState::AlertOnly => "alert_fired",
             AgentState::InDowntime => "held",
             AgentState::Normal => "normal",
             AgentState::NotInit => "not_init",
-            AgentState::Disabled => tr("disabled"),
+            AgentState::Disabled => "disabled",
         }
     }
 
@@ -56,7 +56,7 @@ impl AgentState {
 
     /// Renders the shape, with the label only for screen readers and as a tooltip.
     pub(crate) fn icon(self) -> Markup {
-        html! { span.icon title=(self.label()) { (labelled_badge(self.class(), tr(""))) span.vh { (self.label()) ": " } } }
+        html! { span.icon title=(self.label()) { (labelled_badge(self.class(), "")) span.vh { (self.label()) ": " } } }
     }
 }
 

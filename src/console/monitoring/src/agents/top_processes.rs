@@ -2,7 +2,7 @@
 
 use crate::graphs::range::TimeRange;
 use elpis_console_core::ui::{View, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, tr};
 use elpis_monitor::Status;
 use elpis_store::ModuleRow;
 use maud::Markup;
@@ -18,7 +18,7 @@ pub(super) fn panel(view: &View, modules: &[ModuleRow], range: &TimeRange) -> Ma
         return html! { section.panel {
             header { h2 { "Top processes" } }
             div.top-processes { @for (row, label) in &lists {
-                a href={"/modules/" (row.module.id) "?" (range.query())} { (label) " at that time" }
+                a href={"/modules/" (row.module.id) "?" (range.query())} { (tr(label)) " at that time" }
             } }
         } };
     }
@@ -29,9 +29,9 @@ pub(super) fn panel(view: &View, modules: &[ModuleRow], range: &TimeRange) -> Ma
                 span.end.muted { @if first.state.status == Status::Unknown { "outdated: " } (view.relative_time(first.state.utimestamp)) " ago" }
             }
             div.top-processes { @for (row, label) in &lists { div {
-                a href={"/modules/" (row.module.id)} { (label) }
+                a href={"/modules/" (row.module.id)} { (tr(label)) }
                 ol { @for (name, amount) in row.state.data.split(", ").take(MAX_ENTRIES).map(split_amount) {
-                    li { span { (ellipsize(name, 60)) } span.muted { (ellipsize(amount, 12)) } }
+                    li { span { (ellipsize(name, 60)) } span.muted { (decimal(ellipsize(amount, 12))) } }
                 } }
             } } }
         }
@@ -41,5 +41,5 @@ pub(super) fn panel(view: &View, modules: &[ModuleRow], range: &TimeRange) -> Ma
 /// Splits before the last word that starts with a digit.
 fn split_amount(entry: &str) -> (&str, &str) {
     let mut parts = entry.rmatch_indices(' ').map(|(at, _)| (&entry[..at], &entry[at + 1..]));
-    parts.find(|(_, amount)| amount.starts_with(|c: char| c.is_ascii_digit())).unwrap_or((entry, tr("")))
+    parts.find(|(_, amount)| amount.starts_with(|c: char| c.is_ascii_digit())).unwrap_or((entry, ""))
 }

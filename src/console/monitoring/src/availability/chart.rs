@@ -2,7 +2,7 @@
 
 use elpis_api::availability::format_percent;
 use elpis_availability::{Percent, State, Timeline, Totals};
-use elpis_i18n::html;
+use elpis_i18n::{html, tr};
 use elpis_monitor::time::{format_time, format_time_range};
 use elpis_reports::availability::summary::{DOWN, EXCLUDED, SLICES, UNKNOWN, UP, style};
 use jiff::tz::TimeZone;
@@ -25,7 +25,7 @@ pub(crate) fn bars(timelines: &[Timeline<State>], period: &Range<i64>, now: i64,
                 @let (label, class, height) = if totals == Totals::default() { NOT_MONITORED } else { style(&totals) };
                 rect class=(class) x=(index * 10 + 1) y=(100 - height) width="8" height=(height) {
                     title {
-                        (format_time_range(range.start, range.end, now, zone)) ": " (label) ", availability "
+                        (format_time_range(range.start, range.end, now, zone)) ": " (tr(label)) ", availability "
                         (format_percent(totals.availability().map(Percent::to_f64)))
                     }
                 }
@@ -46,7 +46,7 @@ pub(crate) fn render(
             (bars(timelines, period, now, zone))
             div.ends { span { (format_time(period.start, now, zone)) } span { (format_time(period.end, now, zone)) } }
             figcaption { @for (label, class, height) in [UP, DOWN, UNKNOWN, EXCLUDED, NOT_MONITORED] {
-                span { svg viewBox="0 0 50 100" aria-hidden="true" { rect class=(class) y=(100 - height) width="50" height=(height) {} } (label) }
+                span { svg viewBox="0 0 50 100" aria-hidden="true" { rect class=(class) y=(100 - height) width="50" height=(height) {} } (tr(label)) }
             } }
         }
     }

@@ -1,17 +1,27 @@
 //! The form fields that the Availability page and custom reports share.
 
-use elpis_availability::NAMED_PERIODS;
 use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::{ellipsize, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use maud::Markup;
 use serde::Serialize;
 use serde_json::json;
 
 /// The value of `period` that enables the fields `from` and `to`.
 pub const CUSTOM_PERIOD: &str = "custom";
-const DURATIONS: [(&str, &str); 3] =
-    [("24h", "Last 24 hours"), ("7d", "Last 7 days"), ("30d", "Last 30 days")];
+const PERIODS: [(&str, &str); 11] = [
+    ("24h", "Last 24 hours"),
+    ("7d", "Last 7 days"),
+    ("30d", "Last 30 days"),
+    ("today", "Today"),
+    ("yesterday", "Yesterday"),
+    ("this-week", "This week"),
+    ("last-week", "Last week"),
+    ("this-month", "This month"),
+    ("last-month", "Last month"),
+    ("this-year", "This year"),
+    ("last-year", "Last year"),
+];
 
 /// Returns the options of a drop-down list. A current value that it does not offer is added.
 fn with_current(options: &[(&str, &str)], current: &str) -> Vec<(String, String)> {
@@ -25,18 +35,15 @@ fn with_current(options: &[(&str, &str)], current: &str) -> Vec<(String, String)
 
 /// Returns the label of a period, such as `Last month`.
 pub fn period_label(period: &str) -> String {
-    match DURATIONS.iter().find(|(name, _)| *name == period) {
-        Some((_, label)) => (*label).to_owned(),
-        None if NAMED_PERIODS.contains(&period) => {
-            period[..1].to_uppercase() + &period[1..].replace('-', " ")
-        }
+    match PERIODS.iter().find(|(name, _)| *name == period) {
+        Some((_, label)) => tr(label).to_owned(),
         None => ellipsize(period, 40),
     }
 }
 
 /// Returns the common periods, and `current`.
 pub fn period_options(current: &str) -> Vec<(String, String)> {
-    let mut names = Vec::from_iter(DURATIONS.map(|(name, _)| name).into_iter().chain(NAMED_PERIODS));
+    let mut names = PERIODS.map(|(name, _)| name).to_vec();
     names.extend((current != CUSTOM_PERIOD && !names.contains(&current)).then_some(current));
     names.into_iter().map(|name| (name.to_owned(), period_label(name))).collect()
 }
@@ -51,17 +58,17 @@ pub fn period_field(form: &FormState) -> Markup {
 pub fn time_fields(form: &FormState) -> Markup {
     html! {
             (shown_when("period", &[CUSTOM_PERIOD], &html! {
-                (form.field(tr("from"), tr("From")).hint(tr("Such as 2026-11-01 08:00, in the cluster's time zone.")).text())
-                (form.field(tr("to"), tr("To")).placeholder(tr("now")).text())
+                (form.field("from", tr_in("time range", "From")).hint(tr("Such as 2026-11-01 08:00, in the cluster's time zone.")).text())
+                (form.field("to", tr_in("time range", "To")).placeholder(tr("now")).text())
             }))
     }
 }
 
 pub fn combination_field(form: &FormState) -> Markup {
     let options = [
-        (tr(""), tr("Automatic")),
-        (tr("all"), tr("All must be up")),
-        (tr("any"), tr("One must be up")),
+        ("", tr("Automatic")),
+        ("all", tr("All must be up")),
+        ("any", tr("One must be up")),
         ("average", tr("Average")),
     ];
     form.field("combination", tr("Combine modules"))
@@ -78,17 +85,17 @@ pub fn measure_field(form: &FormState) -> Markup {
 pub fn rule_fields(form: &FormState) -> Markup {
     let options = |name: &str, options: &[(&str, &str)]| with_current(options, form.get(name));
     let statuses = [
-        (tr(""), tr("Critical")),
+        ("", tr("Critical")),
         ("warning", tr("Critical, warning")),
-        (tr("unknown"), tr("Critical, unknown")),
+        ("unknown", tr("Critical, unknown")),
         ("warning,unknown", tr("Critical, warning, unknown")),
     ];
     html! {
         (form.field("down", tr("Counts as down")).select(options("down", &statuses)))
         (form.field("days", tr("Business days")).placeholder("mon-fri").text())
         (form.field("hours", tr("Business hours")).placeholder("08:00-18:00").text())
-        (form.field(tr("min"), tr("Lowest good value")).hint(tr("Values decide instead of the status.")).text())
-        (form.field(tr("max"), tr("Highest good value")).text())
+        (form.field("min", tr("Lowest good value")).hint(tr("Values decide instead of the status.")).text())
+        (form.field("max", tr("Highest good value")).text())
     }
 }
 

@@ -21,7 +21,7 @@ use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::format::{emphasized_badge, with_code};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, localize, tr, tr_in};
 use elpis_monitor::time::format_time_range;
 use elpis_reports::availability::report::{describe_subject, format_coverage, sort_by_availability};
 use maud::Markup;
@@ -43,13 +43,13 @@ pub(super) async fn show(
     let mut form =
         FormState::new(names.map(|name| ((*name).to_owned(), list_query.get(name).to_owned())).collect());
     let is_submitted = !form.values().is_empty();
-    let has_times = !form.get(tr("from")).is_empty() || !form.get(tr("to")).is_empty();
+    let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { DEFAULT_PERIOD });
     // A bookmark without a measure has the same result as the API and the download.
     let is_uptime = !is_submitted || !form.get("status_page").is_empty();
     form.set_default("measure", if is_uptime { "uptime" } else { "modules" });
     if !is_submitted {
-        form.set(tr("target"), DEFAULT_TARGET);
+        form.set("target", DEFAULT_TARGET);
     }
     let clock = ClusterClock::read(&store, view.now).await?;
     let query = to_query(&form);
@@ -72,7 +72,7 @@ pub(super) async fn show(
             (
                 error.status,
                 html! { div.note.bad role="alert" {
-                    strong { "No report. " } @for line in lines { div { (with_code(line)) } }
+                    strong { "No report. " } @for line in lines { div { (with_code(&localize(line))) } }
                 } },
             )
         }
@@ -99,7 +99,7 @@ pub(super) async fn show(
                     @if !report.modules.is_empty() {
                         section.panel.availability-rows { (list.render(&view, &list_query, &page)) }
                         section.panel {
-                            header { h2 { "Time" } span.muted { (describe_durations(&report)) } }
+                            header { h2 { (tr_in("duration", "Time")) } span.muted { (describe_durations(&report)) } }
                             div.pad { (chart::render(availability.overall(), &period, now, &clock.zone)) }
                             (breakdown(&report.metrics))
                         }
@@ -127,19 +127,19 @@ fn to_query(form: &FormState) -> AvailabilityQuery {
     AvailabilityQuery {
         measure: value("measure"),
         status_page: value("status_page"),
-        agent: value(tr("agent")),
+        agent: value("agent"),
         module: value("module"),
         group: value("group"),
         period: value("period").filter(|_| !is_custom),
-        from: time(tr("from")),
-        to: time(tr("to")),
-        target: value(tr("target")),
+        from: time("from"),
+        to: time("to"),
+        target: value("target"),
         combination: value("combination").filter(|_| form.get("measure") != "uptime"),
         down: value("down"),
         days: value("days"),
         hours: value("hours"),
-        min: value(tr("min")),
-        max: value(tr("max")),
+        min: value("min"),
+        max: value("max"),
     }
 }
 
@@ -159,14 +159,14 @@ fn render_form(form: &FormState) -> Markup {
             div.fields {
                 @if has_status_page { (form.field("status_page", tr("Status page")).text()) }
                 @else {
-                    (form.field(tr("agent"), tr("Agents")).placeholder(tr("All")).hint(tr("Such as web-* or tag:prod")).pattern_picker(Picker::Agent))
+                    (form.field("agent", tr("Agents")).placeholder(tr("All")).hint(tr("Such as web-* or tag:prod")).pattern_picker(Picker::Agent))
                     (form.field("group", tr("Group")).placeholder(tr("All")).picker(Picker::Group))
                     (form.field("module", tr("Modules")).placeholder(tr("Optional")).hint(tr("Lists these instead of hosts")).pattern_picker(Picker::ModuleName))
                 }
                 (period_field(form))
-                (form.field(tr("target"), tr("Target (%)")).placeholder(tr("None")).text())
+                (form.field("target", tr("Target (%)")).placeholder(tr("None")).text())
             }
-            @if !has_status_page { (selector_count(tr("agent"), "module", "group")) }
+            @if !has_status_page { (selector_count("agent", "module", "group")) }
             (time_fields(form))
             // Rules that are in use must be visible, because they change the metrics.
             @if has_rules { div.fields { (rules) } }
@@ -183,25 +183,26 @@ fn summary(report: &AvailabilityReport, clock: &ClusterClock) -> Markup {
         p.lead.availability-subject { strong { (describe_subject(report)) } " · " (format_time_range(report.from, report.to, clock.now, &clock.zone)) }
         dl.tell {
             @if let Some(target) = report.target_percent {
-                div { dt { "Target " (target) "%" } dd {
+                div { dt { (tr!("Target {target}%", target = decimal(target.to_string()))) } dd {
                     @if let Some((met, others)) = report.score() { (met) " met the target" small { (others) } }
                     @else { (emphasized_badge(status, verdict)) }
                 } }
             }
-            div { dt { "Availability" @if report.estimated { " (estimated)" } } dd {
+            div { dt { @if report.estimated { "Availability (estimated)" } @else { "Availability" } } dd {
                 (format_for_target(metrics.availability_percent, report.target_percent))
                 small { (format_coverage(metrics.coverage_percent)) " coverage" }
             } }
             @if let Some((budget_s, remaining_s)) = metrics.error_budget_s.zip(metrics.error_budget_remaining_s) {
                 div { dt { "Error budget" } dd {
-                    (format_seconds(remaining_s.abs())) @if remaining_s < 0 { " over" } @else { " left" }
+                    @let budget = format_seconds(remaining_s.abs());
+                    @if remaining_s < 0 { (budget) " over" } @else { (budget) " left" }
                     small { "of " (format_seconds(budget_s)) }
                 } }
             }
             div { dt { "Outages" } dd { (metrics.outage_count) small { (format_seconds(metrics.down_s)) " down " (describe_durations(report)) } } }
-            div { dt { "Mean time to recovery" } dd { (metrics.mttr_s.map_or_else(|| "n/a".to_owned(), format_seconds)) } }
+            div { dt { "Mean time to recovery" } dd { (metrics.mttr_s.map_or_else(|| tr("n/a").to_owned(), format_seconds)) } }
         }
-        @if !report.notes.is_empty() { p.note { (report.notes.join(" ")) } }
+        @if !report.notes.is_empty() { p.note { (Vec::from_iter(report.notes.iter().map(|note| localize(note))).join(" ")) } }
     }
 }
 
@@ -210,7 +211,7 @@ fn describe_durations(report: &AvailabilityReport) -> &'static str {
     match report.combination.as_str() {
         "average" if report.modules.len() > 1 => tr("on average per module"),
         _ if report.is_per_row() => tr("in total"),
-        _ => tr(""),
+        _ => "",
     }
 }
 

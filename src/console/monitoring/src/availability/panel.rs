@@ -7,7 +7,7 @@ use elpis_availability::Definition;
 use elpis_console_core::app::App;
 use elpis_console_core::expiring_cache::ExpiringCache;
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, localize, tr};
 use elpis_monitor::format::format_span;
 use elpis_monitor::{Agent, ModuleId, Status};
 use elpis_reports::availability::input::{Input, LoadedSamples};
@@ -25,8 +25,9 @@ const PERIODS: [(&str, &str, i64); 3] = [("24 hours", "24h", 1), ("7 days", "7d"
 /// These pages refresh every few seconds, so their limit is far below that of a report.
 const MAX_STATUS_CHANGES: u32 = 30_000;
 
-/// The report's address, and for each module: ID, status, time of the last change, and whether it is disabled.
-type Key = (String, Vec<(ModuleId, Status, i64, bool)>);
+/// The report's address, the language, and for each module: ID, status, time of the last change, and whether it is
+/// disabled.
+type Key = (String, &'static str, Vec<(ModuleId, Status, i64, bool)>);
 
 struct Panels(ExpiringCache<Key, Markup>);
 
@@ -70,7 +71,7 @@ fn key(url: &str, modules: &[ModuleRow]) -> Key {
     let state = |ModuleRow { module, state, .. }: &ModuleRow| {
         (module.id, state.status, state.last_status_change, module.disabled)
     };
-    (url.to_owned(), modules.iter().map(state).collect())
+    (url.to_owned(), Language::current().code(), modules.iter().map(state).collect())
 }
 
 /// Returns cached content if the same modules are still in the same states. The key consists of rows that the caller has
@@ -111,7 +112,7 @@ fn metrics(report_url: &str, reports: &[AvailabilityReport; 3]) -> Markup {
             @let coverage = report.metrics.coverage_percent;
             @let since = report.modules.iter().map(|row| row.monitored_since).min().flatten();
             div {
-                dt { (label) }
+                dt { (tr(label)) }
                 dd {
                     a href={(report_url) "&period=" (period)} { (format_percent(report.metrics.availability_percent)) }
                     @if let Some(since) = since { small { "of " (format_span(report.to - since)) } }
@@ -132,7 +133,7 @@ fn render(report_url: &str, content: Result<Markup, ApiError>) -> Markup {
             header { h2 { "Availability" } a.end href=(report_url) { "Report" } }
             @match content {
                 Ok(content) => { (content) }
-                Err(error) => { p.pad.muted { "Not shown: " (error.message) "." } }
+                Err(error) => { p.pad.muted { "Not shown: " (localize(&error.message)) "." } }
             }
         }
     }

@@ -5,6 +5,7 @@ use elpis_api::time::TimeInput;
 use elpis_availability::{BusinessHours, Combination, Definition, Percent, parse_period};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
+use elpis_i18n::Language;
 use elpis_monitor::parse_number;
 use elpis_monitor::time::{parse_hours, parse_weekdays};
 use elpis_store::Group;
@@ -137,7 +138,9 @@ impl ReportRequest {
         let find_group = |name: &str| {
             let exact = groups.iter().find(|group| group.name == name);
             let label = |group: &Group| elpis_reports::labels::group_label(&group.name).to_lowercase();
-            let found = exact.or_else(|| groups.iter().find(|group| label(group) == name.to_lowercase()));
+            let by_label = || groups.iter().find(|group| label(group) == name.to_lowercase());
+            // A link may have been made in English.
+            let found = exact.or_else(by_label).or_else(|| Language::ENGLISH.with(by_label));
             let id = elpis_store::parse_id_reference(name);
             let found = found.or_else(|| groups.iter().find(|group| Some(group.id.0) == id));
             found.map(|group| group.id).ok_or("no such group; `elpis group list` shows all groups".to_owned())

@@ -9,9 +9,11 @@ use elpis_api::availability::{
 use elpis_api::reports::{ReportInterval, ReportMetric, ReportSection, ReportTable, ReportValue};
 use elpis_availability::{Availability, BusinessHours, Definition, Totals};
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::format::singular_of;
 use elpis_console_core::ui::report_table::{
     column, count, duration, export_only, metric, number, numeric, status, table, text, time,
 };
+use elpis_i18n::{decimal, localize, tr, tr_in};
 use elpis_monitor::time::{format_time_of_day, format_weekdays};
 use elpis_reports::availability::report::{
     describe_subject, format_coverage, is_low_coverage, sort_by_availability,
@@ -49,30 +51,32 @@ fn verdict(metrics: &AvailabilityMetrics) -> ReportValue {
 /// Describes in sentences what counts as down, and when.
 fn describe_rules(definition: &Definition, report: &AvailabilityReport) -> String {
     let cluster_zone = &report.timezone;
+    let local = |number: f64| decimal(number.to_string());
     let mut down = vec![match definition.value_range.as_ref().map(|range| (*range.start(), *range.end())) {
-        None => "the status critical".to_owned(),
-        Some((min, f64::INFINITY)) => format!("a value below {min}"),
-        Some((f64::NEG_INFINITY, max)) => format!("a value above {max}"),
-        Some((min, max)) => format!("a value below {min} or above {max}"),
+        None => tr("the status critical").to_owned(),
+        Some((min, f64::INFINITY)) => tr!("a value below {min}", min = local(min)),
+        Some((f64::NEG_INFINITY, max)) => tr!("a value above {max}", max = local(max)),
+        Some((min, max)) => tr!("a value below {min} or above {max}", min = local(min), max = local(max)),
     }];
-    down.extend(definition.warning_is_down.then(|| "warning".to_owned()));
-    down.extend(definition.unknown_is_down.then(|| "missing data".to_owned()));
-    let down = down.join(" or ");
+    down.extend(definition.warning_is_down.then(|| tr("warning").to_owned()));
+    down.extend(definition.unknown_is_down.then(|| tr("missing data").to_owned()));
+    let down = down.join(&format!(" {} ", tr("or")));
     let mut rules =
         match report.modules.iter().any(|row| matches!(row.kind, RowKind::Host | RowKind::Component)) {
             true => {
-                format!("A host is down while it neither responds nor reports. Otherwise, down means {down}.")
+                tr!("A host is down while it neither responds nor reports. Otherwise, down means {down}.")
             }
-            false => format!("Down means {down}."),
+            false => tr!("Down means {down}."),
         };
-    rules += " Scheduled downtime is excluded.";
+    rules.extend([" ", tr("Scheduled downtime is excluded.")]);
     if definition.hours != BusinessHours::ALWAYS {
         let BusinessHours { days, hours: (from, to) } = definition.hours;
-        let hours = match from == to {
-            true => String::new(),
-            false => format!(", {} to {}", format_time_of_day(from), format_time_of_day(to)),
+        let (days, from, to) = (format_weekdays(days), format_time_of_day(from), format_time_of_day(to));
+        rules.push(' ');
+        rules += &match from == to {
+            true => tr!("Business hours: {days} ({cluster_zone})."),
+            false => tr!("Business hours: {days}, {from} to {to} ({cluster_zone})."),
         };
-        rules += &format!(" Business hours: {}{hours} ({cluster_zone}).", format_weekdays(days));
     }
     rules
 }
@@ -81,29 +85,35 @@ fn headline_metrics(report: &AvailabilityReport) -> Vec<ReportMetric> {
     let metrics = &report.metrics;
     let with_detail = |metric: ReportMetric, detail: String| ReportMetric { detail, ..metric };
     let warning = is_low_coverage(metrics.coverage_percent).then(|| "warning".to_owned());
-    let estimated = if report.estimated { "estimated" } else { "" };
+    let estimated = if report.estimated { tr("estimated") } else { "" };
     let mut cards = vec![
         with_detail(
-            metric("Availability", Some("%"), availability(metrics, report.target_percent)),
+            metric(tr("Availability"), Some("%"), availability(metrics, report.target_percent)),
             estimated.to_owned(),
         ),
-        metric("Coverage", Some("%"), ReportValue { status: warning, ..coverage(metrics) }),
+        metric(tr("Coverage"), Some("%"), ReportValue { status: warning, ..coverage(metrics) }),
     ];
-    if let Some((target, (met, others))) = report.target_percent.zip(report.score()) {
-        let score = metric(&format!("Met the {target}% target"), None, status(metrics.verdict().0, &met));
+    let target = report.target_percent.map(|target| decimal(target.to_string()));
+    if let Some((target, (met, others))) = target.as_ref().zip(report.score()) {
+        let score = metric(&tr!("Met the {target}% target"), None, status(metrics.verdict().0, &met));
         cards.insert(0, with_detail(score, others));
-    } else if let Some(target) = report.target_percent {
-        cards.push(metric(&format!("Target {target}%"), None, verdict(metrics)));
+    } else if let Some(target) = target {
+        cards.push(metric(&tr!("Target {target}%"), None, verdict(metrics)));
     }
     if let Some((budget_s, remaining_s)) = metrics.error_budget_s.zip(metrics.error_budget_remaining_s) {
-        let (sign, state) = if remaining_s < 0 { ("-", " exceeded") } else { ("", "") };
+        let total = format_seconds(budget_s);
+        let (sign, detail) =
+            if remaining_s < 0 { ("-", tr!("budget {total} exceeded")) } else { ("", tr!("budget {total}")) };
         let left =
             number(Some(remaining_s as f64), |_| format!("{sign}{}", format_seconds(remaining_s.abs())));
-        let budget = metric("Error budget left", Some("s"), left);
-        cards.push(with_detail(budget, format!("budget {}{state}", format_seconds(budget_s))));
+        let budget = metric(tr("Error budget left"), Some("s"), left);
+        cards.push(with_detail(budget, detail));
     }
     let recovery = metrics.mttr_s.map(|seconds| format!("MTTR {}", format_seconds(seconds)));
-    cards.push(with_detail(metric("Outages", Some(""), outage_count(metrics)), recovery.unwrap_or_default()));
+    cards.push(with_detail(
+        metric(tr("Outages"), Some(""), outage_count(metrics)),
+        recovery.unwrap_or_default(),
+    ));
     cards
 }
 
@@ -137,13 +147,13 @@ fn breakdown(report: &AvailabilityReport) -> ReportTable {
         ("Outside business hours", Some(metrics.outside_hours_s)),
     ];
     let title = match report.combination.as_str() {
-        "average" if report.modules.len() > 1 => "Time, on average per module",
-        _ if report.is_per_row() => "Time, summed over all rows",
-        _ => "Time",
+        "average" if report.modules.len() > 1 => tr("Time, on average per module"),
+        _ if report.is_per_row() => tr("Time, summed over all rows"),
+        _ => tr_in("duration", "Time"),
     };
     ReportTable {
         title: title.to_owned(),
-        columns: parts.map(|(label, _)| numeric(label, "s")).into(),
+        columns: parts.map(|(label, _)| numeric(tr(label), "s")).into(),
         rows: vec![parts.map(|(_, seconds)| duration(seconds)).into()],
         ..ReportTable::default()
     }
@@ -151,29 +161,32 @@ fn breakdown(report: &AvailabilityReport) -> ReportTable {
 
 /// Returns a row's type, and when its monitoring began if that was within the period.
 pub(super) fn describe_kind(row: &ModuleAvailability, zone: &TimeZone) -> String {
-    let since = row.monitored_since.map(|at| format_in_zone(at, zone, ", since %-d %b %H:%M"));
-    format!("{}{}", row.kind.noun(), since.unwrap_or_default())
+    let kind = singular_of(row.kind.noun());
+    match row.monitored_since {
+        Some(at) => tr!("{kind}, since {time}", time = format_in_zone(at, zone, "%-d %b %H:%M")),
+        None => kind,
+    }
 }
 
 fn rows(report: &AvailabilityReport, limit: usize, zone: &TimeZone) -> ReportTable {
     let is_uptime = report.measure == Measure::Uptime;
     let (title, [first, second], selection) = match is_uptime {
-        true => ("Results", ["Name", "Type"], "least available"),
-        false => ("Modules", ["Agent", "Module"], "least available modules"),
+        true => (tr("Results"), [tr("Name"), tr("Type")], tr("least available")),
+        false => (tr("Modules"), [tr("Agent"), tr("Module")], tr("least available modules")),
     };
     let has_target = report.target_percent.is_some();
     let mut columns = vec![
         column(first),
         column(second),
-        numeric("Availability", "%"),
-        numeric("Coverage", "%"),
-        numeric("Down", "s"),
-        numeric("Outages", ""),
+        numeric(tr("Availability"), "%"),
+        numeric(tr("Coverage"), "%"),
+        numeric(tr("Down"), "s"),
+        numeric(tr("Outages"), ""),
     ];
-    columns.extend(has_target.then(|| column("Target")));
+    columns.extend(has_target.then(|| column(tr_in("SLA", "Target"))));
     let exported =
         ["Up", "Unknown", "Monitoring outage", "Scheduled downtime", "Outside business hours", "MTTR"];
-    columns.extend(exported.map(|name| export_only(numeric(name, "s"))));
+    columns.extend(exported.map(|name| export_only(numeric(tr(name), "s"))));
     let row = |row: &ModuleAvailability| {
         let metrics = &row.metrics;
         let mut cells = match is_uptime {
@@ -200,14 +213,20 @@ fn rows(report: &AvailabilityReport, limit: usize, zone: &TimeZone) -> ReportTab
 
 fn outages(report: &AvailabilityReport, limit: usize, zone: &TimeZone) -> ReportTable {
     let rows = report.outages.iter().take(limit).map(|outage| {
-        let end = if outage.recovered { time(outage.to, zone) } else { text("No recovery in this period") };
+        let end =
+            if outage.recovered { time(outage.to, zone) } else { text(tr("No recovery in this period")) };
         vec![time(outage.from, zone), end, duration(Some(outage.down_s)), text(outage.names.join(", "))]
     });
-    let subject = if report.measure == Measure::Uptime { "Name" } else { "Modules" };
-    let columns = vec![column("Start"), column("End"), numeric("Down", "s"), column(subject)];
-    let if_empty = "No outage was recorded in this period.";
-    let outages = table(columns, rows.collect(), report.metrics.outage_count, "latest outages", if_empty);
-    ReportTable { title: "Outages".to_owned(), ..outages }
+    let subject = if report.measure == Measure::Uptime { tr("Name") } else { tr("Modules") };
+    let columns = vec![
+        column(tr("Start")),
+        column(tr_in("time range", "End")),
+        numeric(tr("Down"), "s"),
+        column(subject),
+    ];
+    let if_empty = tr("No outage was recorded in this period.");
+    let outages = table(columns, rows.collect(), report.metrics.outage_count, tr("latest outages"), if_empty);
+    ReportTable { title: tr("Outages").to_owned(), ..outages }
 }
 
 /// Calculates a section without a title, for the given modules or otherwise for those that the request selects. Each table
@@ -237,7 +256,7 @@ pub async fn load(
             metrics: headline_metrics(&report),
             timeline,
             tables,
-            notes: report.notes,
+            notes: report.notes.iter().map(|note| localize(note)).collect(),
             ..ReportSection::default()
         })
     })

@@ -6,6 +6,7 @@ use elpis_api::availability::{AvailabilityQuery, AvailabilityReport, Measure};
 use elpis_availability::{Availability, Combination};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
+use elpis_i18n::Language;
 use elpis_monitor::SampleSink;
 use elpis_reports::availability::input::{Input, LoadedSamples};
 use elpis_reports::availability::{report, uptime};
@@ -27,7 +28,8 @@ const SLOT_TIMEOUT: Duration = Duration::from_secs(20);
 pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let language = Language::current();
+    let result = tokio::task::spawn_blocking(move || language.with(work)).await;
     result.map_err(|error| ApiError::internal(format!("the calculation failed: {error}")))?
 }
 
@@ -59,25 +61,22 @@ async fn load_samples(
             modules.len()
         )));
     }
-    let refuse =
-        |row: &ModuleRow, why: &str| Err(ApiError::bad_request(format!("module: {} {why}", row.module.name)));
+    let refuse = |why: String| Err(ApiError::bad_request(format!("module: {why}")));
     if let Some(row) = modules.iter().find(|row| row.module.is_text() || !row.module.history_data) {
-        return refuse(
-            row,
-            "stores no numeric history, so a value range cannot apply to it; report by status",
-        );
+        return refuse(format!(
+            "{} stores no numeric history, so a value range cannot apply to it; report by status",
+            row.module.name
+        ));
     }
     let lists = vec![SampleList::default(); modules.len()];
     let (scanned, history_unavailable) = store.scan_period(modules, lists, period.clone()).await?;
     let mut loaded = LoadedSamples { history_unavailable, ..LoadedSamples::default() };
     for (row, Scanned { sink, truncated }) in modules.iter().zip(scanned) {
         if truncated {
-            return refuse(
-                row,
-                &format!(
-                    "has more than {MAX_SAMPLES_PER_MODULE} samples in this period; select a shorter one"
-                ),
-            );
+            return refuse(format!(
+                "{} has more than {MAX_SAMPLES_PER_MODULE} samples in this period; select a shorter one",
+                row.module.name
+            ));
         }
         loaded.by_module.insert(row.module.id, sink.0);
     }

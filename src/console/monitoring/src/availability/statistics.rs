@@ -6,6 +6,7 @@ use elpis_availability::{Statistics, StatisticsBuilder};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::report_table::number;
 use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_i18n::tr;
 use elpis_reports::availability::input::{Input, LoadedSamples};
 use elpis_reports::availability::report::format_coverage;
 use elpis_store::availability::SelectedModules;
@@ -46,21 +47,23 @@ pub async fn calculate(
     }
     let mut notes = Vec::new();
     if !oversized.is_empty() {
-        let names = oversized.iter().map(|row| format!("{} on {}", row.module.name, row.agent_alias));
-        notes.push(format!(
+        let names = oversized
+            .iter()
+            .map(|row| tr!("{module} on {agent}", module = row.module.name, agent = row.agent_alias));
+        notes.push(tr!(
             "Not calculated: {} with too many samples ({}). Select a shorter period.",
             count_of(oversized.len(), "module"),
             ellipsize(&Vec::from_iter(names).join(", "), 300)
         ));
     }
     if history_unavailable {
-        notes.push("Older values are missing: the history database is unreachable.".to_owned());
+        notes.push(tr("Older values are missing: the history database is unreachable.").to_owned());
     }
     let days = input.data.retention.samples;
     if period.start < input.cutoff(days)
         && results.iter().any(|one| one.covered_s < period.end - period.start)
     {
-        notes.push(format!("Samples older than {} may have been deleted.", count_of(days, "day")));
+        notes.push(tr!("Samples older than {} may have been deleted.", count_of(days, "day")));
     }
     Ok((input.selected.modules.into_iter().zip(results).collect(), notes))
 }

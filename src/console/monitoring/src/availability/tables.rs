@@ -7,7 +7,7 @@ use elpis_api::availability::{
 };
 use elpis_console_core::ui::list::{Column, List};
 use elpis_console_core::ui::{count_of, ellipsize, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_reports::availability::report::rank;
 use elpis_reports::labels::format_in_zone;
 use jiff::tz::TimeZone;
@@ -51,7 +51,7 @@ pub(super) fn rows<'a>(
     };
     let mut columns = match is_export {
         true => vec![
-            Column::new(tr(""), tr("Agent"), |row: &Row| row.agent.clone()),
+            Column::new("", tr("Agent"), |row: &Row| row.agent.clone()),
             Column::new("module", tr("Module"), |row: &Row| row.module.clone()),
         ],
         false => vec![
@@ -64,17 +64,17 @@ pub(super) fn rows<'a>(
     columns.extend([
         percent(
             "availability",
-            label(tr("Availability"), tr("Availability (%)")),
+            label(tr("Availability"), "Availability (%)"),
             |all| all.availability_percent,
             target,
         ),
-        percent("coverage", label(tr("Coverage"), tr("Coverage (%)")), |all| all.coverage_percent, None)
+        percent("coverage", label(tr("Coverage"), "Coverage (%)"), |all| all.coverage_percent, None)
             .hide_on_phone(),
-        duration("down", label(tr("Down"), tr("Down (s)")), |all| Some(all.down_s)).hide_on_phone(),
+        duration("down", label(tr("Down"), "Down (s)"), |all| Some(all.down_s)).hide_on_phone(),
     ]);
     if is_export {
-        columns.push(duration(tr("unknown"), tr("Unknown (s)"), |all| Some(all.unknown_s)));
-        columns.push(duration("downtime", tr("Downtime (s)"), |all| Some(all.downtime_s)));
+        columns.push(duration("unknown", "Unknown (s)", |all| Some(all.unknown_s)));
+        columns.push(duration("downtime", "Downtime (s)", |all| Some(all.downtime_s)));
     }
     columns.push(
         Column::new("outages", tr("Outages"), |row: &Row| row.metrics.outage_count.to_string())
@@ -88,27 +88,26 @@ pub(super) fn rows<'a>(
     if target.is_some() {
         let remaining = |all: &AvailabilityMetrics| all.error_budget_remaining_s;
         columns.push(
-            duration("budget", label(tr("Budget left"), tr("Budget left (s)")), remaining).hide_when_narrow(),
+            duration("budget", label(tr("Budget left"), "Budget left (s)"), remaining).hide_when_narrow(),
         );
         columns.push(
-            Column::new(tr("target"), tr("Target"), |row: &Row| row.metrics.verdict().1.to_owned()).markup(
-                |row| {
+            Column::new("target", tr_in("SLA", "Target"), |row: &Row| row.metrics.verdict().1.to_owned())
+                .markup(|row| {
                     let (status, label) = row.metrics.verdict();
                     labelled_badge(status, label)
-                },
-            ),
+                }),
         );
     }
     if is_export {
-        columns.push(duration(tr(""), tr("Up (s)"), |all| Some(all.up_s)));
-        columns.push(duration(tr(""), tr("Monitoring outage (s)"), |all| Some(all.monitoring_outage_s)));
-        columns.push(duration(tr(""), tr("Outside business hours (s)"), |all| Some(all.outside_hours_s)));
+        columns.push(duration("", "Up (s)", |all| Some(all.up_s)));
+        columns.push(duration("", "Monitoring outage (s)", |all| Some(all.monitoring_outage_s)));
+        columns.push(duration("", "Outside business hours (s)", |all| Some(all.outside_hours_s)));
     }
     if is_export && is_uptime {
-        columns.push(Column::new(tr(""), tr("Name"), |row: &Row| row.name.clone()));
-        columns.push(Column::new(tr(""), tr("Type"), |row: &Row| row.kind.noun().to_owned()));
+        columns.push(Column::new("", tr("Name"), |row: &Row| row.name.clone()));
+        columns.push(Column::new("", tr("Type"), |row: &Row| row.kind.noun().to_owned()));
     }
-    List::new(if is_uptime { "result" } else { "module" }, columns)
+    List::new(if is_uptime { countable("result") } else { countable("module") }, columns)
 }
 
 pub(super) fn outages(report: &AvailabilityReport, zone: &TimeZone) -> Markup {
@@ -120,7 +119,7 @@ pub(super) fn outages(report: &AvailabilityReport, zone: &TimeZone) -> Markup {
             header { h2 { "Outages" } span.muted { "times in " (report.timezone) } }
             @if report.outages.is_empty() { div.empty { "No outage was recorded in this period." } }
             @else { table {
-                thead { tr { th { "Name" } th { "Start" } th.less { "End" } th.num { "Down" } } }
+                thead { tr { th { "Name" } th { "Start" } th.less { (tr_in("time range", "End")) } th.num { "Down" } } }
                 tbody { @for outage in report.outages.iter().take(MAX_LISTED_OUTAGES) { tr {
                     td.name { @for (id, name) in outage.modules.iter().zip(&outage.names) {
                         @if let Some(row) = find(*id, name) { div { (link(row)) } }

@@ -11,7 +11,7 @@ use elpis_console_core::lookup::find_agent;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::custom_field::{DisplayedField, display, is_same_name};
 use elpis_store::AgentRow;
@@ -30,7 +30,7 @@ pub(crate) fn value(field: &DisplayedField) -> Markup {
             Some(link) => a href=(link) target=[link.starts_with("http").then_some("_blank")] rel="noopener noreferrer" { (text) },
             None => (text),
         }
-        @if let Some(why) = &field.error { span.under-line { "Not valid: " (why) "." } }
+        @if let Some(why) = &field.error { span.under-line { "Not valid: " (localize(why)) "." } }
     }
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn edit_link(view: &View, row: &AgentRow) -> Markup {
 fn field_row(view: &View, row: &AgentRow, field: &DisplayedField) -> Markup {
     let name = ellipsize(&field.name, 60);
     html! { tr {
-        td.name { (name) small { (field.field_type.label()) @if field.is_reported { ", reported by the agent" } } }
+        td.name { (name) small { (tr(field.field_type.label())) @if field.is_reported { ", reported by the agent" } } }
         td.text { @if field.text.is_empty() { "–" } @else { (value(field)) } }
         td { form.acts method="post" action=(path(row)) {
             a.button href={(path(row)) "?name=" (url_encode(&field.name)) "#set-field"} { "Edit" span.vh { " " (name) } }
@@ -60,7 +60,7 @@ async fn render(view: &View, app: &App, row: &AgentRow, mut form: FormState) -> 
     let (definitions, mut fields) = service::load(&view.caller.store(app)?, row.agent.id).await?;
     for definition in &definitions {
         if !fields.iter().any(|one| is_same_name(&one.name, &definition.name)) {
-            fields.push(display(&definitions, &definition.name, tr("")));
+            fields.push(display(&definitions, &definition.name, ""));
         }
     }
     if let Some(edited) = fields.iter().find(|one| is_same_name(&one.name, form.get("name"))) {

@@ -10,7 +10,7 @@ use elpis_console_core::resource::{self, Description, FormContent, Operations, R
 use elpis_console_core::ui::View;
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::list::Column;
-use elpis_i18n::tr;
+use elpis_i18n::{countable, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::custom_field::{CustomFieldType, FieldDefinition};
 use elpis_monitor::setting::{FieldType, Setting, apply_changes};
@@ -25,12 +25,12 @@ impl Resource for Definitions {
     type Response = api::CustomField;
 
     const DESCRIPTION: Description = Description {
-        short_noun: "field",
+        short_noun: countable("field"),
         subtitle: "their values are set on each agent, or reported by it",
         purpose: "Without a definition, a web address is a link, a field named TeamViewer ID opens TeamViewer, and any other value is text.",
         name_hint: "It applies to the field with this name on every agent. Enter a listed name to change its type.",
         deletion: "The agents keep their values, which no longer have this type.",
-        ..Description::new("custom field", "Custom fields")
+        ..Description::new(countable("custom field"), "Custom fields")
     };
     const OPERATIONS: Operations = Operations { list: &LIST, add: &DEFINE, set: &DEFINE, delete: &DELETE };
     const ROUTES: Routes = Routes::new(PAGE, PAGE, "", "/custom-fields/{name}/delete");
@@ -58,7 +58,7 @@ impl Resource for Definitions {
 
     fn columns(_: &View) -> Vec<Column<'_, api::CustomField>> {
         let label = |one: &api::CustomField| {
-            CustomFieldType::parse(&one.field_type).unwrap_or_default().label().to_owned()
+            tr(CustomFieldType::parse(&one.field_type).unwrap_or_default().label()).to_owned()
         };
         vec![
             Column::new("name", tr("Field"), |one: &api::CustomField| one.name.clone()).primary(),
@@ -69,8 +69,7 @@ impl Resource for Definitions {
     fn save_command(save: Save) -> Result<AnyCommand, ApiError> {
         // This rejects unknown settings.
         apply_changes(Self::SETTINGS, &mut FieldDefinition::default(), &save.values)?;
-        Ok(DefineCustomField::parse(&save.key, save.values.get("type").map_or(tr(""), String::as_str))?
-            .into())
+        Ok(DefineCustomField::parse(&save.key, save.values.get("type").map_or("", String::as_str))?.into())
     }
 
     fn delete_command(key: String) -> AnyCommand {
@@ -87,7 +86,7 @@ impl Resource for Definitions {
 
     fn form(_: &View, form: &FormState, _: &FieldDefinition, _: Option<&FieldDefinition>) -> FormContent {
         form.field("type", tr("Type"))
-            .select(CustomFieldType::ALL.map(|one| (one.name(), one.label())))
+            .select(CustomFieldType::ALL.map(|one| (one.name(), tr(one.label()))))
             .into()
     }
 }

@@ -44,7 +44,7 @@ fn describe_member(TreeRow { depth, member, is_root_cause, is_in_downtime, .. }:
         module_id: member.module.map(|id| id.0),
         agent_id: member.agent.map(|id| id.0),
         status: member.status.as_str().to_owned(),
-        condition: member.condition.to_owned(),
+        condition: member.condition.predicate(),
         root_cause: is_root_cause,
         in_downtime: is_in_downtime,
     }

@@ -6,7 +6,6 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_derived::{Formula, Kind};
-use elpis_i18n::tr;
 use elpis_monitor::setting::FieldType::{self, Boolean, Duration, Text};
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::derived::{DerivedModule, MODULE_KEYS, SaveDerived};
@@ -60,7 +59,7 @@ pub(super) static SECTIONS: &[Section] = &[
 ];
 
 fn keys(kind: Kind) -> Vec<&'static str> {
-    [&MODULE_KEYS[..], &[tr("agent"), "group"], kind.keys()].concat()
+    [&MODULE_KEYS[..], &["agent", "group"], kind.keys()].concat()
 }
 
 fn section_schema(kind: Kind) -> Value {
@@ -113,10 +112,10 @@ fn find<'a>(
             .is_none_or(|value| names.iter().any(|name| normalize_name(name) == normalize_name(value)))
     };
     let declared =
-        values.get(tr("agent")).filter(|name| plan.inventory.agents.iter().any(|one| one.name == **name));
+        values.get("agent").filter(|name| plan.inventory.agents.iter().any(|one| one.name == **name));
     let mut found = stored.iter().filter(|DerivedModule { module, group, .. }| {
         allows("name", &[&module.name])
-            && allows(tr("agent"), &[&module.agent_name, &module.agent_alias])
+            && allows("agent", &[&module.agent_name, &module.agent_alias])
             && declared.is_none_or(|name| *name == module.agent_name)
             && allows("group", &[group])
     });
@@ -128,12 +127,12 @@ fn find<'a>(
 
 /// Records the modules that an item needs, because the file may create them.
 fn refer_to_modules(plan: &mut Plan, kind: Kind, values: &SettingValues) {
-    if let Some((agent, name)) = values.get(tr("agent")).zip(values.get("name")) {
+    if let Some((agent, name)) = values.get("agent").zip(values.get("name")) {
         plan.refer_to(agent, name);
     }
     // The command reports an invalid definition.
     for input in Formula::parse(kind, values).map(|(_, inputs)| inputs).unwrap_or_default() {
-        let (agent, module) = input.text.split_once('/').unwrap_or((&input.text, tr("")));
+        let (agent, module) = input.text.split_once('/').unwrap_or((&input.text, ""));
         plan.refer_to(agent.trim(), module.trim());
     }
 }
@@ -141,14 +140,14 @@ fn refer_to_modules(plan: &mut Plan, kind: Kind, values: &SettingValues) {
 async fn plan_section(plan: &mut Plan, value: Value, section: &str, kind: Kind) -> Result<(), ApiError> {
     let (stored, mut seen) = (plan.store.derived_modules(kind).await?, HashSet::new());
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let Some(mut values) = plan.check(&tr!("{section}, item {number}"), parse(object, kind)) else {
+        let Some(mut values) = plan.check(&format!("{section}, item {number}"), parse(object, kind)) else {
             continue;
         };
-        let subject = format!("{} {}", kind.noun(), values.get("name").map_or(tr(""), String::as_str));
-        if !seen.insert(
-            ["name", tr("agent"), "group"].map(|key| values.get(key).map(|value| normalize_name(value))),
-        ) {
-            plan.errors.push(tr!("{subject}: it appears twice in the file"));
+        let subject = format!("{} {}", kind.noun(), values.get("name").map_or("", String::as_str));
+        if !seen
+            .insert(["name", "agent", "group"].map(|key| values.get(key).map(|value| normalize_name(value))))
+        {
+            plan.errors.push(format!("{subject}: it appears twice in the file"));
             continue;
         }
         let existing = find(plan, &stored, &values);
@@ -159,7 +158,7 @@ async fn plan_section(plan: &mut Plan, value: Value, section: &str, kind: Kind) 
                 existing.settings.iter().any(|one| (one.0, one.1.as_str()) == (key, value))
             };
             values.retain(|key, value| {
-                !["name", tr("agent"), "group"].contains(&key.as_str()) && !is_stored(key, value)
+                !["name", "agent", "group"].contains(&key.as_str()) && !is_stored(key, value)
             });
         }
         if !values.is_empty() {

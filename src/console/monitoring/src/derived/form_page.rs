@@ -3,6 +3,7 @@
 use super::page::path;
 use super::{Variant, pages, service};
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use elpis_console_core::app::App;
 use elpis_console_core::auth::CsrfForm;
@@ -11,10 +12,10 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_derived::{Kind, in_braces};
-use elpis_i18n::{html, tr};
+use elpis_derived::{Kind, in_braces, reject_decimal_comma};
+use elpis_i18n::{decimal, html, tr, tr_in};
 use elpis_monitor::{ModuleId, SettingValues};
-use elpis_store::derived::{MODULE_KEYS, SaveDerived};
+use elpis_store::derived::{DerivedModule, MODULE_KEYS, SaveDerived};
 use maud::Markup;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ fn picker(form: &FormState, label: &str) -> Markup {
 
 fn service_fields(form: &FormState) -> Markup {
     let rules = [
-        (tr("all"), tr("All members")),
+        ("all", tr("All members")),
         (AT_LEAST, tr("At least some members")),
         ("weights", tr("Sum of weights")),
     ];
@@ -45,7 +46,7 @@ fn service_fields(form: &FormState) -> Markup {
     html! {
         (form.field("members", tr("Members")).hint(tr("One per line: an agent, a service, or AGENT/MODULE.")).multiline())
         (picker(form, tr("Find a module or service")))
-        (form.field("rule", tr("Rule")).default(tr("all"))
+        (form.field("rule", tr("Rule")).default("all")
             .hint(tr("The service is critical when too few members are available. Disabled and deleted members count as unknown."))
             .radios(rules))
         (shown_when("rule", &[AT_LEAST], &form.field("minimum", tr("Minimum number of members")).default("1").number()))
@@ -64,7 +65,7 @@ fn synthetic_fields(form: &FormState) -> Markup {
         patterns: avg({*/CPU load} in {Web}).",
     );
     html! {
-        (form.field("expression", tr("Expression")).placeholder(tr("100 * {web-1/Errors} / sum({web-*/Requests})")).hint(hint).multiline())
+        (form.field("expression", tr("Expression")).placeholder("100 * {web-1/Errors} / sum({web-*/Requests})").hint(hint).multiline())
         (picker(form, tr("Find a module")))
     }
 }
@@ -81,7 +82,7 @@ fn prediction_fields(form: &FormState) -> Markup {
         (form.field("method", tr("Method")).default("limit").radios(methods))
         (shown_when("method", &["limit"], &html! {
             (form.field("limit", tr("Limit")).default("100").hint(tr("In the module's unit.")).text())
-            (form.field("direction", tr("Direction")).default("up").select(directions))
+            (form.field("direction", tr_in("of a trend", "Direction")).default("up").select(directions))
         }))
         (shown_when("method", &["forecast"], &form.field("ahead", tr("Time ahead")).default("1d").hint(tr("Such as 12h or 30d.")).text()))
         (shown_when("method", &["limit", "forecast"],
@@ -97,7 +98,7 @@ fn new_module_fields(form: &FormState, kind: Kind) -> Markup {
                 "Instead of a group. Defaults to an agent for the group's services, which is created if necessary.",
             ),
             tr("Its users can view the service. Defaults to the group of the members."),
-            tr(""),
+            "",
         ),
         Kind::Synthetic => (
             tr("Defaults to the agent of the first module."),
@@ -117,7 +118,7 @@ fn new_module_fields(form: &FormState, kind: Kind) -> Markup {
             (form.field("critical", tr("Critical threshold")).text())
         }
         (form.field("group", tr("Group")).hint(group_hint).picker(Picker::Group))
-        (form.field(tr("agent"), tr("Agent")).hint(agent_hint).picker(Picker::Agent))
+        (form.field("agent", tr("Agent")).hint(agent_hint).picker(Picker::Agent))
     };
     advanced(
         if kind == Kind::Service { tr("Group and agent") } else { tr("Unit, thresholds and agent") },
@@ -128,8 +129,8 @@ fn new_module_fields(form: &FormState, kind: Kind) -> Markup {
 fn render(view: &View, kind: Kind, id: Option<ModuleId>, form: &FormState) -> Response {
     let pages = pages(kind);
     let (title, action, back) = match id {
-        Some(id) => (tr!("Edit the {}", kind.noun()), format!("{}/{id}/edit", pages.path), path(kind, id)),
-        None => (tr!("Add a {}", kind.noun()), format!("{}/new", pages.path), pages.path.to_owned()),
+        Some(id) => (pages.edit_title, format!("{}/{id}/edit", pages.path), path(kind, id)),
+        None => (pages.add_title, format!("{}/new", pages.path), pages.path.to_owned()),
     };
     let fields = html! {
         (form.field("name", tr("Name")).required().text())
@@ -148,12 +149,12 @@ fn render(view: &View, kind: Kind, id: Option<ModuleId>, form: &FormState) -> Re
             (view.csrf()) (form.version_field())
             (form.with_summary(&fields))
             div.tools {
-                button.button.main disabled[!view.writable] { "Save " (kind.noun()) }
+                button.button.main disabled[!view.writable] { (pages.save_button) }
                 a.button.quiet href=(back) { "Cancel" }
             }
         } }
     };
-    view.render(&title, &LiveUpdate::Refresh(0), &body)
+    view.render(title, &LiveUpdate::Refresh(0), &body)
 }
 
 /// Returns `AGENT/MODULE` for the value of a module picker, which is an ID unless the user has typed a name.
@@ -175,7 +176,7 @@ async fn insert_picked(view: &View, app: &App, kind: Kind, form: &mut FormState)
         Kind::Synthetic => format!("{} {}", form.get(key), in_braces(&name)),
         Kind::Prediction => name,
     };
-    form.set(PICK_FIELD, tr(""));
+    form.set(PICK_FIELD, "");
     form.set(key, text.trim());
     Ok(())
 }
@@ -199,17 +200,29 @@ fn submitted_values(form: &FormState, kind: Kind) -> SettingValues {
     values
 }
 
+/// Refuses `max(1,5)` in a new or changed expression, if the user's language writes decimals with a comma.
+fn check_commas(expression: &str, stored: Option<&DerivedModule>) -> Result<(), String> {
+    let is_unchanged = stored
+        .is_some_and(|derived| derived.settings.iter().any(|(_, text)| text.trim() == expression.trim()));
+    if is_unchanged || decimal(".".to_owned()) != "," { Ok(()) } else { reject_decimal_comma(expression) }
+}
+
 async fn submit(
     view: &View,
     app: &App,
     kind: Kind,
-    id: Option<ModuleId>,
+    stored: Option<&DerivedModule>,
     input: SettingValues,
 ) -> Result<Response, ErrorPage> {
+    let id = stored.map(|derived| derived.id);
     let mut form = FormState::new(input);
     insert_picked(view, app, kind, &mut form).await?;
     if !form.get(INSERT_BUTTON).is_empty() {
         return Ok(render(view, kind, id, &form));
+    }
+    if let Err(why) = check_commas(form.get("expression"), stored) {
+        form.add_error("expression", &why);
+        return Ok((StatusCode::BAD_REQUEST, render(view, kind, id, &form)).into_response());
     }
     let command =
         SaveDerived { kind, id, values: submitted_values(&form, kind), expected_version: form.version() };
@@ -289,5 +302,5 @@ pub(super) async fn set<V: Variant>(
 ) -> Result<Response, ErrorPage> {
     let derived = service::find(&view.caller.store(&app)?, V::KIND, &id).await?.derived;
     view.require_in(pages(V::KIND).edit, derived.group_id())?;
-    Box::pin(submit(&view, &app, V::KIND, Some(derived.id), input)).await
+    Box::pin(submit(&view, &app, V::KIND, Some(&derived), input)).await
 }

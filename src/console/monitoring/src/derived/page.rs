@@ -13,7 +13,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash};
 use elpis_derived::{Kind, NEVER_DAYS};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::ModuleId;
 use elpis_reports::labels::group_label;
 use elpis_store::derived::{DeleteDerived, DerivedModule};
@@ -48,7 +48,7 @@ pub(super) fn status_badge(entry: &Entry) -> Markup {
 /// Returns the status text, or else the value.
 fn result(Entry { derived, row }: &Entry) -> String {
     match derived.kind {
-        _ if !row.state.last_error.is_empty() => row.state.last_error.clone(),
+        _ if !row.state.last_error.is_empty() => localize(&row.state.last_error),
         Kind::Service => String::new(),
         _ => row.module.display_value(&row.state.data),
     }
@@ -56,7 +56,7 @@ fn result(Entry { derived, row }: &Entry) -> String {
 
 fn module_list(view: &View, kind: Kind) -> List<'_, Entry> {
     let severity = |entry: &Entry| {
-        ["critical", "warning", tr("unknown"), "normal"]
+        ["critical", "warning", "unknown", "normal"]
             .iter()
             .take_while(|status| **status != entry.status())
             .count() as i64
@@ -75,19 +75,19 @@ fn module_list(view: &View, kind: Kind) -> List<'_, Entry> {
             .markup(name)
             .primary(),
         Column::new("result", if kind == Kind::Service { tr("Root cause") } else { tr("Result") }, result)
-            .markup(|entry| html! { (result(entry).trim_start_matches(tr("Root cause: "))) })
+            .markup(|entry| html! { (entry.row.state.last_error.strip_prefix("Root cause: ").map_or_else(|| result(entry), localize)) })
             .class("text"),
         match kind {
             Kind::Service => Column::new("group", tr("Group"), |entry: &Entry| {
                 group_label(&entry.derived.group).to_owned()
             }),
-            _ => Column::new(tr("agent"), tr("Agent"), |entry: &Entry| entry.row.agent_alias.clone()),
+            _ => Column::new("agent", tr("Agent"), |entry: &Entry| entry.row.agent_alias.clone()),
         },
     ];
     if view.may(pages(kind).edit) {
         columns.push(Column::actions(move |entry: &Entry| buttons(view, &entry.derived)));
     }
-    List::new(kind.noun(), columns).empty(html! { strong { "No " (kind.noun()) "s" } (pages(kind).purpose) })
+    List::new(kind.noun(), columns).empty(html! { strong { (pages(kind).if_empty) } (pages(kind).purpose) })
 }
 
 pub(super) async fn list<V: Variant>(
@@ -104,7 +104,7 @@ pub(super) async fn list<V: Variant>(
     let body = html! {
         div.head {
             h1 { (pages.title) }
-            @if view.may(pages.edit) { div.tools.end { a.button.main href={(pages.path) "/new"} { "Add a " (V::KIND.noun()) } } }
+            @if view.may(pages.edit) { div.tools.end { a.button.main href={(pages.path) "/new"} { (pages.add_title) } } }
         }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
@@ -116,16 +116,20 @@ pub(super) async fn confirm_deletion<V: Variant>(
     State(app): State<Arc<App>>,
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let (derived, noun) =
-        (service::find(&view.caller.store(&app)?, V::KIND, &id).await?.derived, V::KIND.noun());
+    let derived = service::find(&view.caller.store(&app)?, V::KIND, &id).await?.derived;
+    let name = &derived.module.name;
     view.require_in(pages(V::KIND).edit, derived.group_id())?;
     let dialog = DeletionDialog {
-        title: &tr!("Delete the {noun} {}?", derived.module.name),
+        title: &match V::KIND {
+            Kind::Service => tr!("Delete the service {name}?"),
+            Kind::Synthetic => tr!("Delete the synthetic module {name}?"),
+            Kind::Prediction => tr!("Delete the prediction {name}?"),
+        },
         consequence: tr(
             "Its samples will be deleted when their retention period ends. Its inputs are not affected. Services and other modules that use it will \
             count it as unknown until you edit them.",
         ),
-        button: &tr!("Delete {noun}"),
+        button: pages(V::KIND).delete_button,
         action: &action_path(&derived, "delete"),
         back: &path(V::KIND, derived.id),
     };

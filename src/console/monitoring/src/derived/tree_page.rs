@@ -9,8 +9,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::format::labelled_badge;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize};
-use elpis_derived::Kind;
-use elpis_i18n::{html, tr};
+use elpis_derived::{Condition, Kind};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::Status;
 use elpis_reports::labels::group_label;
 use elpis_store::derived::TreeRow;
@@ -36,7 +36,7 @@ fn branch(rows: &[TreeRow]) -> Markup {
     let items = rows.chunk_by(|_, next| next.depth > depth).filter_map(<[TreeRow]>::split_first);
     html! { @for (row, below) in items { li {
         (badge(row.member.status.as_str())) " " span.in-text { (name(row)) }
-        @if row.member.status == Status::Unknown && row.member.condition != "is unknown" { " " (row.member.condition) }
+        @if row.member.status == Status::Unknown && row.member.condition != Condition::Unknown { " " (row.member.condition.predicate()) }
         @if row.is_in_downtime { " " (labelled_badge("held", tr("in downtime"))) }
         @if row.is_root_cause { " " strong { "· root cause" } }
         @if let Some(rule) = &row.rule { span.under-line { (rule) } }
@@ -55,7 +55,7 @@ fn root_causes(tree: &[TreeRow]) -> Markup {
     html! { @if !causes.is_empty() { p.note {
         strong { "Root cause: " }
         @for (index, row) in causes.iter().take(MAX_CAUSES).enumerate() {
-            @if index > 0 { "; " } (name(row)) " " (row.member.condition)
+            @if index > 0 { "; " } (name(row)) " " (row.member.condition.predicate())
             @if row.is_in_downtime { " (in downtime)" }
         }
         @if causes.len() > MAX_CAUSES { "; and " (causes.len() - MAX_CAUSES) " more" }
@@ -82,13 +82,13 @@ pub(super) async fn show(
             span.sub { (group_label(&derived.group)) }
             div.tools.end { a.button href={"/modules/" (derived.id)} { "Graph and alerts" } (buttons(&view, derived)) }
         }
-        @if is_stalled { p.note { strong { "This service is not being updated. " } (state.last_error) } }
+        @if is_stalled { p.note { strong { "This service is not being updated. " } (localize(&state.last_error)) } }
         (root_causes(&tree))
         div.cols {
             section.panel {
                 header { h2 { "Members" } span.end.muted { (derived.summary) } }
                 @if derived.module.is_disabled { div.empty { strong { "Disabled" } "Enable the service's module and its agent to evaluate the members." } }
-                @else if tree.is_empty() { div.empty { strong { "Not evaluated" } (state.last_error) } }
+                @else if tree.is_empty() { div.empty { strong { "Not evaluated" } (localize(&state.last_error)) } }
                 @else { div.pad { ul.tree.service-tree { (branch(&tree)) } } }
             }
             div.stack { (availability) }

@@ -12,7 +12,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::list::{Column, List, ListQuery, pager};
 use elpis_console_core::ui::{ErrorPage, View, agent_tabs, badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::format::natural_cmp;
 use elpis_store::{ModuleFilter, ModuleRow};
 use maud::Markup;
@@ -72,7 +72,7 @@ pub(super) async fn show(
             nav.switches aria-label="Graph overlays" { @for overlay in [Overlay::Thresholds, Overlay::Unknown, Overlay::LiveRefresh] {
                 (controls::switch(&options, overlay, &filter))
             } }
-            (pager(&list_query, page.rows.len(), page.total, tr("numeric module")))
+            (pager(&list_query, page.rows.len(), page.total, countable("numeric module")))
         }
     };
     let refresh_s = Some(options.refresh_s())
@@ -84,7 +84,7 @@ pub(super) async fn show(
 /// Describes what the filter searches and the CSV export contains.
 fn module_list() -> List<'static, ModuleRow> {
     List::new(
-        "module",
+        countable("module"),
         vec![
             Column::new("name", tr("Module"), |row: &ModuleRow| row.module.name.clone()),
             Column::new("status", tr("Status"), |row: &ModuleRow| row.state.status.as_str().to_owned()),

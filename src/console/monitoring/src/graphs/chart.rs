@@ -104,10 +104,10 @@ impl Chart {
             let mut line = Line::new(&row.module, Series::of_row(row, history), label, line_class(index));
             // The current state says nothing about a range in the past.
             line.remark = match row.state.status {
-                _ if range.length.is_none() => tr(""),
-                _ if row.module.disabled => " (disabled)",
-                Status::Unknown => " (unknown)",
-                _ => tr(""),
+                _ if range.length.is_none() => "",
+                _ if row.module.disabled => tr(" (disabled)"),
+                Status::Unknown => tr(" (unknown)"),
+                _ => "",
             };
             chart.push(line);
         }
@@ -162,7 +162,7 @@ impl Chart {
 
     fn label(&self, line: &Line) -> String {
         let axis = match self.axis_of(line) {
-            Some(0) => tr(""),
+            Some(0) => "",
             Some(_) => tr(" (right axis)"),
             None => tr(" (not drawn: third unit)"),
         };
@@ -183,7 +183,8 @@ impl Chart {
                 }
                 ul.graph-legend.is-table[self.lines.len() > 1] {
                     @if self.lines.len() > 1 && !self.units.contains(&AxisUnit::Boolean) {
-                        li.graph-columns aria-hidden="true" { span.graph-stats { span { "min" } @if !self.has_only_extremes { span { "avg" } } span { "max" } } }
+                        @let [min, avg, max] = line::statistic_names();
+                        li.graph-columns aria-hidden="true" { span.graph-stats { span { (min) } @if !self.has_only_extremes { span { (avg) } } span { (max) } } }
                     }
                     @for line in &self.lines { (self.legend_entry(line, size)) }
                 }
@@ -195,8 +196,7 @@ impl Chart {
         let (label, is_alone) = (self.label(line), self.lines.len() == 1);
         let url = line.module.map(|module| format!("/modules/{module}?{}", self.range.query()));
         let name = html! { (swatch(&line.class)) span.vh[self.is_named_by_title] { (label) } };
-        let mut statistics = line.statistics();
-        statistics.retain(|(name, _)| !self.has_only_extremes || matches!(*name, "min" | "max" | ""));
+        let statistics = line.statistics(self.has_only_extremes);
         html! { li {
             @if is_alone {
                 a.graph-series href=[url.as_ref().filter(|_| size == Size::Fill)] title=(label) { (name) }
@@ -216,7 +216,10 @@ impl Chart {
     /// Renders a standalone SVG file, with `notes` below its legend.
     pub(super) fn to_svg_file(&self, title: &str, notes: Vec<String>) -> String {
         let entries = self.lines.iter().map(|line| {
-            let statistics = line.statistics().into_iter().map(|(name, value)| format!("{name} {value}"));
+            let statistics = line
+                .statistics(self.has_only_extremes)
+                .into_iter()
+                .map(|(name, value)| format!("{name} {value}"));
             let class = Some(line.class.as_str()).filter(|_| !self.has_state_bars());
             (class, format!("{}: {}", self.label(line), Vec::from_iter(statistics).join(", ")))
         });

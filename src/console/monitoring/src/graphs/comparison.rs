@@ -92,7 +92,7 @@ impl Comparison {
         store: &ScopedStore,
         entry: &str,
     ) -> Result<Result<ModuleRow, String>, ApiError> {
-        let no_match = || tr("No module matches. Enter part of its name or of its agent's name.").to_owned();
+        let no_match = || "No module matches. Enter part of its name or of its agent's name.".to_owned();
         let id = match entry.parse() {
             Ok(id) => ModuleId(id),
             Err(_) => {
@@ -123,9 +123,7 @@ impl Comparison {
             return Err(format!("At most {MAX_ADDED_MODULES} modules can be added. Remove one first."));
         }
         match self.placement(&row.module) {
-            Placement::NotDrawn => {
-                Err(format!("{name} was not added. {}", self.third_unit_reason(&row.module)))
-            }
+            Placement::NotDrawn => Err(tr!("{name} was not added. {}", self.third_unit_reason(&row.module))),
             Placement::LeftAxis | Placement::RightAxis => Ok(()),
         }
     }

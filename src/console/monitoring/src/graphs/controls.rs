@@ -4,7 +4,7 @@ use super::query::{GraphOptions, OVERLAYS, Overlay};
 use super::range::TimeRange;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::url_encode;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::ModuleId;
 use maud::Markup;
 
@@ -47,7 +47,7 @@ pub(super) fn switch(options: &GraphOptions, overlay: Overlay, extra: Params<'_>
     };
     let params = [options.toggled(overlay).overlay_params().as_slice(), extra].concat();
     html! {
-        a.on[is_on] id={"overlay-" (overlay as u8)} href=(url(&options.range, &params)) { (label) span.vh { @if is_on { ": on" } @else { ": off" } } }
+        a.on[is_on] id={"overlay-" (overlay as u8)} href=(url(&options.range, &params)) { (label) span.vh { ": " (if is_on { tr_in("switch", "on") } else { tr_in("switch", "off") }) } }
     }
 }
 

@@ -14,7 +14,7 @@ use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::lookup;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::{ErrorPage, View, count_of, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, localize, tr, tr_in};
 use elpis_monitor::Module;
 use elpis_monitor::format::{format_quantity, plain_number};
 use elpis_monitor::graph::{Point, Window};
@@ -50,14 +50,14 @@ fn mark(module: &Module, event: &ModuleEvent) -> Marker {
     let class = match event.severity {
         4 | 6 => "critical",
         3 => "warning",
-        5 => tr("unknown"),
+        5 => "unknown",
         _ => "normal",
     };
     let is_alert = event.event_type.starts_with("alert_");
     // The text of a status change ends with the bare value.
     let stored = event.text.strip_suffix(')').and_then(|text| text.rsplit('(').next());
     let value = stored.filter(|data| data.parse::<f64>().is_ok()).map(|data| module.display_value(data));
-    let text = ellipsize(&event_summary(&event.text, &value.unwrap_or_default(), tr("")), 300);
+    let text = ellipsize(&event_summary(&event.text, &value.unwrap_or_default(), ""), 300);
     Marker { at: event.at, class, is_alert, text }
 }
 
@@ -82,7 +82,7 @@ impl ModuleGraph {
         chart.show_states_of(row, &history);
         options.apply_to(&mut chart);
         if options.shows(Overlay::Percentile) && !chart.has_state_bars() {
-            let remark = if history.is_downsampled { " (estimate)" } else { tr("") };
+            let remark = if history.is_downsampled { tr(" (estimate)") } else { "" };
             let label = |p95| format!("p95: {}{remark}", format_quantity(p95, &ellipsize(&module.unit, 20)));
             chart.p95 = history.graph.p95.map(|p95| (p95, label(p95)));
         }
@@ -154,7 +154,11 @@ impl ModuleGraph {
     }
 
     fn title(&self) -> String {
-        tr!("{} from {}", ellipsize(&self.module.name, 200), self.describe_range())
+        tr!(
+            "{module} from {range}",
+            module = ellipsize(&self.module.name, 200),
+            range = self.describe_range()
+        )
     }
 
     /// Returns the explanations below the legend.
@@ -176,7 +180,7 @@ impl ModuleGraph {
             let remark = if self.history.is_downsampled {
                 tr(" (estimate from downsampled data, likely too low)")
             } else {
-                tr("")
+                ""
             };
             notes.push(tr!(
                 "95th percentile: {}{remark}",
@@ -234,12 +238,12 @@ impl ModuleGraph {
     }
 
     fn event_table(&self) -> Markup {
-        html! { details #happened { summary { "Events (" (self.chart.marks.len()) @if self.has_more_events { " most recent" } ")" }
+        html! { details #happened { summary { @let count = self.chart.marks.len(); @if self.has_more_events { "Events (" (count) " most recent)" } @else { "Events (" (count) ")" } }
             div.scroll { table {
                 thead { tr { th { "Time" } th { "Event" } } }
                 tbody { @for mark in &self.chart.marks { tr {
                     td.nowrap { (self.format_time(mark.at, TABLE_TIME_FORMAT)) }
-                    td.text { @if mark.is_alert && !mark.text.starts_with("Alert") { "Alert: " } (mark.text) }
+                    td.text { @if mark.is_alert && !mark.text.starts_with(tr("Alert")) { "Alert: " } (mark.text) }
                 } } }
             } }
         } }
@@ -247,7 +251,7 @@ impl ModuleGraph {
 
     fn value_table(&self) -> Markup {
         html! { details #value-table { summary { "Data table" } div.scroll { table #values {
-            thead { tr { th { "From" } th.num { "Min" } th.num { "Avg" } th.num { "Max" } } }
+            thead { tr { th { (tr_in("time range", "From")) } th.num { "Min" } th.num { "Avg" } th.num { "Max" } } }
             tbody { @for point in self.own_points().iter().rev() { (self.value_row(point)) } }
         } } } }
     }
@@ -255,7 +259,7 @@ impl ModuleGraph {
     fn value_row(&self, point: &Point) -> Markup {
         html! { tr data-at=(point.from) {
             td { (self.format_time(point.from, TABLE_TIME_FORMAT)) }
-            @for value in [point.min, point.mean, point.max] { td.num { (plain_number(value)) } }
+            @for value in [point.min, point.mean, point.max] { td.num { (decimal(plain_number(value))) } }
         } }
     }
 }
@@ -274,7 +278,7 @@ pub(crate) async fn download_svg(
     let name = format!("attachment; filename=\"module-{id}.svg\"");
     let headers = [(CONTENT_TYPE, "image/svg+xml".to_owned()), (CONTENT_DISPOSITION, name)];
     let mut notes = plot.notes();
-    notes.extend(service::warnings(&plot.history).map(str::to_owned));
+    notes.extend(service::warnings(&plot.history).map(localize));
     notes.extend(plot.comparison.notices());
     Ok((headers, plot.chart.to_svg_file(&plot.title(), notes)).into_response())
 }

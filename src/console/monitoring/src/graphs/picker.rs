@@ -3,7 +3,7 @@
 use super::controls::{Params, hidden_fields, url};
 use super::range::{DAY_S, TimeRange, YEAR_S, length_label};
 use elpis_console_core::ui::form::FormState;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::time::zone_name;
 use maud::Markup;
 
@@ -59,18 +59,18 @@ pub fn render(range: &TimeRange, other_params: &[(&'static str, String)]) -> Mar
 
 fn custom_range(range: &TimeRange, other_params: Params<'_>) -> Markup {
     let mut form = FormState::default();
-    form.set_date_time(tr("from"), range.span.0, &range.zone);
-    form.set_date_time(tr("to"), range.span.1, &range.zone);
+    form.set_date_time("from", range.span.0, &range.zone);
+    form.set_date_time("to", range.span.1, &range.zone);
     if let Some((from, to, why)) = &range.rejected {
-        form.set(tr("from"), from);
-        form.set(tr("to"), to);
+        form.set("from", from);
+        form.set("to", to);
         form.add_error("to", why);
     }
     html! { form method="get" {
         (hidden_fields(other_params))
-        (form.field(tr("from"), tr("From")).required().date_time())
-        (form.field(tr("to"), tr("To")).date_time())
+        (form.field("from", tr_in("time range", "From")).required().date_time())
+        (form.field("to", tr_in("time range", "To")).date_time())
         span.small.muted { "Times are in " (zone_name(&range.zone)) "." }
-        input.button.main type="submit" value="Apply time range";
+        input.button.main type="submit" value=(tr("Apply time range"));
     } }
 }

@@ -6,7 +6,6 @@ use super::range::{RangeQuery, TimeRange};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::{View, ellipsize};
-use elpis_i18n::tr;
 use elpis_monitor::graph::MAX_WINDOW_S;
 use elpis_monitor::time::offset_at;
 use serde::Deserialize;
@@ -157,9 +156,8 @@ impl GraphOptions {
     /// Returns the query parameters other than the time range, omitting those with default values.
     pub(super) fn overlay_params(&self) -> Vec<(&'static str, String)> {
         let changed = OVERLAYS.into_iter().filter(|(overlay, _, default)| self.shows(*overlay) != *default);
-        let mut params: Vec<_> = changed
-            .map(|(_, name, default)| (name, if default { tr("off") } else { tr("on") }.to_owned()))
-            .collect();
+        let mut params: Vec<_> =
+            changed.map(|(_, name, default)| (name, if default { "off" } else { "on" }.to_owned())).collect();
         let ids: Vec<String> = self.added_modules.iter().map(u32::to_string).collect();
         params.extend((!ids.is_empty()).then(|| ("with", ids.join(","))));
         params

@@ -4,7 +4,7 @@ use elpis_api::time::TimeInput;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_core::ui::View;
-use elpis_i18n::tr;
+use elpis_i18n::{tr, trn};
 use elpis_monitor::format::format_seconds;
 use elpis_monitor::graph::MAX_WINDOW_S;
 use elpis_monitor::time::{Unit, offset_at, parse_duration_in};
@@ -144,7 +144,7 @@ impl TimeRange {
     pub fn params(&self) -> Vec<(&'static str, String)> {
         match self.length {
             Some(length) => vec![("span", length.to_string())],
-            None => vec![(tr("from"), self.span.0.to_string()), (tr("to"), self.span.1.to_string())],
+            None => vec![("from", self.span.0.to_string()), ("to", self.span.1.to_string())],
         }
     }
 
@@ -165,7 +165,7 @@ impl TimeRange {
         let clock = if self.seconds() < 600 { "%H:%M:%S" } else { "%H:%M" };
         // Around a daylight-saving change, the clock alone does not tell the time.
         let is_ambiguous = offset_at(&self.zone, from - 3600) != offset_at(&self.zone, to + 3600);
-        let time = |at: i64| text(at, &[clock, if is_ambiguous { " %Z" } else { tr("") }].concat());
+        let time = |at: i64| text(at, &[clock, if is_ambiguous { " %Z" } else { "" }].concat());
         if self.is_one_day() {
             tr!("{}, all day", date(from))
         } else if date(from) == date(to) {
@@ -228,7 +228,7 @@ impl TimeRange {
 pub(super) fn length_label(seconds: i64) -> String {
     match seconds {
         DAY_S => "24 h".to_owned(),
-        _ if seconds % YEAR_S == 0 => format!("{} y", seconds / YEAR_S),
+        _ if seconds % YEAR_S == 0 => trn!(seconds / YEAR_S, "{count} y", "{count} y"),
         _ => format_seconds(seconds),
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn list<'a>(
     }
     if let Some((span, sparklines)) = sparklines {
         all.push(
-            Column::display_only(span.label, |row| sparklines.render(row)).class("trend").hide_on_phone(),
+            Column::display_only(tr(span.label), |row| sparklines.render(row)).class("trend").hide_on_phone(),
         );
     }
     all.extend([

@@ -5,7 +5,7 @@ use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListQuery};
 use elpis_console_core::ui::{badge, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::Status;
 use elpis_monitor::format::trim_stored_number;
 use elpis_reports::value::first_counter_sample;
@@ -16,7 +16,7 @@ pub(super) const STATES: [Status; 5] =
     [Status::Critical, Status::Warning, Status::Unknown, Status::Normal, Status::NotInit];
 
 pub(crate) fn list<'a>(view: &'a View, columns: Vec<Column<'a, ModuleRow>>) -> List<'a, ModuleRow> {
-    List::new("module", columns).row_class(|row| row.state.status.as_str()).bulk_actions(
+    List::new(countable("module"), columns).row_class(|row| row.state.status.as_str()).bulk_actions(
         |row| if view.may_in(&SET_MANY, row.group) { row.module.id.to_string() } else { String::new() },
         vec![BulkAction::get(tr("Edit settings…"), "/modules/change")],
     )
@@ -54,7 +54,7 @@ pub(crate) fn value<'a>() -> Column<'a, ModuleRow> {
         if row.module.is_text() { row.state.data.as_str() } else { trim_stored_number(&row.state.data) }
             .to_owned()
     }
-    Column::new(tr(""), tr("Value"), exact).numeric().class("value").markup(|row| {
+    Column::new("", tr("Value"), exact).numeric().class("value").markup(|row| {
         html! {
             span title=(ellipsize(&exact(row), 300)) { (row.module.display_value(&row.state.data)) }
             @if first_counter_sample(&row.module, &row.state).is_some() { small { "needs a second sample" } }

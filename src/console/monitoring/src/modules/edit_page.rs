@@ -16,7 +16,7 @@ use elpis_console_core::ui::edit::{check_confirmation, delete_form, settings_for
 use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, form, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_monitor::setting::module_settings;
 use elpis_monitor::{Module, ModuleId, SettingValues};
 use elpis_store::{DeleteModule, ModulePattern, ModuleSearch, ScopedStore, SetModules, SettingsUpdate};
@@ -46,7 +46,7 @@ const BASIC_SETTINGS: &[&str] = &[
 ];
 
 static BULK_EDIT: LazyLock<BulkEdit<Module>> = LazyLock::new(|| BulkEdit {
-    noun: "module",
+    noun: countable("module"),
     list: "/modules",
     settings: module_settings(),
     basic: &[
@@ -138,7 +138,7 @@ pub(crate) async fn delete(
 /// Returns the IDs of the modules that a request selects. Filters and patterns match only those that may be changed.
 async fn selected_ids(store: &ScopedStore, pairs: &FormPairs, now: i64) -> Result<Vec<u32>, ApiError> {
     let store = &store.limited_to_write_scope();
-    let (name, agent) = (value(pairs, "name").to_owned(), value(pairs, tr("agent")).to_owned());
+    let (name, agent) = (value(pairs, "name").to_owned(), value(pairs, "agent").to_owned());
     Ok(match Selector::parse(pairs, "/modules")? {
         Selector::Ids(ids) => ids,
         // The list on an agent's page.

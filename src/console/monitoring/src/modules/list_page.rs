@@ -25,7 +25,7 @@ pub(super) fn search(query: &ListQuery) -> Result<ModuleSearch, ApiError> {
         words: search_words(query.search()),
         pattern: ModulePattern {
             name: pattern("name"),
-            agent: pattern(tr("agent")),
+            agent: pattern("agent"),
             kind: (query.get("kind") == "checks").then_some(ServerKind::Network),
         },
         status: columns::STATES.into_iter().find(|status| status.as_str() == query.get("state")),
@@ -48,7 +48,7 @@ pub(crate) async fn list(
     let store = view.caller.store(&app)?;
     let (ids, total) = store.search_modules(&search(&query)?).await?;
     let page = ListPage { rows: store.modules_by_id(&ids).await?, total };
-    let agent = Column::new(tr("agent"), tr("Agent"), |row: &ModuleRow| row.agent_alias.clone())
+    let agent = Column::new("agent", tr("Agent"), |row: &ModuleRow| row.agent_alias.clone())
         .markup(
             |row| html! { a href={"/agents/id:" (row.module.agent)} title=(row.agent) { (row.agent_alias) } },
         )
@@ -56,10 +56,10 @@ pub(crate) async fn list(
         .hide_on_phone();
     let name =
         columns::name().markup(|row| html! { (columns::link(row)) small.phone-only { (row.agent_alias) } });
-    let all = vec![columns::state(&view), name, agent, columns::value(), columns::last_seen(&view, tr(""))];
+    let all = vec![columns::state(&view), name, agent, columns::value(), columns::last_seen(&view, "")];
     let list = columns::list(&view, all)
         .filters(html! {
-            @for (name, label) in [("name", tr("Module name pattern")), (tr("agent"), tr("Agent name pattern"))] {
+            @for (name, label) in [("name", tr("Module name pattern")), ("agent", tr("Agent name pattern"))] {
                 input.less[query.get(name).is_empty()] type="search" name=(name) value=(query.get(name)) placeholder=(label) aria-label=(label) maxlength="200";
             }
             (tags::filter_input(&query))

@@ -20,7 +20,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::tags;
 use elpis_console_core::ui::{ErrorPage, badge, ellipsize, flash, format, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, localize, tr, tr_in};
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::tags::is_tag_line;
 use elpis_monitor::{ModuleType, Remark, SettingValues, Status, Value, format_with_precision};
@@ -196,16 +196,16 @@ fn body(view: &View, data: &PageData<'_>, downtime: &Markup, threshold_form: &Ma
         @if view.is_delayed(row) {
             p.note {
                 strong { "Delayed. " }
-                @if module.is_check() { "Elpis has not completed this check for more than two intervals" }
-                @else { "Elpis is behind with storing reports" }
-                ", so the status may be out of date. " a href=(elpis_console_core::ui::delay::MANUAL_URL) { "About delays" }
+                @if module.is_check() { "Elpis has not completed this check for more than two intervals, so the status may be out of date. " }
+                @else { "Elpis is behind with storing reports, so the status may be out of date. " }
+                a href=(elpis_console_core::ui::delay::MANUAL_URL) { "About delays" }
             }
         }
         @if !row.state.last_error.is_empty() {
-            @if module.is_derived || module.module_type == ModuleType::SERIES || row.state.is_imported() { p.note.info[row.state.status == Status::Normal] { strong { (row.state.last_error) } } }
-            @else { p.note.bad[row.state.status == Status::Critical] { strong { "Last error: " } (row.state.last_error) } }
+            @if module.is_derived || module.module_type == ModuleType::SERIES || row.state.is_imported() { p.note.info[row.state.status == Status::Normal] { strong { (localize(&row.state.last_error)) } } }
+            @else { p.note.bad[row.state.status == Status::Critical] { strong { "Last error: " } (localize(&row.state.last_error)) } }
         }
-        @for remark in &data.remarks { p.note { strong { "Report error: " } (remark.text) } }
+        @for remark in &data.remarks { p.note { strong { "Report error: " } (localize(&remark.text)) } }
         p.lead { (format::describe_value(module, &row.state)) }
         @if let Some(CompoundAlert { name, when: condition, .. }) = &data.compound {
             p.note {
@@ -260,7 +260,7 @@ fn header_with(
         nav.crumbs aria-label="Breadcrumb" { a href="/agents" { "Agents" } " / " a href={"/agents/id:" (module.agent)} { (row.agent_alias) } }
         div.head {
             h1 { (ellipsize(&module.name, 200)) }
-            @if view.is_delayed(row) { (format::emphasized_badge("delayed", "delayed")) span.sub { "last known status:" } }
+            @if view.is_delayed(row) { (format::emphasized_badge("delayed", tr("delayed"))) span.sub { "last known status:" } }
             (format::emphasized_badge(row.state.status.as_str(), format::state_label(row.state.status.as_str())))
             @if let Some(began) = began { span.sub { "problem open for " (view.relative_time(*began)) } }
             @else if row.state.last_status_change > 0 { span.sub { "for " (view.relative_time(row.state.last_status_change)) } }
@@ -297,9 +297,9 @@ fn state_explanation(view: &View, row: &ModuleRow) -> Markup {
             li class=(state.status.as_str()) {
                 @match state.status {
                     Status::NotInit if first_sample.is_some() => { "The value of a counter is calculated from two samples, and only one has arrived" }
-                    Status::NotInit if module.module_type == ModuleType::SERIES && !state.last_error.is_empty() => { (state.last_error) }
+                    Status::NotInit if module.module_type == ModuleType::SERIES && !state.last_error.is_empty() => { (localize(&state.last_error)) }
                     Status::NotInit => { "No data received yet" }
-                    Status::Unknown if !state.last_error.is_empty() => { (ellipsize(&state.last_error, 300)) }
+                    Status::Unknown if !state.last_error.is_empty() => { (ellipsize(&localize(&state.last_error), 300)) }
                     Status::Unknown => { "No data received for more than twice the module's interval" }
                     _ if threshold.is_empty() && state.status == Status::Normal => { "The last value, " (module.display_value(&state.data)) ", does not cross any threshold" }
                     _ if threshold.is_empty() => { "The last value is " (module.display_value(&state.data)) }
@@ -321,7 +321,7 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, 
                 dt { "Target" } dd.mono { (checks::service::target(row)) }
                 @if !check.oid.is_empty() { dt { "OID" } dd.mono { (check.oid) @if let Some(name) = oid_name { span.under-line { (name) } } } }
                 @if !check.send.is_empty() && check.oid.is_empty() { dt { "Sends" } dd.mono {
-                    @if may_contain_secret(&check.send) { (elpis_store::HIDDEN_VALUE) } @else { (ellipsize(&check.send, 120)) }
+                    @if may_contain_secret(&check.send) { (tr(elpis_store::HIDDEN_VALUE)) } @else { (ellipsize(&check.send, 120)) }
                 } }
                 @if !check.expect.is_empty() { dt { "Expects" } dd.mono { (ellipsize(&check.expect, 120)) } }
             }
@@ -332,9 +332,9 @@ fn details(row: &ModuleRow, parent: Option<&ModuleRow>, oid_name: Option<&str>, 
                 dt { (label) } dd { @if threshold.is_enabled() { (ellipsize(&threshold.describe(&module.unit), 120)) } @else { "off" } }
             }
             dt { "Last value" } dd { @match row.state.data.as_str() {
-                "" => "none",
+                "" => (tr_in("value", "none")),
                 text if module.is_text() => (ellipsize(text, 500)),
-                number => { (format_with_precision(number, STORED_DECIMALS)) " " (ellipsize(&module.unit, 20)) }
+                number => { (decimal(format_with_precision(number, STORED_DECIMALS))) " " (ellipsize(&module.unit, 20)) }
             } }
             @if !module.description.is_empty() { dt { "Description" } dd { (ellipsize(&module.description, 500)) } }
             @let own = module.tags();

@@ -14,7 +14,7 @@ use elpis_console_core::lookup;
 use elpis_console_core::lookup::parse_module_path;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, changed_values, preview_button, preview_region};
 use elpis_console_core::ui::{ErrorPage, View, count_of, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::setting::{FieldType, apply_changes, module_settings};
 use elpis_monitor::{Module, SettingValues};
 use elpis_store::{ModulePattern, ModuleRow, ScopedStore, SetModules, SettingsUpdate};
@@ -86,12 +86,12 @@ pub(super) async fn preview(
     if entered.is_empty() || !errors.is_empty() {
         // A live preview replaces only this region, so the errors at the fields are not shown yet.
         return Ok(
-            html! { @if form.is_preview() { @for error in errors.lines() { p.note.bad { (error) } } } },
+            html! { @if form.is_preview() { @for error in errors.lines() { p.note.bad { (localize(error)) } } } },
         );
     }
     let counts = match service::preview_thresholds(store, row, &entered, now).await {
         Ok(counts) => counts,
-        Err(error) => return Ok(html! { p.note { "No preview: " (error.message) } }),
+        Err(error) => return Ok(html! { p.note { "No preview: " (localize(&error.message)) } }),
     };
     let pattern = ModulePattern { name: row.module.name.clone(), ..ModulePattern::default() };
     let namesakes = match store.find_modules(&pattern).await?.len() {
@@ -101,7 +101,7 @@ pub(super) async fn preview(
     };
     let times = |count: u32| match count {
         0 => tr("never").to_owned(),
-        1 => "once".to_owned(),
+        1 => tr("once").to_owned(),
         count => tr!("{count} times"),
     };
     Ok(html! { p.note.info {

@@ -3,7 +3,6 @@
 use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::time::format_duration;
 use elpis_monitor::{SettingValues, normalize_name};
@@ -30,8 +29,8 @@ pub(super) static SECTIONS: &[Section] = &[Section {
 }];
 
 fn section_schema() -> Value {
-    let mut modules = schema::list(schema::object(MODULE_KEYS), &[tr("agent"), "module"]);
-    modules["description"] = tr("The modules, in drawing order").into();
+    let mut modules = schema::list(schema::object(MODULE_KEYS), &["agent", "module"]);
+    modules["description"] = "The modules, in drawing order".into();
     let mut graph = schema::object(KEYS);
     graph["properties"]["modules"] = modules;
     schema::list(graph, &["name", "group"])
@@ -46,13 +45,13 @@ fn module_names(graph: &SavedGraph) -> Vec<(String, String)> {
 async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let mut items = Vec::new();
     for graph in exporter.store.saved_graphs().await? {
-        let (names, path) = (module_names(&graph), [tr("saved graph"), graph.name.as_str()]);
+        let (names, path) = (module_names(&graph), ["saved graph", graph.name.as_str()]);
         if names.is_empty() {
-            exporter.omit(&path, tr("all of its modules were deleted"));
+            exporter.omit(&path, "all of its modules were deleted");
             continue;
         }
         for id in graph.missing() {
-            exporter.omit(&path, &tr!("module {id} was deleted"));
+            exporter.omit(&path, &format!("module {id} was deleted"));
         }
         let modules: Value =
             names.iter().map(|(agent, module)| json!({ "agent": agent, "module": module })).collect();
@@ -69,7 +68,7 @@ fn take_required(values: &mut SettingValues, key: &str) -> Result<String, ApiErr
 
 fn parse_module(object: Object) -> Result<(String, String), ApiError> {
     let mut values = Plan::texts(object, &MODULE_KEYS.map(|key| key.0))?;
-    Ok((take_required(&mut values, tr("agent"))?, take_required(&mut values, "module")?))
+    Ok((take_required(&mut values, "agent")?, take_required(&mut values, "module")?))
 }
 
 /// A graph as a file describes it.
@@ -98,11 +97,11 @@ async fn plan_graphs(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
         graphs.iter().map(|graph| (identity(&graph.group, &graph.name), graph)).collect();
     let mut seen = HashSet::new();
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let Some(item) = plan.check(&tr!("saved_graphs, item {number}"), parse(object)) else { continue };
-        let (subject, key) = (tr!("saved graph {}", item.name), identity(&item.group, &item.name));
+        let Some(item) = plan.check(&format!("saved_graphs, item {number}"), parse(object)) else { continue };
+        let (subject, key) = (format!("saved graph {}", item.name), identity(&item.group, &item.name));
         let graph = stored.get(&key).copied();
         if !seen.insert(key) {
-            plan.errors.push(tr!("{subject}: this name and group appear twice in the file"));
+            plan.errors.push(format!("{subject}: this name and group appear twice in the file"));
             continue;
         }
         // An export cannot name deleted modules, so applying it must not remove them.

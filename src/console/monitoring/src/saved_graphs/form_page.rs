@@ -87,7 +87,7 @@ async fn read_modules(store: &ScopedStore, form: &mut FormState) -> Result<Vec<M
                 ids.push(id);
             }
             select_modules(form, &ids);
-            form.set("modules", tr(""));
+            form.set("modules", "");
         }
         Err(why) => form.add_error("modules", why),
     }
@@ -110,7 +110,7 @@ async fn render(
     }
     // Without this option, the browser would select the first group of the list.
     let extra_group = match graph {
-        None => Some((tr(""), tr("Default (that of the first module)"))),
+        None => Some(("", tr("Default (that of the first module)"))),
         Some(graph) if groups.iter().all(|group| group.id != graph.group_id) => {
             Some((graph.group.as_str(), graph.group.as_str()))
         }

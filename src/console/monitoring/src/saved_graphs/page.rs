@@ -13,7 +13,7 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, trn};
 use elpis_monitor::ModuleId;
 use elpis_monitor::time::format_duration;
 use elpis_reports::labels::{group_label, module_label};
@@ -39,12 +39,14 @@ fn buttons(view: &View, graph: &SavedGraph) -> Markup {
 
 /// Lists a graph's modules, starting with the number of those that cannot be shown.
 fn summarize_modules(graph: &SavedGraph) -> String {
-    let counts = [(graph.missing_count(), "missing"), (graph.hidden_count(), tr("in other groups"))];
-    let counts =
-        counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, why)| format!("{count} {why}"));
+    let (missing, hidden) = (graph.missing_count(), graph.hidden_count());
+    let counts = [
+        (missing > 0).then(|| trn!(missing, "{count} missing", "{count} missing")),
+        (hidden > 0).then(|| tr!("{hidden} in other groups")),
+    ];
     let names = graph.sources.iter().filter_map(|source| source.names.as_ref());
     let labels = names.map(|names| module_label(&names.module, &names.agent_alias));
-    counts.chain(labels).collect::<Vec<_>>().join(", ")
+    counts.into_iter().flatten().chain(labels).collect::<Vec<_>>().join(", ")
 }
 
 fn graph_list(view: &View) -> List<'_, SavedGraph> {
@@ -63,7 +65,7 @@ fn graph_list(view: &View) -> List<'_, SavedGraph> {
     if view.may(&super::SET) {
         columns.push(Column::actions(move |graph: &SavedGraph| buttons(view, graph)));
     }
-    List::new("graph", columns).empty(html! {
+    List::new(countable("graph"), columns).empty(html! {
         strong { "No saved graphs" }
         @if view.may(&super::ADD) { "Compare modules in a module's graph, then select Save graph." }
         @else { "Graphs that are saved in your groups appear here." }

@@ -1,20 +1,22 @@
 //! Finds actions, pages of the console and passages of the manual.
 
 use super::saved_objects::Match;
-use elpis_console_core::ui::navigation::{ACTIONS, Link, places};
+use elpis_console_core::ui::navigation::{ACTIONS, Link, places, translate};
 use elpis_console_core::ui::{View, manual};
 use elpis_i18n::tr;
 
 const MAX_PAGES: usize = 8;
 const MAX_PASSAGES: usize = 5;
-const FILLER_WORDS: [&str; 8] = ["a", "an", "the", "to", "how", "do", "i", "my"];
+const FILLER_WORDS: &str = "a an the to how do i my";
 /// Words that find every action.
 const ACTION_VERBS: &str = "add new create set up";
 
 /// Removes the words that a question such as "how do I add a host" does not depend on.
 pub(super) fn significant_words(words: &[String]) -> Vec<String> {
-    let words = words.iter().map(|word| word.trim_end_matches('?'));
-    words.filter(|word| !word.is_empty() && !FILLER_WORDS.contains(word)).map(str::to_owned).collect()
+    let is_filler =
+        |word: &str| FILLER_WORDS.split(' ').chain(tr(FILLER_WORDS).split(' ')).any(|filler| filler == word);
+    let words = words.iter().map(|word| word.trim_matches(['¿', '?']));
+    words.filter(|word| !word.is_empty() && !is_filler(word)).map(str::to_owned).collect()
 }
 
 /// Returns the matching actions and pages that the user may open. Whole words come first.
@@ -23,15 +25,20 @@ pub(super) fn actions_and_pages(view: &View, words: &[String]) -> Vec<Match> {
         let rank = link.partial_matches(context, words).filter(|_| link.is_available(view))?;
         Some((
             rank,
-            Match { path: link.path.to_owned(), name: link.label.to_owned(), detail: detail.to_owned() },
+            Match {
+                path: link.path.to_owned(),
+                name: translate(link.label).to_owned(),
+                detail: detail.to_owned(),
+            },
         ))
     };
     let pages = places().filter_map(|place| {
-        let location = format!("{} › {}", place.section.label, place.entry.label);
-        found(place.link, &location, &location)
+        let (section, entry) = (place.section.label, place.entry.label);
+        let location = format!("{} › {}", translate(section), translate(entry));
+        found(place.link, &format!("{section} {entry} {location}"), &location)
     });
-    let mut all: Vec<_> =
-        ACTIONS.iter().filter_map(|link| found(link, ACTION_VERBS, tr(""))).chain(pages).collect();
+    let verbs = format!("{ACTION_VERBS} {}", tr(ACTION_VERBS));
+    let mut all: Vec<_> = ACTIONS.iter().filter_map(|link| found(link, &verbs, "")).chain(pages).collect();
     all.sort_by_key(|(rank, _)| *rank);
     all.into_iter().take(MAX_PAGES).map(|(_, one)| one).collect()
 }

@@ -11,7 +11,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::search_words;
 use elpis_console_core::ui::{ErrorPage, ellipsize, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_store::{ModuleOrder, ModuleSearch};
 use maud::Markup;
 use serde::Deserialize;
@@ -25,12 +25,13 @@ pub(crate) struct SearchQuery {
     q: Option<String>,
 }
 
-fn rows(matches: &[Match]) -> Markup {
-    html! { ul.rows { @for one in matches { li { a href=(one.path) { strong { (one.name) } small { (one.detail) } } } } } }
+/// `language` is that of the matches, if it may differ from the page's.
+fn rows(matches: &[Match], language: Option<&str>) -> Markup {
+    html! { ul.rows lang=[language] { @for one in matches { li { a href=(one.path) { strong { (one.name) } small { (one.detail) } } } } } }
 }
 
-fn links(heading: &str, matches: &[Match]) -> Markup {
-    html! { @if !matches.is_empty() { section.panel { header { h2 { (heading) } } (rows(matches)) } } }
+fn links(heading: &str, matches: &[Match], language: Option<&str>) -> Markup {
+    html! { @if !matches.is_empty() { section.panel { header { h2 { (heading) } } (rows(matches, language)) } } }
 }
 
 pub(crate) async fn show(
@@ -38,7 +39,7 @@ pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Query(query): Query<SearchQuery>,
 ) -> Result<Response, ErrorPage> {
-    let text: String = query.q.as_deref().unwrap_or(tr("")).trim().chars().take(200).collect();
+    let text: String = query.q.as_deref().unwrap_or("").trim().chars().take(200).collect();
     if text.is_empty() {
         return Ok(redirect("/agents"));
     }
@@ -62,17 +63,17 @@ pub(crate) async fn show(
     let categories = Box::pin(saved_objects::search(&store, &text, MAX_RESULTS)).await?;
     let body = html! {
         div.head {
-            h1 { "Search" } span.sub { "for " (text) }
+            h1 { "Search" } span.sub { (tr_in("search terms", "for")) " " (text) }
             a.end href={"/problems/resolved?q=" (list_query)} { "Search resolved problems" }
         }
         @if agents.is_empty() && modules.is_empty() && categories.is_empty() && pages.is_empty() && manual.is_empty() {
             section.panel { div.empty { strong { "No results" } "The search covers modules, dashboards, maps, saved graphs, reports, incidents, pages, actions, the manual, and the names, addresses, descriptions, custom IDs and operating systems of agents." } }
         }
         div.stack {
-            (links(tr("Actions and pages"), &pages))
+            (links(tr("Actions and pages"), &pages, None))
             @for category in &categories { section.panel {
-                header { h2 { (category.heading) } a.end href=(category.list_url) { "View all " (category.total) span.vh { " " (category.heading) } } }
-                (rows(&category.matches))
+                header { h2 { (tr(category.heading)) } a.end href=(category.list_url) { "View all " (category.total) span.vh { " " (tr(category.heading)) } } }
+                (rows(&category.matches, None))
             } }
             @if !agents.is_empty() { section.panel {
                 header { h2 { "Agents" } a.end href={"/agents?q=" (list_query)} { "View all " (found.agents.len()) } }
@@ -86,7 +87,7 @@ pub(crate) async fn show(
                     td { (view.module_status(row)) } td.name { a href={"/modules/" (row.module.id)} { (ellipsize(&row.module.name, 120)) } } td.agent { (row.agent_alias) } td.num.less { (row.module.display_value(&row.state.data)) }
                 } } } }
             } }
-            (links(tr("Manual"), &manual))
+            (links(tr("Manual"), &manual, Some("en")))
         }
     };
     Ok(view.render(tr("Search"), &LiveUpdate::Refresh(0), &body))
@@ -115,7 +116,7 @@ pub(crate) async fn keys(view: View) -> Response {
         section.panel.sheet {
             header { h1 #keys-head { "Keyboard shortcuts" } a.button.end href="/" data-close { "Close" } }
             dl.facts.pad { @for (keys, action) in SHORTCUTS { @if action != "Cluster" || view.may_view_system() {
-                dt { @for key in keys.split(' ') { kbd { (key) } " " } } dd { (action) }
+                dt { @for key in keys.split(' ') { kbd { (key) } " " } } dd { (tr(action)) }
             } } }
         }
     };

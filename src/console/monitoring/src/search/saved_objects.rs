@@ -1,8 +1,10 @@
 //! Finds dashboards, maps, saved graphs, reports and incidents within the caller's groups.
 
+use crate::incidents::list_page::label;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::list::search_words;
 use elpis_console_core::ui::url_encode;
+use elpis_i18n::tr;
 use elpis_reports::labels::group_label;
 use elpis_store::incidents::IncidentFilter;
 use elpis_store::{ScopedStore, StoreError};
@@ -53,7 +55,12 @@ async fn incidents(store: &ScopedStore, text: &str, limit: u32) -> Result<Catego
     };
     let matches = rows.into_iter().map(|row| Match {
         path: format!("/incidents/{}", row.id),
-        detail: format!("#{}, {}, {} priority", row.id, row.status.replace('_', " "), row.priority),
+        detail: tr!(
+            "#{}, {status}, {priority} priority",
+            row.id,
+            status = label(&row.status).to_lowercase(),
+            priority = label(&row.priority).to_lowercase()
+        ),
         name: row.title,
     });
     let list_url = format!("/incidents?q={}", url_encode(text));

@@ -5,8 +5,8 @@ use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::json::{ApiResult, json_response};
 use elpis_console_core::http::query::Query;
+use elpis_i18n::{count_of, localize, tr};
 use elpis_monitor::alert::Scope;
-use elpis_monitor::format::count_of;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::parse_line;
 use elpis_monitor::tags::ReportedTags;
@@ -44,7 +44,7 @@ pub(super) async fn count(
     let (agents, modules, names) = match lists.map(|list| parse_line(list, MAX_LIST_LEN)) {
         [Ok(agents), Ok(modules), Ok(names)] => (agents, modules, names),
         [Err(why), ..] | [_, Err(why), _] | [.., Err(why)] => {
-            return warn(format!("The list is invalid: {why}."));
+            return warn(tr!("The list is invalid: {why}.", why = localize(&why)));
         }
     };
     // A policy without patterns and groups selects no agent, whereas a widget selects all.
@@ -58,11 +58,14 @@ pub(super) async fn count(
     };
     let each = || names.split(',').filter(|name| !name.trim().is_empty()).map(find).collect();
     let Some(groups) = find(&names).map(|group| vec![group]).or_else(each) else {
-        return warn("There is no such group.".to_owned());
+        return warn(tr("There is no such group.").to_owned());
     };
     let scope = Scope { modules, agents, groups, policy_agents: None };
     let coverage = store.scope_coverage(&scope, ReportedTags::Always).await?;
     let counts = if query.modules.is_some() { coverage.counts() } else { count_of(coverage.agents, "agent") };
-    let warning = coverage.warning().map(|warning| format!(" Warning: {warning}.")).unwrap_or_default();
-    Ok(json_response(&Count { text: format!("Matches {counts}.{warning}"), is_warning: !warning.is_empty() }))
+    let warning = coverage
+        .warning()
+        .map(|warning| tr!(" Warning: {warning}.", warning = localize(&warning)))
+        .unwrap_or_default();
+    Ok(json_response(&Count { text: tr!("Matches {counts}.{warning}"), is_warning: !warning.is_empty() }))
 }

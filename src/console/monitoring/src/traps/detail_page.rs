@@ -36,9 +36,11 @@ pub(super) fn source(trap: &Trap) -> Markup {
 /// Renders what the trap did to an alert when it arrived, which may differ from the alert's current state.
 pub(super) fn alert(trap: &Trap) -> Option<Markup> {
     let (badge, rule) = match (trap.severity.as_str(), trap.cleared_rule.as_str()) {
-        (tr(""), tr("")) => return None,
-        (tr(""), rule) => (labelled_badge("normal", "cleared"), rule),
-        (severity, _) => (labelled_badge(severity, &tr!("raised {severity}")), trap.rule.as_str()),
+        ("", "") => return None,
+        ("", rule) => (labelled_badge("normal", tr("cleared")), rule),
+        (severity, _) => {
+            (labelled_badge(severity, &tr!("raised {severity}", severity = tr(severity))), trap.rule.as_str())
+        }
     };
     Some(html! { (badge) span.under-line { (rule) } })
 }
@@ -72,7 +74,7 @@ fn facts(view: &View, trap: &Trap) -> Markup {
             @if !trap.name.is_empty() { dt { "Name" } dd { (trap.name) } }
             dt { "OID" } dd { (trap.oid) }
             @if !trap.description.is_empty() { dt { "Description" } dd { (printable(&trap.description)) } }
-            dt { "Protocol" } dd { "SNMPv" (trap.version) (if trap.inform { " inform" } else { " trap" }) }
+            dt { "Protocol" } dd translate="no" { "SNMPv" (trap.version) (if trap.inform { " inform" } else { " trap" }) }
             @if !trap.enterprise.is_empty() {
                 dt { "Enterprise" } dd { (trap.enterprise) ", generic type " (trap.generic) ", specific type " (trap.specific) }
             }
@@ -103,7 +105,7 @@ fn variables(trap: &Trap, index: &MibIndex) -> Markup {
                     @if let Some(text) = index.description_of(&variable.oid) { small { (printable(&ellipsize(text, MAX_EXCERPT_CHARS))) } }
                 }
                 td.less.muted { (variable.value_type) }
-                td.text { bdi { (printable(&variable.format_value())) } }
+                td.text { bdi translate="no" { (printable(&variable.format_value())) } }
             } } }
         } } }
     }
@@ -119,7 +121,7 @@ pub(super) fn side_panel(trap: &Trap) -> Markup {
                 dt { "OID" } dd { (trap.oid) }
                 @for (position, variable) in (1_usize..).zip(&trap.variables) {
                     dt { "Variable " (position) }
-                    dd { (variable.short_name()) " = " bdi { (printable(&ellipsize(&variable.format_value(), MAX_EXCERPT_CHARS))) } }
+                    dd { (variable.short_name()) " = " bdi translate="no" { (printable(&ellipsize(&variable.format_value(), MAX_EXCERPT_CHARS))) } }
                 }
             }
         }

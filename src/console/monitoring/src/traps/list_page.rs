@@ -16,8 +16,8 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
-use elpis_console_core::ui::{ErrorPage, count_of, ellipsize, flash, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_console_core::ui::{ErrorPage, ellipsize, flash, url_encode};
+use elpis_i18n::{countable, html, tr, tr_in, trn};
 use elpis_mib::{MibIndex, is_name};
 use elpis_monitor::SettingValues;
 use elpis_store::ScopedStore;
@@ -63,31 +63,31 @@ fn status(trap: &Trap) -> String {
 
 fn columns(view: &View, is_export: bool) -> Vec<Column<'_, Trap>> {
     let mut columns = vec![
-        Column::new(tr(""), tr("Time"), |trap: &Trap| view.export_time(trap.timestamp))
+        Column::new("", tr("Time"), |trap: &Trap| view.export_time(trap.timestamp))
             .markup(|trap| view.exact_time(trap.timestamp)),
-        Column::new(tr(""), tr("Source"), |trap: &Trap| trap.source.clone())
+        Column::new("", tr("Source"), |trap: &Trap| trap.source.clone())
             .class("name")
             .markup(detail_page::source),
-        Column::new(tr(""), tr("Trap"), |trap: &Trap| trap.short_name().to_owned())
+        Column::new("", tr("Trap"), |trap: &Trap| trap.short_name().to_owned())
             .primary()
             .class("text")
             .markup(|trap| {
                 html! {
                     a href={"/traps/" (trap.id)} { (ellipsize(trap.short_name(), 120)) }
-                    small { bdi { (printable(&ellipsize(&trap.format_variables(), MAX_VARIABLES_CHARS))) } }
+                    small { bdi translate="no" { (printable(&ellipsize(&trap.format_variables(), MAX_VARIABLES_CHARS))) } }
                 }
             }),
-        Column::new(tr(""), tr("Alert"), |trap: &Trap| trap.rule.clone())
+        Column::new("", tr("Alert"), |trap: &Trap| trap.rule.clone())
             .markup(|trap| detail_page::alert(trap).unwrap_or_default()),
-        Column::new(tr(""), tr("Status"), status).class("muted"),
+        Column::new("", tr("Status"), status).class("muted"),
     ];
     if is_export {
         columns.extend([
-            Column::new(tr(""), tr("Agent"), |trap: &Trap| trap.agent.clone()),
-            Column::new(tr(""), tr("OID"), |trap: &Trap| trap.oid.clone()),
-            Column::new(tr(""), tr("Variables"), |trap: &Trap| printable(&trap.format_variables())),
-            Column::new(tr(""), tr("ID"), |trap: &Trap| trap.id.to_string()),
-            Column::new(tr(""), tr("Cleared alert"), |trap: &Trap| trap.cleared_rule.clone()),
+            Column::new("", tr("Agent"), |trap: &Trap| trap.agent.clone()),
+            Column::new("", tr("OID"), |trap: &Trap| trap.oid.clone()),
+            Column::new("", tr("Variables"), |trap: &Trap| printable(&trap.format_variables())),
+            Column::new("", tr("ID"), |trap: &Trap| trap.id.to_string()),
+            Column::new("", tr("Cleared alert"), |trap: &Trap| trap.cleared_rule.clone()),
         ]);
     }
     columns
@@ -97,11 +97,11 @@ fn columns(view: &View, is_export: bool) -> Vec<Column<'_, Trap>> {
 /// that arrive after the page was rendered.
 fn trap_list<'a>(view: &'a View, Filters { query, form, .. }: &Filters, newest: u64) -> List<'a, Trap> {
     let filters = html! {
-        (query.select("status", tr("Status"), tr("Any status"), [tr("unacknowledged"), tr("acknowledged")].map(|name| (name, name))))
+        (query.select("status", tr("Status"), tr("Any status"), [("unacknowledged", tr("unacknowledged")), ("acknowledged", tr("acknowledged"))]))
         (form.field("oid", tr("Trap name or OID")).inline().placeholder(tr("Any name or OID")).text())
         (form.field("source", tr("Source address")).inline().placeholder(tr("Any IP address")).text())
-        (form.field(tr("agent"), tr("Agent")).inline().placeholder(tr("Any agent")).picker(Picker::Agent))
-        div.time-range { (form.field(tr("from"), tr("From")).date_time()) (form.field(tr("to"), tr("To")).date_time()) }
+        (form.field("agent", tr("Agent")).inline().placeholder(tr("Any agent")).picker(Picker::Agent))
+        div.time-range { (form.field("from", tr_in("time range", "From")).date_time()) (form.field("to", tr_in("time range", "To")).date_time()) }
     };
     let actions = vec![
         BulkAction::post(tr("Acknowledge"), "/traps/ack"),
@@ -112,7 +112,7 @@ fn trap_list<'a>(view: &'a View, Filters { query, form, .. }: &Filters, newest: 
         input type="hidden" name="newest" value=(newest);
     };
     let may_acknowledge = view.may(&ACKNOWLEDGE);
-    List::new("trap", columns(view, query.wants_csv()))
+    List::new(countable("trap"), columns(view, query.wants_csv()))
         .filters(filters)
         .empty(html! { strong { "No traps" } (receiver_page::destinations(view)) })
         .bulk_actions(move |trap| if may_acknowledge { trap.id.to_string() } else { String::new() }, actions)
@@ -206,15 +206,17 @@ pub(super) async fn acknowledge(
     State(app): State<Arc<App>>,
     CsrfForm(form): CsrfForm<Vec<(String, String)>>,
 ) -> Result<Response, ErrorPage> {
-    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or(tr(""), |(_, value)| value);
-    let ids = if value(tr("all")) == "yes" {
+    let value = |name: &str| form.iter().rfind(|(one, _)| one == name).map_or("", |(_, value)| value);
+    let ids = if value("all") == "yes" {
         all_matching(&view, &app, form.iter().cloned().collect()).await?
     } else {
         let ids = form.iter().filter(|(name, _)| name == "id").map(|(_, id)| service::parse_id(id));
         ids.collect::<Result<_, _>>()?
     };
     let changed = service::acknowledge(&view.caller, &app, ids).await?;
-    let verb = if view.caller.performs(&ACKNOWLEDGE) { tr("acknowledged") } else { tr("unacknowledged") };
-    let confirmation = format!("{} {verb}.", count_of(changed, "trap"));
+    let confirmation = match view.caller.performs(&ACKNOWLEDGE) {
+        true => trn!(changed, "{count} trap acknowledged.", "{count} traps acknowledged."),
+        false => trn!(changed, "{count} trap unacknowledged.", "{count} traps unacknowledged."),
+    };
     Ok(flash::redirect_with_text(&view, safe_redirect_path(Some(value("back"))), &confirmation))
 }

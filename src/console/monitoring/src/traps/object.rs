@@ -6,6 +6,7 @@ use elpis_api::traps::Trap;
 use elpis_console_collection::mibs;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{Description, Operations, Routes};
+use elpis_i18n::countable;
 use elpis_mib::{MibIndex, is_name};
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::Setting;
@@ -88,7 +89,7 @@ impl TrapObject for TrapRule {
         purpose: "A trap rule raises an alert for matching traps, and clears it at another trap or after a time.",
         name_hint: "The alert's module is named “Trap: NAME”. The name cannot be changed later.",
         deletion: "Its open alerts will be cleared. The stored traps remain.",
-        ..description("trap rule", "Trap rules")
+        ..description(countable("trap rule"), "Trap rules")
     };
     const COLUMNS: &[&str] = &["oid", "source", "severity", "clear_oid", "notify"];
     const ADVANCED: &[&str] = &[
@@ -138,7 +139,7 @@ impl TrapObject for TrapFilter {
     const DESCRIPTION: Description = Description {
         purpose: "A trap filter discards matching traps on arrival. They are not stored, and raise or clear no alert.",
         deletion: "Matching traps will be stored again. If it belongs to a filter set, the rest of the set will discard more.",
-        ..description("trap filter", "Trap filters")
+        ..description(countable("trap filter"), "Trap filters")
     };
     const COLUMNS: &[&str] = &["pattern", "set", "description"];
 
@@ -163,7 +164,7 @@ impl TrapObject for TrapUser {
         purpose: "SNMPv3 traps and informs are accepted only from these users.",
         name_hint: "The security name that the devices send. It is case-sensitive and cannot be changed later.",
         deletion: "Traps from this user will be rejected. Its passwords will be deleted permanently.",
-        ..description("SNMPv3 user", "SNMPv3 users")
+        ..description(countable("SNMPv3 user"), "SNMPv3 users")
     };
     const COLUMNS: &[&str] = &["auth_protocol", "priv_protocol"];
 

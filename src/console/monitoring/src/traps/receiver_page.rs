@@ -10,7 +10,7 @@ use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::form::{self, FormState};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, count_of, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::trap::TRAP_RECEIVER_SETTINGS;
 use elpis_store::AnyCommand;
@@ -32,9 +32,8 @@ pub(super) fn destinations(view: &View) -> Markup {
         nodes.filter_map(|node| Some(node.address.rsplit_once(':')?.0.trim_matches(['[', ']']))).collect();
     hosts.dedup();
     html! {
-        "Send SNMP traps and informs to UDP port 162 of "
-        @if virtual_ips.is_empty() { "any node" @if !hosts.is_empty() { " (" (hosts.join(", ")) ")" } }
-        @else { "the virtual IP (" (virtual_ips.join(", ")) ") or of any node" }
+        @if !virtual_ips.is_empty() { "Send SNMP traps and informs to UDP port 162 of the virtual IP (" (virtual_ips.join(", ")) ") or of any node" }
+        @else { "Send SNMP traps and informs to UDP port 162 of any node" @if !hosts.is_empty() { " (" (hosts.join(", ")) ")" } }
         ". A trap belongs to the agent that has the sender's address."
     }
 }
@@ -48,31 +47,36 @@ pub(super) async fn server_warning(view: &View, app: &App) -> Markup {
         Ok(servers) => {
             let failing = servers.iter().filter(|server| server.state != "up");
             let failing: Vec<String> =
-                failing.map(|server| format!("{} ({})", server.node, server.state)).collect();
+                failing.map(|server| format!("{} ({})", server.node, state(server).1)).collect();
             if failing.is_empty() {
                 return html! {};
             }
             tr!("These nodes may not be receiving traps: {}.", failing.join(", "))
         }
-        Err(error) => tr!("The state of the trap servers is unknown: {}.", error.message),
+        Err(error) => tr!("The state of the trap servers is unknown: {}.", localize(&error.message)),
     };
     html! { p.note role="status" { (text) " " a href="/trap-servers" { "Show the trap servers" } } }
 }
 
+/// Returns the class and the label of a server's state.
+fn state(server: &TrapServer) -> (&'static str, &'static str) {
+    match server.state.as_str() {
+        "up" => ("normal", tr_in("value", "up")),
+        "down" => ("critical", tr_in("value", "down")),
+        _ => ("unknown", tr("unknown")),
+    }
+}
+
 fn server_row(view: &View, server: &TrapServer) -> Markup {
     let TrapServer { received, filtered, rejected, malformed, storm_dropped, lost, spooled, .. } = server;
-    let state = match server.state.as_str() {
-        "up" => "normal",
-        "down" => "critical",
-        _ => tr("unknown"),
-    };
+    let (class, label) = state(server);
     html! { tr {
         td.name { (server.node) @if server.started > 0 { small { "started " (view.relative_time(server.started)) } } }
         td.text {
-            (labelled_badge(state, &server.state))
-            @if !server.problem.is_empty() { small { (server.problem) } }
-            @for (reason, count) in &server.rejections { small { (reason) ": " (count) } }
-            @if !server.last_rejection.is_empty() { small { "Last rejection: " bdi { (printable(&server.last_rejection)) } } }
+            (labelled_badge(class, label))
+            @if !server.problem.is_empty() { small { (localize(&server.problem)) } }
+            @for (reason, count) in &server.rejections { small { (localize(reason)) ": " (count) } }
+            @if !server.last_rejection.is_empty() { small { "Last rejection: " bdi { (printable(&localize(&server.last_rejection))) } } }
         }
         @for count in [received, filtered, rejected, malformed, storm_dropped, lost, spooled] {
             td.num.muted[server.state != "up"] { @if server.last_contact == 0 { "–" } @else { (count) } }
@@ -90,7 +94,7 @@ pub(super) async fn show_servers(view: View, State(app): State<Arc<App>>) -> Res
                 dl.facts { dt { "Engine ID for SNMPv3 informs" } dd { (servers::format_engine_id(&app)) } }
             }
             div.scroll tabindex="0" role="region" aria-label="List of trap servers" { table {
-                thead { tr { th { "Node" } th { "State" } @for label in COUNTER_LABELS { th.num { (label) } } } }
+                thead { tr { th { "Node" } th { "State" } @for label in COUNTER_LABELS { th.num { (tr(label)) } } } }
                 tbody { @for server in &servers { (server_row(&view, server)) } }
             } }
         }

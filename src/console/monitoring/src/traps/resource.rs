@@ -10,9 +10,9 @@ use elpis_console_core::resource::{Description, Draft, FormContent, Operations, 
 use elpis_console_core::ui::form::{self, FormState, Picker};
 use elpis_console_core::ui::list::Column;
 use elpis_console_core::ui::{View, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
-use elpis_monitor::setting::Setting;
+use elpis_monitor::setting::{FieldType, Setting};
 use elpis_store::{AnyCommand, CreateOnly, SaveMode, ScopedStore};
 use maud::Markup;
 use std::marker::PhantomData;
@@ -54,8 +54,11 @@ impl<T: TrapObject> Resource for Objects<T> {
             Column::new("name", tr("Name"), |one: &Response| one.name.clone()).primary().markup(name_cell),
         ];
         for setting in T::COLUMNS.iter().filter_map(|name| T::SETTINGS.iter().find(|one| one.name == *name)) {
-            let value = |one: &Response| one.settings.get(setting.name).cloned().unwrap_or_default();
-            let column = Column::new(setting.name, setting.label, value);
+            let value = |one: &Response| {
+                let value = one.settings.get(setting.name).map_or("", String::as_str);
+                if matches!(setting.field_type, FieldType::Choice(_)) { tr(value) } else { value }.to_owned()
+            };
+            let column = Column::new(setting.name, tr(setting.label), value);
             columns.push(if columns.len() == 1 { column } else { column.hide_on_phone() });
         }
         columns
@@ -91,8 +94,8 @@ impl<T: TrapObject> Resource for Objects<T> {
             } }
         };
         FormContent {
-            above: html! { @for warning in row.iter().flat_map(|entry| &entry.warnings) { p.note { (warning) } } },
-            intro: html! { p { (T::DESCRIPTION.purpose) } },
+            above: html! { @for warning in row.iter().flat_map(|entry| &entry.warnings) { p.note { (localize(warning)) } } },
+            intro: html! { p { (tr(T::DESCRIPTION.purpose)) } },
             fields: html! { (settings(false)) @if !T::ADVANCED.is_empty() { (form::advanced(tr("Advanced settings"), &settings(true))) } },
         }
     }
@@ -101,8 +104,8 @@ impl<T: TrapObject> Resource for Objects<T> {
 fn name_cell(Response { name, warnings, settings }: &Response) -> Markup {
     html! {
         (name)
-        @if settings.get(tr("disabled")).is_some_and(|value| value == "yes") { " " (labelled_badge("held", tr("disabled"))) }
+        @if settings.get("disabled").is_some_and(|value| value == "yes") { " " (labelled_badge("held", tr("disabled"))) }
         @if !warnings.is_empty() { " " (labelled_badge("warning", tr("needs attention"))) }
-        @for warning in warnings { span.under-line { (warning) } }
+        @for warning in warnings { span.under-line { (localize(warning)) } }
     }
 }

@@ -15,7 +15,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::query::Query;
 use elpis_console_core::ui::list::{Column, List, ListPage, ListQuery, search_words};
 use elpis_console_core::ui::{ErrorPage, View, ellipsize, url_encode};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use elpis_monitor::Status;
 use elpis_monitor::format::trim_stored_number;
 use elpis_store::{ModuleOrder, ModuleRow, ModuleSearch, ScopedStore};
@@ -48,7 +48,7 @@ async fn load<'a>(
 
 fn exact(row: Option<&ModuleRow>) -> String {
     row.filter(|row| row.state.status != Status::Unknown)
-        .map_or(tr(""), |row| trim_stored_number(&row.state.data))
+        .map_or("", |row| trim_stored_number(&row.state.data))
         .to_owned()
 }
 
@@ -57,7 +57,7 @@ fn list<'a>(range: &'a TimeRange, shows_agents: bool) -> List<'a, Row<'a>> {
         let ModuleRow { module, state, .. } = row.site.check;
         html! {
             a href={"/web-checks/" (module.id) @if !shows_agents { "?" (range.query()) }} { (ellipsize(&module.name, 120)) }
-            @if state.status != Status::Normal { small { (ellipsize(&state.last_error, 160)) } }
+            @if state.status != Status::Normal { small { (ellipsize(&localize(&state.last_error), 160)) } }
         }
     };
     let bars = move |row: &Row<'a>| chart::bars(&row.timeline, &elapsed(range), range.now, &range.zone);
@@ -68,27 +68,29 @@ fn list<'a>(range: &'a TimeRange, shows_agents: bool) -> List<'a, Row<'a>> {
             .primary()
             .markup(name),
         Column::display_only(tr("History"), bars).class("heartbeat"),
-        Column::new(tr(""), tr("Available"), |row: &Row<'a>| {
+        Column::new("", tr("Available"), |row: &Row<'a>| {
             site::availability(&row.timeline).map(|percent| percent.to_string()).unwrap_or_default()
         })
-        .markup(|row| site::describe_availability(&row.timeline))
+        .markup(
+            |row| html! { span data-label=(tr("Available")) {} (site::describe_availability(&row.timeline)) },
+        )
         .class("available")
         .numeric(),
-        Column::new(tr(""), tr("Last response"), |row: &Row<'a>| exact(row.site.response_time))
-            .markup(|row| row.site.response_time_link())
+        Column::new("", tr("Last response"), |row: &Row<'a>| exact(row.site.response_time))
+            .markup(|row| html! { span data-label=(tr("Last response")) {} (row.site.response_time_link()) })
             .class("response")
             .numeric(),
-        Column::new(tr(""), tr("Certificate"), |row: &Row<'a>| exact(row.site.certificate))
+        Column::new("", tr("Certificate"), |row: &Row<'a>| exact(row.site.certificate))
             .markup(|row| row.site.certificate_link())
             .numeric()
             .hide_on_phone(),
     ];
     if shows_agents {
-        let agent = Column::new(tr("agent"), tr("Agent"), |row: &Row<'a>| row.site.check.agent_alias.clone())
+        let agent = Column::new("agent", tr("Agent"), |row: &Row<'a>| row.site.check.agent_alias.clone())
             .markup(|row| html! { a href={"/agents/id:" (row.site.check.module.agent)} { (row.site.check.agent_alias) } });
         columns.insert(2, agent.class("agent").hide_on_phone());
     }
-    List::new(tr("web check"), columns).row_class(|row| row.site.state().0)
+    List::new(countable("web check"), columns).row_class(|row| row.site.state().0)
 }
 
 pub(super) async fn show(
@@ -121,8 +123,8 @@ pub(super) async fn show(
     let page = ListPage { rows: load(&store, &Site::find_all(&checks, &companions), &range).await?, total };
     let list = list(&range, true)
         .filters(html! {
-            (query.select("state", tr("State"), tr("Any state"), STATES.map(|(_, name)| (name, name))))
-            @for name in ["span", tr("from"), tr("to")] { (query.hidden(name)) }
+            (query.select("state", tr("State"), tr("Any state"), STATES.map(|(status, name)| (name, site::status_label(status)))))
+            @for name in ["span", "from", "to"] { (query.hidden(name)) }
         })
         .empty(html! { strong { "No web checks yet" } "Add a URL to monitor its availability, response time and certificate." });
     if query.wants_csv() {

@@ -15,7 +15,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::lookup;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, ellipsize};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::Status;
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::time::format_duration;
@@ -48,7 +48,7 @@ pub(super) async fn show(
     let availability =
         Box::pin(availability::panel::for_module(&app, &store, check.module.id, view.now)).await;
     let body = html! {
-        (agent_tabs::header(&view, &agent, tr("")))
+        (agent_tabs::header(&view, &agent, ""))
         (downtime)
         div.cols.agent-overview { div.stack { (picker::render(&range, &[])) (panels) } (availability) }
     };
@@ -93,7 +93,7 @@ pub(crate) async fn panels(
                     div { dt { "Available" } dd { (site::describe_availability(&timelines)) } }
                     @if site.certificate.is_some() { div { dt { "Certificate" } dd { (site.certificate_link()) } } }
                 }
-                @if let Some(row) = failing { p.note { (ellipsize(&row.state.last_error, 300)) } }
+                @if let Some(row) = failing { p.note { (ellipsize(&localize(&row.state.last_error), 300)) } }
                 (availability::chart::render(&timelines, &period, view.now, &range.zone))
             }
         }

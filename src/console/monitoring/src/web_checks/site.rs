@@ -4,9 +4,9 @@ use elpis_api::availability::format_percent;
 use elpis_availability::{Percent, State, Timeline, Totals};
 use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::labelled_badge;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in, trn};
 use elpis_monitor::check::http::outage::{is_availability, is_dependent, is_same_endpoint};
-use elpis_monitor::format::{count_of, format_span};
+use elpis_monitor::format::format_span;
 use elpis_monitor::{AgentId, Status};
 use elpis_store::ModuleRow;
 use maud::Markup;
@@ -49,7 +49,7 @@ impl<'a> Site<'a> {
                     )
                 })
             };
-            let host = endpoint(check).map(|(agent, target, _)| (agent, target, [tr(""); 2]));
+            let host = endpoint(check).map(|(agent, target, _)| (agent, target, [""; 2]));
             Site { check, response_time: find(endpoint(check)), certificate: find(host) }
         };
         checks
@@ -66,12 +66,8 @@ impl<'a> Site<'a> {
     /// Returns the CSS class and the label.
     pub(super) fn state(&self) -> (&'static str, &'static str) {
         match self.check.state.status {
-            _ if self.check.module.disabled || self.check.is_agent_disabled => {
-                (tr("disabled"), tr("disabled"))
-            }
-            Status::Normal => ("normal", "up"),
-            Status::Critical => ("critical", "down"),
-            status => (status.as_str(), state_label(status.as_str())),
+            _ if self.check.module.disabled || self.check.is_agent_disabled => ("disabled", tr("disabled")),
+            status => (status.as_str(), status_label(status)),
         }
     }
 
@@ -87,9 +83,17 @@ impl<'a> Site<'a> {
     pub(super) fn certificate_link(&self) -> Markup {
         value_link(self.certificate, |row| match row.state.data.parse::<f64>() {
             Ok(days) if days >= 730.0 => tr!("{} years left", (days / 365.0).floor()),
-            Ok(days) if days > 0.0 => tr!("{} left", count_of(days.floor(), "day")),
+            Ok(days) if days > 0.0 => trn!(days.floor(), "{count} day left", "{count} days left"),
             _ => tr("not valid").to_owned(),
         })
+    }
+}
+
+pub(super) fn status_label(status: Status) -> &'static str {
+    match status {
+        Status::Normal => tr_in("value", "up"),
+        Status::Critical => tr_in("value", "down"),
+        _ => state_label(status.as_str()),
     }
 }
 

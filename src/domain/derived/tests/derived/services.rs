@@ -72,7 +72,7 @@ fn the_root_cause_is_the_deepest_member_and_hides_other_groups() {
     site.set(1, Critical, None).group = 2;
     assert_eq!(outer(&site), (Some(Critical), "an input in another group is critical".into()));
     site.definitions.get_mut(&ModuleId(9)).unwrap().author_groups = Some(vec![1]);
-    assert_eq!(site.evaluate(9).members[0].condition, "was moved out of the author's groups");
+    assert_eq!(site.evaluate(9).members[0].condition.predicate(), "was moved out of the author's groups");
     site.set(1, Normal, None).is_disabled = true;
     assert_eq!(outer(&site), (None, "1 on a is disabled".into()));
     site.set(1, Normal, None).is_outdated = true;

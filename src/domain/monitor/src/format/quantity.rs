@@ -1,5 +1,7 @@
 //! Formats measurements for people: three significant digits, in the unit that suits the size.
 
+use elpis_i18n::{decimal, trn};
+
 const NO_BREAK_SPACE: &str = "\u{a0}";
 const MINUTE_S: f64 = 60.0;
 const HOUR_S: f64 = 3600.0;
@@ -38,8 +40,12 @@ pub fn format_quantity(number: f64, unit: &str) -> String {
     }
     match unit {
         "" => format_number(number),
+        // Certificate checks and predictions have this unit.
+        "days" => trn!(format_number(number), "{count} day", "{count} days").replace(' ', NO_BREAK_SPACE),
         // Almost full is not full.
-        "%" if (99.95..100.0).contains(&number) => format!("{:.2}{NO_BREAK_SPACE}%", number.min(99.99)),
+        "%" if (99.95..100.0).contains(&number) => {
+            decimal(format!("{:.2}{NO_BREAK_SPACE}%", number.min(99.99)))
+        }
         _ => format!("{}{NO_BREAK_SPACE}{unit}", format_number(number)),
     }
 }
@@ -84,7 +90,7 @@ pub fn format_number(number: f64) -> String {
         return "0".to_owned();
     }
     let (scaled, prefix) = match number.abs() {
-        size if !POSITIONAL.contains(&size) => return format!("{number:.2e}"),
+        size if !POSITIONAL.contains(&size) => return decimal(format!("{number:.2e}")),
         999.5e9.. => (number / 1e12, "T"),
         999.5e6.. => (number / 1e9, "G"),
         999.5e3.. => (number / 1e6, "M"),
@@ -92,7 +98,7 @@ pub fn format_number(number: f64) -> String {
         _ => (number, ""),
     };
     let scale = 10_f64.powi((2 - scaled.abs().log10().floor() as i32).max(0));
-    format!("{}{prefix}", (scaled * scale).round() / scale)
+    decimal(format!("{}{prefix}", (scaled * scale).round() / scale))
 }
 
 /// Formats a size in bytes, such as `512 B` or `3.05 MiB`.

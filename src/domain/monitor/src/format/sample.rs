@@ -1,11 +1,12 @@
 //! Formats the samples of modules.
 //!
-//! People see the *display* form. The *plain* form keeps the module's unit, and must not change: it is part of JSON,
-//! CSV and stored texts.
+//! People see the *display* form, in their language. The *plain* form keeps the module's unit, and must not change: it
+//! is part of JSON, CSV and stored texts.
 
 use super::{ellipsize, format_quantity};
 use crate::normalize::format_tiny;
 use crate::{Module, ModuleType, ValueKind};
+use elpis_i18n::{Language, tr_in};
 
 const MAX_VALUE_CHARS: usize = 120;
 const MAX_UNIT_CHARS: usize = 20;
@@ -18,7 +19,7 @@ impl Module {
 
     /// Returns the plain form of a stored value, such as `0.0532 s`.
     pub fn format_value(&self, data: &str) -> String {
-        format_sample(self.module_type, &self.unit, data, plain_quantity)
+        Language::ENGLISH.with(|| format_sample(self.module_type, &self.unit, data, plain_quantity))
     }
 }
 
@@ -33,6 +34,7 @@ pub fn reformat_value(data: &str, plain: &str) -> String {
     match data.parse::<f64>() {
         // A value that was left as it is may be a text, such as a version.
         Ok(number) if plain != data && plain == plain_quantity(number, unit) => format_quantity(number, unit),
+        Ok(_) if plain == "up" || plain == "down" => up_or_down(plain == "up").to_owned(),
         _ => plain.to_owned(),
     }
 }
@@ -69,14 +71,16 @@ fn format_sample(
     let unit = ellipsize(unit, MAX_UNIT_CHARS);
     match (data.parse::<f64>(), module_type.kind()) {
         _ if data.is_empty() => "–".to_owned(),
-        (Ok(number), ValueKind::Boolean) if unit.is_empty() => {
-            if number == 0.0 { "down" } else { "up" }.to_owned()
-        }
+        (Ok(number), ValueKind::Boolean) if unit.is_empty() => up_or_down(number != 0.0).to_owned(),
         (Err(_), _) | (_, ValueKind::Text) => {
             with_unit(ellipsize(data.lines().next().unwrap_or(""), MAX_VALUE_CHARS), &unit)
         }
         (Ok(number), _) => quantity(number, &unit),
     }
+}
+
+fn up_or_down(is_up: bool) -> &'static str {
+    if is_up { tr_in("value", "up") } else { tr_in("value", "down") }
 }
 
 fn plain_quantity(number: f64, unit: &str) -> String {

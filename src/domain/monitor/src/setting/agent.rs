@@ -4,6 +4,7 @@ use super::{FieldType, Setting, check_length, format_bool, parse_bool, parse_lin
 use crate::tags::Tags;
 use crate::time::{Unit, parse_duration_in};
 use crate::{Agent, AgentMode, ModuleId, custom_field};
+use elpis_i18n::mark;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of additional addresses, and of custom fields, per agent.
@@ -238,7 +239,7 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
         label: "Mode",
         help: "learning = reports can add modules and update the agent; fixed = reports only deliver values; \
             auto-disable = like learning, but the agent is disabled when it stops reporting",
-        field_type: FieldType::Choice(&["learning", "fixed", "auto-disable"]),
+        field_type: FieldType::Choice(&[mark("learning"), mark("fixed"), mark("auto-disable")]),
         applies_to: always,
         get: |a| {
             MODES

@@ -1,5 +1,6 @@
 //! Five-field schedules as in crontab(5), evaluated in a time zone. Modules use Pandora FMS's dialect: see [`crate::cron`].
 
+use elpis_i18n::mark;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::{Offset, TimeZone};
@@ -38,11 +39,11 @@ struct Field {
     names: &'static [&'static str],
 }
 
-const MINUTE: Field = Field { label: "minute", min: 0, max: 59, names: &[] };
-const HOUR: Field = Field { label: "hour", min: 0, max: 23, names: &[] };
+const MINUTE: Field = Field { label: mark("minute"), min: 0, max: 59, names: &[] };
+const HOUR: Field = Field { label: mark("hour"), min: 0, max: 23, names: &[] };
 const DAY: Field = Field { label: "day of the month", min: 1, max: 31, names: &[] };
-const MONTH: Field = Field { label: "month", min: 1, max: 12, names: &MONTHS };
-const WEEKDAY: Field = Field { label: "weekday", min: 0, max: 7, names: &WEEKDAYS };
+const MONTH: Field = Field { label: mark("month"), min: 1, max: 12, names: &MONTHS };
+const WEEKDAY: Field = Field { label: mark("weekday"), min: 0, max: 7, names: &WEEKDAYS };
 
 impl Field {
     fn parse_value(&self, text: &str) -> Result<u32, String> {

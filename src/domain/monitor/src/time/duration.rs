@@ -1,6 +1,7 @@
 //! Parses and formats durations: `90`, `15 min`, `1h30m`, `1.5 hours`, `01:30:00`, `PT90M`.
 
 use super::{DAY_S, is_digits, normalize};
+use elpis_i18n::mark;
 use std::ops::RangeInclusive;
 
 const EXAMPLES: &str = "write 90 s, 15 min, 1h30m, 2 hours or 7 d";
@@ -41,9 +42,9 @@ impl Unit {
 
     fn name(self) -> &'static str {
         match self {
-            Unit::Seconds => "seconds",
-            Unit::Hours => "hours",
-            Unit::Days => "days",
+            Unit::Seconds => mark("seconds"),
+            Unit::Hours => mark("hours"),
+            Unit::Days => mark("days"),
         }
     }
 }

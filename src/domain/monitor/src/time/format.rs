@@ -1,10 +1,9 @@
-//! Formats times and weekdays for responses.
+//! Formats times and weekdays for display, in the current language.
 
 use super::offset_at;
+use elpis_i18n::{date_format, tr, weekday_name};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
-
-const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
 fn zoned(at: i64, zone: &TimeZone) -> Zoned {
     Timestamp::from_second(at)
@@ -26,7 +25,8 @@ fn format_clock(time: &Zoned) -> String {
 pub fn format_time(at: i64, now: i64, zone: &TimeZone) -> String {
     let time = zoned(at, zone);
     let date = if time.year() == zoned(now, zone).year() { "%a %-d %b" } else { "%a %-d %b %Y" };
-    format!("{} {}", time.strftime(date), format_clock(&time))
+    let date = date_format(date, time.month(), time.weekday().to_monday_one_offset());
+    format!("{} {}", time.strftime(&date), format_clock(&time))
 }
 
 /// Formats a range of Unix times as `Sat 26 Dec 22:00 to 24:00, Europe/Madrid`.
@@ -37,9 +37,13 @@ pub fn format_time_range(from: i64, to: i64, now: i64, zone: &TimeZone) -> Strin
         (false, true) => "24:00".to_owned(),
         (false, false) => format_time(to, now, zone),
     };
-    let change =
-        if offset_at(zone, from) == offset_at(zone, to) { "" } else { " (the clocks change in between)" };
-    format!("{} to {end}, {}{change}", format_time(from, now, zone), zone_name(zone))
+    let range = tr!("{from} to {to}", from = format_time(from, now, zone), to = end);
+    let range = format!("{range}, {}", zone_name(zone));
+    if offset_at(zone, from) == offset_at(zone, to) {
+        range
+    } else {
+        tr!("{range} (the clocks change in between)")
+    }
 }
 
 /// Returns the zone's name, such as `Europe/Madrid`.
@@ -56,16 +60,16 @@ pub fn zone_name(zone: &TimeZone) -> &str {
 /// Formats flags for Monday to Sunday as `Mon to Fri`, `Sat, Sun` or `every day`.
 pub fn format_weekdays(days: [bool; 7]) -> String {
     if days == [true; 7] {
-        return "every day".to_owned();
+        return tr("every day").to_owned();
     }
-    format_runs((0..7).filter(|day| days[*day]), |day| WEEKDAYS[day].to_owned())
+    format_runs((0..7).filter(|day| days[*day]), |day| weekday_name(day as i8 + 1)[1].to_owned())
 }
 
 /// Lists ascending values, with three or more consecutive ones as a range: `1, 5 to 9`.
 pub(super) fn format_runs(values: impl Iterator<Item = usize>, name: impl Fn(usize) -> String) -> String {
     let values: Vec<usize> = values.collect();
     let run = |run: &[usize]| match run {
-        [first, _, .., last] => format!("{} to {}", name(*first), name(*last)),
+        [first, _, .., last] => tr!("{from} to {to}", from = name(*first), to = name(*last)),
         _ => run.iter().map(|value| name(*value)).collect::<Vec<_>>().join(", "),
     };
     values.chunk_by(|a, b| a + 1 == *b).map(run).collect::<Vec<_>>().join(", ")

@@ -1,13 +1,14 @@
 //! Parses and describes recurring schedules: `daily 02:00`, `mon-fri 22:00`, `1 02:00`, `last 23:00`,
 //! `@weekly`, or a cron pattern.
 
-use super::crontab::{LAST_DAY, MONTHS};
+use super::crontab::LAST_DAY;
 use super::format::format_runs;
 use super::instant::day_of_month;
 use super::{
     Crontab, DAY_S, format_time_of_day, format_weekdays, is_digits, normalize, parse_time_of_day,
     parse_weekdays,
 };
+use elpis_i18n::{month_name, tr};
 
 const EXAMPLES: &str = "write daily 02:00, mon-fri 22:00, 1 02:00 (the first of each month), last 23:00 or a cron pattern such as \"0 2 * * 6\"";
 const SHORTCUTS: [(&str, &str); 7] = [
@@ -114,41 +115,33 @@ impl Crontab {
                     .collect::<Vec<_>>()
                     .join(", ")
             }
-            (24, _) => format!("minute {} of every hour", numbers(self.minutes)),
-            _ => format!("minute {} of hour {}", numbers(self.minutes), numbers(self.hours)),
+            (24, _) => tr!("minute {} of every hour", numbers(self.minutes)),
+            _ => tr!("minute {} of hour {}", numbers(self.minutes), numbers(self.hours)),
         };
         let weekdays = format_weekdays([1, 2, 3, 4, 5, 6, 0].map(|day| self.weekdays >> day & 1 == 1));
         let fixed_dates = self.days & !LAST_DAY;
         let dates = match (fixed_dates, self.days & LAST_DAY) {
-            (0, _) => "the last day".to_owned(),
-            (_, 0) => format!("day {}", numbers(fixed_dates)),
-            _ => format!("day {} and the last day", numbers(fixed_dates)),
+            (0, _) => tr("the last day").to_owned(),
+            (_, 0) => tr!("day {}", numbers(fixed_dates)),
+            _ => tr!("day {} and the last day", numbers(fixed_dates)),
         };
         let days = match (fixed_dates.count_ones() == 31, self.weekdays.count_ones() == 7) {
             (true, true) => weekdays,
-            (true, false) | (false, true) if self.either_day => "every day".to_owned(),
-            (true, false) => format!("every {weekdays}"),
-            (false, true) => format!("on {dates} of the month"),
-            (false, false) if self.either_day => format!("on {dates} of the month and also every {weekdays}"),
-            (false, false) => format!("on {dates} of the month if it is a {weekdays}"),
+            (true, false) | (false, true) if self.either_day => tr("every day").to_owned(),
+            (true, false) => tr!("every {weekdays}"),
+            (false, true) => tr!("on {dates} of the month"),
+            (false, false) if self.either_day => tr!("on {dates} of the month and also every {weekdays}"),
+            (false, false) => tr!("on {dates} of the month if it is a {weekdays}"),
         };
-        let months = match self.months.count_ones() {
-            12 => String::new(),
-            _ => format!(
-                " in {}",
-                format_runs(values(self.months), |month| capitalize(&MONTHS[month - 1][..3]))
+        let months = format_runs(values(self.months), |month| month_name(month as i8)[1].to_owned());
+        match self.months.count_ones() {
+            12 if self.days.trailing_zeros() > 28 => tr!(
+                "{days} at {times} (months without that day are skipped; write \"last\" for the last day of every month)"
             ),
-        };
-        let skipped = match self.days.trailing_zeros() > 28 && months.is_empty() {
-            true => " (months without that day are skipped; write \"last\" for the last day of every month)",
-            false => "",
-        };
-        format!("{days}{months} at {times}{skipped}")
+            12 => tr!("{days} at {times}"),
+            _ => tr!("{days} in {months} at {times}"),
+        }
     }
-}
-
-fn capitalize(name: &str) -> String {
-    format!("{}{}", name[..1].to_uppercase(), &name[1..])
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::alert::name_list::{entry_for, pattern_for};
 use crate::alert::{format_rule_channels, parse_rule_channels};
 use crate::setting::{FieldType, Setting, format_bool, parse_bool, parse_line, parse_u32};
 use crate::time::{Unit, format_duration, parse_duration_in};
+use elpis_i18n::mark;
 
 /// The start of the name of every module that represents a trap alert.
 const MODULE_PREFIX: &str = "Trap: ";
@@ -15,8 +16,15 @@ const MAX_DURATION_S: u32 = 365 * 86_400;
 /// Maximum length of an alert's text, in characters.
 const MAX_TEXT_CHARS: usize = 1000;
 /// The generic types from 0, after `any`. The last stands for all further types.
-const TYPES: &[&str] =
-    &["any", "cold-start", "warm-start", "link-down", "link-up", "authentication-failure", "other"];
+const TYPES: &[&str] = &[
+    mark("any"),
+    "cold-start",
+    "warm-start",
+    "link-down",
+    "link-up",
+    "authentication-failure",
+    mark("other"),
+];
 const OTHER_TYPE: u8 = 5;
 
 /// The severity of a trap rule's alerts. The discriminants are stored, and are those of [`crate::Severity`].

@@ -130,6 +130,7 @@ pub(super) fn option(operation: &str, field: &Field) -> clap::Arg {
         FieldType::Boolean => argument.value_name("YES|NO").help(field.help),
         FieldType::Range => argument.value_name("RANGE").help(field.help).allow_hyphen_values(true),
         FieldType::Choice(_) => argument.value_name("WORD").help(field.help),
+        FieldType::Language => argument.value_name("LANGUAGE").help(field.help),
         FieldType::Secret => argument
             .value_name("FILE")
             .help(format!("{} (read from FILE; \"-\" for standard input)", field.help)),

@@ -603,8 +603,11 @@ impl Lane {
         let agent_suffix = agent.as_deref().map_or_else(String::new, |agent| format!(" (agent '{agent}')"));
         // A held report has left the spool, so it cannot be copied to `bad/`.
         let is_held = matches!(origin, Origin::Held { .. });
-        let fate = if is_held { "was held, and is now discarded" } else { "was rejected" };
-        let text = format!("Report {name}{agent_suffix} {fate}: {why}");
+        let report = format!("{name}{agent_suffix}");
+        let text = match is_held {
+            true => format!("Report {report} was held, and is now discarded: {why}"),
+            false => format!("Report {report} was rejected: {why}"),
+        };
         if why == QUARANTINE_REASON {
             tracing::error!(file = name, agent, "report quarantined after two crashes");
             self.open_batch.builder.add_event(Event {

@@ -135,7 +135,7 @@ async fn derived_modules_follow_their_inputs_through_outages_and_a_failover() {
     };
     set_load(3).await;
     assert_eq!(status(hosts).await.0, "unknown");
-    assert_eq!(status(job).await, ("unknown", "has an agent that stopped reporting"));
+    assert_eq!(status(job).await, ("unknown", elpis_derived::Condition::Outdated));
     set_load(0).await;
 
     world.send_values("web-1", &[("HTTP", "generic_proc", "0"), ("Share", "", "1")]).await;

@@ -12,6 +12,7 @@ use elpis_derived::{
     Definition, Definitions, Evaluation, Formula, InputName, Kind, MAX_DEPTH, Member, ModuleInfo, Snapshot,
     evaluate,
 };
+use elpis_i18n::tr;
 use elpis_monitor::AgentId;
 use elpis_monitor::tags::{ModuleRef, Tags};
 use elpis_monitor::{Agent, GroupId, ModuleId, alert};
@@ -148,7 +149,7 @@ impl TreeBuilder<'_> {
                 member = Member {
                     module: None,
                     agent: None,
-                    label: "A member in another group".to_owned(),
+                    label: tr("A member in another group").to_owned(),
                     group: 0,
                     ..member
                 };

@@ -52,15 +52,15 @@ impl Command for ClearTrapAlert {
         let is_trap_alert =
             module_type == i64::from(ModuleType::ASYNC_STRING.id()) && is_alert_module_name(&name);
         let refusal = match () {
-            () if !is_trap_alert => {
-                Some("is not a trap alert; `elpis problem list` shows the IDs of problems")
-            }
-            () if status == Status::Normal as i64 => Some("is already cleared"),
-            () if disabled != 0 => Some("is disabled; enable the module first"),
+            () if !is_trap_alert => Some(format!(
+                "{name} on {alias} is not a trap alert; `elpis problem list` shows the IDs of problems"
+            )),
+            () if status == Status::Normal as i64 => Some(format!("{name} on {alias} is already cleared")),
+            () if disabled != 0 => Some(format!("{name} on {alias} is disabled; enable the module first")),
             () => None,
         };
         if let Some(why) = refusal {
-            return Err(StoreError::invalid(format!("{name} on {alias} {why}")).into());
+            return Err(StoreError::invalid(why).into());
         }
         let agent = if agent_name == CATCH_ALL_AGENT { 0 } else { agent };
         let request =

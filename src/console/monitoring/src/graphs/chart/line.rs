@@ -1,6 +1,7 @@
 //! PURE: The shape and the statistics of one module's line.
 
 use elpis_api::reports::ReportSeries;
+use elpis_i18n::{tr, tr_in};
 use elpis_monitor::format::{ellipsize, format_quantity, format_seconds};
 use elpis_monitor::graph::Point;
 use elpis_monitor::{Module, ModuleId};
@@ -110,42 +111,49 @@ impl Line {
     /// Describes a point for the tooltip.
     pub(super) fn describe(&self, point: &Point, with_extremes: bool) -> String {
         match &self.unit {
-            AxisUnit::Boolean if point.min != 0.0 => "up".to_owned(),
-            AxisUnit::Boolean if point.max != 0.0 => "down at times".to_owned(),
-            AxisUnit::Boolean => "down".to_owned(),
+            AxisUnit::Boolean if point.min != 0.0 => tr_in("value", "up").to_owned(),
+            AxisUnit::Boolean if point.max != 0.0 => tr("down at times").to_owned(),
+            AxisUnit::Boolean => tr_in("value", "down").to_owned(),
             AxisUnit::Number(unit) if with_extremes && point.min != point.max => {
                 let [mean, min, max] = [point.mean, point.min, point.max].map(|value| quantity(value, unit));
-                format!("{mean} ({min} to {max})")
+                tr!("{mean} ({min} to {max})")
             }
             AxisUnit::Number(unit) => quantity(point.mean, unit),
         }
     }
 
     /// Returns the names and values that sum up the time range. The average is weighted by time, and omits gaps.
-    pub(super) fn statistics(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn statistics(&self, only_extremes: bool) -> Vec<(&'static str, String)> {
         let points = &self.series.points;
         let Some((min, max)) =
             points.iter().map(|p| (p.min, p.max)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
         else {
-            return vec![("", "no data".to_owned())];
+            return vec![("", tr("no data").to_owned())];
         };
         let seconds = |point: &Point| (point.to - point.from).max(1) as f64;
         let total_s: f64 = points.iter().map(seconds).sum();
         match &self.unit {
+            AxisUnit::Boolean if only_extremes => Vec::new(),
             AxisUnit::Boolean => {
                 let failed = points.iter().filter(|point| point.min == 0.0);
                 let down_s: f64 =
                     failed.map(|point| seconds(point) * (1.0 - point.mean / point.max.max(1.0))).sum();
-                let times = [("up", total_s - down_s), ("down", down_s)];
+                let times = [(tr_in("value", "up"), total_s - down_s), (tr_in("value", "down"), down_s)];
                 times.map(|(name, time_s)| (name, format_seconds(time_s.round() as i64))).to_vec()
             }
             AxisUnit::Number(unit) => {
                 let mean: f64 = points.iter().map(|point| point.mean * (seconds(point) / total_s)).sum();
-                let values = [("min", min), ("avg", mean.max(min).min(max)), ("max", max)];
-                values.map(|(name, value)| (name, quantity(value, unit))).to_vec()
+                let [min_name, mean_name, max_name] = statistic_names();
+                let mean = (!only_extremes).then_some((mean_name, mean.max(min).min(max)));
+                let values = [Some((min_name, min)), mean, Some((max_name, max))].into_iter().flatten();
+                values.map(|(name, value)| (name, quantity(value, unit))).collect()
             }
         }
     }
+}
+
+pub(super) fn statistic_names() -> [&'static str; 3] {
+    [tr_in("statistic", "min"), tr_in("statistic", "avg"), tr_in("statistic", "max")]
 }
 
 fn quantity(value: f64, unit: &str) -> String {

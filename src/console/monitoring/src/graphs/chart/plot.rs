@@ -2,6 +2,7 @@
 //! the browser needs no formatter. `graphs-canvas.js` declares the same types.
 
 use super::{Chart, Line, Marker, Size};
+use elpis_i18n::{decimal, tr};
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::graph::Point;
 use elpis_monitor::time::zone_name;
@@ -93,6 +94,7 @@ impl<'a> Plot<'a> {
 
 /// A threshold is shown as it was configured, so it needs its unit, which may differ from that of the axis.
 fn threshold_label(chart: &Chart, kind: &str, value: f64) -> String {
+    let (kind, value) = (tr(kind), decimal(value.to_string()));
     match chart.units.first() {
         Some(AxisUnit::Number(unit)) if !unit.is_empty() => {
             format!("{kind} {value}\u{a0}{}", ellipsize(unit, 12))
@@ -182,8 +184,8 @@ fn areas(chart: &Chart) -> Vec<Area> {
     });
     let first = chart.first_value_at.filter(|at| chart.unknown.first().is_none_or(|(begin, _)| begin >= at));
     zones
-        .chain(chart.unknown.iter().map(|span| period("gap", "unknown", *span)))
-        .chain(first.map(|first| period("blank", "no earlier data", (from, first))))
+        .chain(chart.unknown.iter().map(|span| period("gap", tr("unknown"), *span)))
+        .chain(first.map(|first| period("blank", tr("no earlier data"), (from, first))))
         .chain(chart.highlight.map(|span| period("highlight", "", span)))
         .filter(|area| area.span.0 <= area.span.1)
         .collect()

@@ -16,7 +16,7 @@ fn chart(module_type: &str, samples: &[(i64, i64, f64)]) -> Chart {
 }
 
 fn statistics(chart: &Chart) -> Vec<String> {
-    chart.lines[0].statistics().into_iter().map(|(name, value)| format!("{name} {value}")).collect()
+    chart.lines[0].statistics(false).into_iter().map(|(name, value)| format!("{name} {value}")).collect()
 }
 
 #[test]

@@ -15,9 +15,9 @@ pub(super) fn confirming_nodes(reason: &str) -> Option<&str> {
 /// Adds the remark to a result's error or note.
 pub(super) fn add_nodes(result: &mut CheckResult, nodes: &str) {
     let reason = result.found.as_mut().err().unwrap_or(&mut result.note);
-    let remark = format!(" {PREFIX}{nodes})");
-    let kept: String = reason.chars().take(MAX_REASON_CHARS.saturating_sub(remark.len())).collect();
-    (kept + &remark).trim_start().clone_into(reason);
+    let with_remark = |reason: &str| format!("{reason} (confirmed from {nodes})");
+    let kept: String = reason.chars().take(MAX_REASON_CHARS.saturating_sub(with_remark("").len())).collect();
+    with_remark(&kept).trim_start().clone_into(reason);
 }
 
 #[cfg(test)]

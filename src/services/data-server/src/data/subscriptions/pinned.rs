@@ -140,18 +140,19 @@ impl Subscriptions {
         {
             return Coverage::Monitored(since);
         }
-        let reasons: Vec<String> =
-            nodes.iter().map(|node| format!("{node} {}", self.obstacle(node, shard))).collect();
+        let reasons: Vec<String> = nodes.iter().map(|node| self.obstacle(node, shard)).collect();
         Coverage::PinnedNodesUnavailable(format!("no pinned node can run this check: {}", reasons.join(", ")))
     }
 
-    /// Returns why a node does not run a pinned check of this shard, to follow the node's name.
-    fn obstacle(&self, node: &str, shard: u16) -> &'static str {
+    /// Returns why a node does not run a pinned check of this shard.
+    fn obstacle(&self, node: &str, shard: u16) -> String {
         match self.nodes.get(node) {
-            None => "is not in the cluster",
-            Some(false) => "is down",
-            Some(true) if self.has_offer(node, shard) => "does not support this type of check",
-            Some(true) => "has no reachable network server",
+            None => format!("{node} is not in the cluster"),
+            Some(false) => format!("{node} is down"),
+            Some(true) if self.has_offer(node, shard) => {
+                format!("{node} does not support this type of check")
+            }
+            Some(true) => format!("{node} has no reachable network server"),
         }
     }
 }
