@@ -97,8 +97,8 @@ async fn lookup_panel(view: &View, app: &App, text: &str) -> Result<Markup, ApiE
             @if let Some(found) = &found { dl.facts {
                 dt { "OID" } dd.mono { (found.oid) }
                 dt { "Name" } dd.mono { @if found.name.is_empty() { "none" } @else { (found.name) } }
-                @if !found.values.is_empty() { dt { "Values" } dd { (found.values.join(", ")) } }
-                @if !found.description.is_empty() { dt { "Description" } dd { (found.description) } }
+                @if !found.values.is_empty() { dt { "Values" } dd translate="no" { (found.values.join(", ")) } }
+                @if !found.description.is_empty() { dt { "Description" } dd translate="no" { (found.description) } }
             } }
         }
     } })

@@ -43,7 +43,7 @@ fn describe(origin: policies::ModuleOrigin) -> ModuleOrigin {
 }
 
 fn setting_value(value: &str) -> Markup {
-    html! { @if value.is_empty() { "not set" } @else { span.mono { (ellipsize(value, 120)) } } }
+    html! { @if value.is_empty() { "not set" } @else { span.mono translate="no" { (ellipsize(value, 120)) } } }
 }
 
 /// Renders the panel on a module's page, or nothing if no policy manages the module.
@@ -69,7 +69,7 @@ pub async fn module_panel(view: &View, store: &ScopedStore, row: &ModuleRow) -> 
                 @for setting in overridden {
                     dt { "Overridden" }
                     dd {
-                        (setting.name) ": " (setting_value(&setting.value))
+                        span translate="no" { (setting.name) } ": " (setting_value(&setting.value))
                         span.under-line { "policy: " (setting_value(&setting.policy_value)) }
                         @if view.may_in(&RESET, row.group) {
                             button.button name="setting" value=(setting.name) disabled[!view.writable] { "Reset" span.vh { " " (setting.name) } }

@@ -15,15 +15,20 @@ use elpis_i18n::{html, localize, tr};
 use elpis_monitor::setting::compat::current_name;
 use elpis_store::templates::TemplateRow;
 use elpis_templates::{CheckItem, Table, Template, Values, VariableKind};
-use maud::Markup;
+use maud::{Markup, Render};
 use std::sync::Arc;
 
 const THRESHOLDS: [(&str, &str); 2] = [("warning", "Warning"), ("critical", "Critical")];
 
 /// Formats settings or conditions as `name: value; name: value`.
-fn format_pairs<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
+fn format_pairs<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)>) -> Markup {
     let pairs = pairs.into_iter().map(|(name, value)| format!("{}: {value}", current_name(name)));
-    pairs.collect::<Vec<_>>().join("; ")
+    verbatim(&pairs.collect::<Vec<_>>().join("; "))
+}
+
+/// Renders a name or syntax from the template's definition.
+fn verbatim(text: &str) -> Markup {
+    html! { span translate="no" { (text) } }
 }
 
 fn item_row(name: &str, definition: &Markup, settings: &Values, reason: &str, is_shipped: bool) -> Markup {
@@ -33,9 +38,9 @@ fn item_row(name: &str, definition: &Markup, settings: &Values, reason: &str, is
         *text = describe(is_shipped, text).to_owned();
     }
     html! { tr {
-        td.name { (name) (definition) @if !others.is_empty() { small translate="no" { (format_pairs(&others)) } } }
+        td.name { (verbatim(name)) (definition) @if !others.is_empty() { small { (format_pairs(&others)) } } }
         @for (key, label) in THRESHOLDS {
-            td { @if let Some(range) = settings.get(key) { span.phone-label { (tr(label)) } span.mono { (range) } } }
+            td { @if let Some(range) = settings.get(key) { span.phone-label { (tr(label)) } span.mono translate="no" { (range) } } }
         }
         td { (describe(is_shipped, reason)) }
     } }
@@ -50,10 +55,10 @@ fn check_row(check: &CheckItem, is_shipped: bool) -> Markup {
 }
 
 /// Renders a panel with a table, or nothing if there are no rows.
-fn panel(title: &str, note: &str, headings: &[&str], rows: &[Markup]) -> Markup {
+fn panel(title: impl Render, note: &Markup, headings: &[&str], rows: &[Markup]) -> Markup {
     html! { @if !rows.is_empty() { section.panel.stacked-list.template-items {
         header { h2 { (title) } }
-        @if !note.is_empty() { p.pad.muted { (note) } }
+        @if !note.0.is_empty() { p.pad.muted { (note) } }
         table {
             thead { tr { @for heading in headings { th { (heading) } } } }
             tbody { @for row in rows { (row) } }
@@ -61,7 +66,7 @@ fn panel(title: &str, note: &str, headings: &[&str], rows: &[Markup]) -> Markup 
     } } }
 }
 
-fn item_panel(title: &str, note: &str, rows: impl Iterator<Item = Markup>) -> Markup {
+fn item_panel(title: impl Render, note: &Markup, rows: impl Iterator<Item = Markup>) -> Markup {
     panel(
         title,
         note,
@@ -71,14 +76,12 @@ fn item_panel(title: &str, note: &str, rows: impl Iterator<Item = Markup>) -> Ma
 }
 
 fn table_panel(table: &Table, is_shipped: bool) -> Markup {
-    let mut note = vec![tr("These checks repeat for each row of an SNMP table.").to_owned()];
-    if !table.filter.is_empty() {
-        note.push(tr!("Rows must match {}.", format_pairs(&table.filter)));
-    }
-    if !table.add_when.is_empty() {
-        note.push(tr!("New rows must also match {}.", format_pairs(&table.add_when)));
-    }
-    item_panel(&table.name, &note.join(" "), table.checks.iter().map(|check| check_row(check, is_shipped)))
+    let note = html! {
+        "These checks repeat for each row of an SNMP table."
+        @if !table.filter.is_empty() { " Rows must match " (format_pairs(&table.filter)) "." }
+        @if !table.add_when.is_empty() { " New rows must also match " (format_pairs(&table.add_when)) "." }
+    };
+    item_panel(verbatim(&table.name), &note, table.checks.iter().map(|check| check_row(check, is_shipped)))
 }
 
 fn contents(row: &TemplateRow, template: &Template) -> Markup {
@@ -96,22 +99,22 @@ fn contents(row: &TemplateRow, template: &Template) -> Markup {
     });
     let variables = template.all_variables().into_iter().map(|variable| {
         html! { tr {
-            td.name.mono { (variable.name) }
+            td.name.mono translate="no" { (variable.name) }
             td { @match variable.kind { VariableKind::Text => "text", VariableKind::Number => "number", VariableKind::Credential => "credential", } }
             td { span.phone-label { "Default" } @match variable.default.as_deref() {
                 None => strong { "required" },
                 Some("") => span.muted { "empty" },
-                Some(value) => span.mono { (value) },
+                Some(value) => span.mono translate="no" { (value) },
             } }
             td { (describe_variable(row, &variable)) }
         } }
     });
     html! {
-        (item_panel(tr("Checks"), "", template.checks.iter().map(|check| check_row(check, is_shipped))))
+        (item_panel(tr("Checks"), &html! {}, template.checks.iter().map(|check| check_row(check, is_shipped))))
         @for table in &template.tables { (table_panel(table, is_shipped)) }
-        (item_panel(tr("Agent modules"), tr("These settings apply to modules that the software agent reports."), modules))
-        (panel(tr("Alert rules"), "", &[tr("Rule"), tr("Applies to"), tr("Settings")], &rules.collect::<Vec<_>>()))
-        (panel(tr("Variables"), "", &[tr("Variable"), tr("Type"), tr("Default"), tr("Description")], &variables.collect::<Vec<_>>()))
+        (item_panel(tr("Agent modules"), &html! { "These settings apply to modules that the software agent reports." }, modules))
+        (panel(tr("Alert rules"), &html! {}, &[tr("Rule"), tr("Applies to"), tr("Settings")], &rules.collect::<Vec<_>>()))
+        (panel(tr("Variables"), &html! {}, &[tr("Variable"), tr("Type"), tr("Default"), tr("Description")], &variables.collect::<Vec<_>>()))
     }
 }
 

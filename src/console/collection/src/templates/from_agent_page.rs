@@ -81,7 +81,7 @@ fn row(form: &FormState, candidate: &Candidate) -> Markup {
     html! { tr {
         td.mark { @if candidate.item.is_ok() { input type="checkbox" name=(name) checked[form.is_checked(&name)] aria-label={"Select " (candidate.name)}; } }
         td.text {
-            (candidate.name) span.under-line { (ellipsize(&details, 200)) }
+            (candidate.name) span.under-line translate=[candidate.item.is_ok().then_some("no")] { (ellipsize(&details, 200)) }
             @if let Some(host) = candidate.item.as_ref().ok().and_then(|item| item.fixed_target.as_ref()) {
                 span.under-line { strong { "Checks " (host) " for every agent." } }
             }
@@ -108,7 +108,7 @@ async fn render_selection(
         @if candidates.is_empty() { p.pad.muted { (form.get("agent")) " has no checks, and no modules with thresholds." } } @else { table {
             thead { tr {
                 th.mark { input.needs-script type="checkbox" data-select-page checked aria-label="Select all"; span.vh { "Select" } }
-                th { "Checks and thresholds of " (form.get("agent")) }
+                th.text { "Checks and thresholds of " (form.get("agent")) }
             } }
             tbody { @for candidate in candidates { (row(form, candidate)) } }
         } }

@@ -8,10 +8,10 @@ use crate::{Check, Module};
 /// Defines a setting that is stored in [`Check::parameters`]. `$parse` validates and normalizes a non-empty input. An empty
 /// input, or one that equals `$default`, removes the parameter.
 macro_rules! parameter {
-    ($name:literal, $label:literal, $help:literal, $field_type:expr, $parse:expr) => {
+    ($name:literal, $label:literal, $help:expr, $field_type:expr, $parse:expr) => {
         $crate::check::common::parameter!($name, $label, $help, $field_type, $parse, "")
     };
-    ($name:literal, $label:literal, $help:literal, $field_type:expr, $parse:expr, $default:expr) => {
+    ($name:literal, $label:literal, $help:expr, $field_type:expr, $parse:expr, $default:expr) => {
         $crate::setting::Setting {
             name: $name,
             label: $label,

@@ -10,6 +10,7 @@ use crate::plugin::arguments::refuse_secrets;
 use crate::plugin::wmi::selected_columns;
 use crate::setting::{FieldType, Setting, parse_line, parse_u32};
 use crate::{Check, Module, ModuleType, Pattern};
+use elpis_i18n::mark;
 
 const DEFAULT_CLIENT: &str = "wmic";
 const MAX_NAME_CHARS: usize = 160;
@@ -37,7 +38,7 @@ pub(super) static TYPE: CheckType = CheckType {
 static QUERY: Setting<Module> = parameter!(
     "wmi_query",
     "WQL query",
-    "Query whose first row has the value, such as SELECT FreeSpace FROM Win32_LogicalDisk",
+    mark("Query whose first row has the value, such as SELECT FreeSpace FROM Win32_LogicalDisk"),
     FieldType::Text,
     |input| match parse_argument(input)? {
         query if selected_columns(&query).is_empty() =>
