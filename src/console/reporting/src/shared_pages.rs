@@ -17,7 +17,7 @@ use elpis_console_core::http::routing::get;
 use elpis_console_core::ui::assets;
 use elpis_console_core::ui::layout::{html_document_with_head, html_response, theme};
 use elpis_console_core::ui::wall::{stale_after_s, stale_banner, without_links};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::time::format_duration;
 use elpis_reports::labels::format_in_zone;
 use elpis_store::ScopedStore;
@@ -47,7 +47,7 @@ async fn render_content(app: &App, store: &ScopedStore, link: &ShareLink) -> Res
             let cluster = app.node.get().await.ok();
             let context = RenderContext { now, zone: &zone, is_monitoring, cluster: cluster.as_deref() };
             let (summary, grid) = Box::pin(dashboards::render_shared(app, store, id, context)).await?;
-            let range = html! { span.sub { "Last " (format_duration(summary.range_s)) } };
+            let range = html! { span.sub { "Last " (localize(&format_duration(summary.range_s))) } };
             (summary.name, dashboards::refresh_s(summary.range_s), range, grid)
         }
         SharedObject::Map(id) => {
@@ -68,7 +68,8 @@ async fn render_content(app: &App, store: &ScopedStore, link: &ShareLink) -> Res
             (stale_banner(link.object.kind(), &updated, is_monitoring))
             @if link.state == LinkState::Limited { p.note {
                 strong { "Some groups may be missing. " }
-                "This " (link.object.kind()) " was changed by a user who cannot view them. Ask for a new link."
+                @if is_map { "This map was changed by a user who cannot view them. Ask for a new link." }
+                @else { "This dashboard was changed by a user who cannot view them. Ask for a new link." }
             } }
             @if let Some(at) = link.expires.filter(|at| at - now < EXPIRY_WARNING_S) {
                 p.note { "This link expires on " (format_in_zone(at, &zone, "%a %-d %b at %H:%M %Z")) "." }

@@ -6,6 +6,7 @@ use crate::shape::{Pen, Shape, stack};
 use crate::text::{LINE_BREAKS, Typesetter};
 use crate::theme::{BODY, CONTENT_HEIGHT, CONTENT_WIDTH, LINE, SMALL};
 use crate::{Block, Document, PdfError};
+use elpis_i18n::tr;
 
 /// More text than this would exceed the page limit in ordinary tables. Rejecting it before shaping limits memory use.
 const MAX_TEXT_BYTES: usize = 6_000_000;
@@ -42,7 +43,7 @@ pub(crate) fn paginate(document: &Document) -> Result<Vec<Page>, PdfError> {
     let count = pages.len();
     for (page, number) in pages.iter_mut().zip(1..) {
         let mut footer = footer.clone();
-        let label = typesetter.label(&format!("Page {number} of {count}"), SMALL, PAGE_NUMBER_WIDTH);
+        let label = typesetter.label(&tr!("Page {number} of {count}"), SMALL, PAGE_NUMBER_WIDTH);
         footer.shapes.push(Shape::Text((CONTENT_WIDTH - label.width, 5.0), label));
         page.push((CONTENT_HEIGHT + 16.0, footer));
     }

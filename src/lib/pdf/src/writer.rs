@@ -5,6 +5,7 @@ use crate::shape::{Pen, Point, Shape};
 use crate::text::{Line, Word, single_line};
 use crate::theme::{Colour, MARGIN, PAGE_HEIGHT, PAGE_WIDTH};
 use crate::{Document, PdfError};
+use elpis_i18n::Language;
 use krilla::color::rgb;
 use krilla::destination::XyzDestination;
 use krilla::geom::{self, PathBuilder};
@@ -23,6 +24,7 @@ pub(crate) fn write(document: &Document, pages: Vec<Page>) -> Result<Vec<u8>, Pd
     pdf.set_metadata(
         Metadata::new()
             .title(single_line(&document.title))
+            .language(Language::current().code().to_owned())
             .creator("Elpis".to_owned())
             .creation_date(utc_date(document.created_at)),
     );

@@ -23,6 +23,8 @@ pub struct ReportSchedule {
     pub report_name: Option<String>,
     /// `pdf`, `csv` or `html`.
     pub format: String,
+    /// The code of the language of the report and its email, such as `es`; empty = English.
+    pub language: String,
     /// The email addresses.
     pub recipients: Vec<String>,
     /// `daily`, `weekly` or `monthly`.
@@ -113,6 +115,9 @@ pub struct SaveReportScheduleRequest {
     /// `pdf` (the default), `csv` or `html`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
+    /// The language of the email and of a PDF or HTML report, such as `es`; English by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
     /// The user with whose permissions the report is generated; the caller by default. Required on the local socket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,

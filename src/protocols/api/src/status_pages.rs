@@ -15,6 +15,8 @@ pub struct StatusPage {
     pub title: String,
     /// Public text below the heading.
     pub description: String,
+    /// The code of the language that visitors see, such as `es`; empty = English.
+    pub language: String,
     /// The group whose users manage the page, and whose agents it can show; empty = all groups.
     pub group: String,
     /// Whether the page announces downtimes.

@@ -11,6 +11,7 @@ pub mod calendar;
 mod commands;
 pub mod delivery;
 pub mod generation;
+mod language;
 mod limit;
 pub mod planning;
 mod read;
@@ -44,9 +45,9 @@ pub(crate) const ENTITY: Entity = Entity {
         ("treport_email", &[(Worker, "SD"), (Console, "SI")]),
     ],
     statements: by_role! {
-        Worker: planning::STATEMENTS, delivery::STATEMENTS;
+        Worker: planning::STATEMENTS, delivery::STATEMENTS, language::STATEMENTS;
         Console: read::STATEMENTS, commands::STATEMENTS, generation::STATEMENTS, planning::IS_IN_USE,
-            limit::STATEMENTS;
+            limit::STATEMENTS, language::STATEMENTS;
     },
     expiry: &[("treport_run", planning::DELETE_OLD_RUNS, planning::RUN_RETENTION_DAYS)],
     rewinds: &[
@@ -99,6 +100,8 @@ pub struct Schedule {
     pub report: String,
     /// One of [`FORMATS`].
     pub format: String,
+    /// The code of the language of the report and its email; empty = English.
+    pub language: String,
     /// The email addresses.
     pub recipients: Vec<String>,
     /// When the report is sent.
@@ -116,7 +119,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Decodes a row of [`select_schedules`].
+    /// Decodes a row of [`select_schedules`], which lacks the [`language`].
     fn from_row(row: &sqlx::mysql::MySqlRow) -> Result<Schedule, sqlx::Error> {
         use sqlx::Row;
         let frequency = calendar::Frequency::parse(row.try_get("frequency")?);
@@ -128,6 +131,7 @@ impl Schedule {
             owner_registered: row.try_get("registered")?,
             report: row.try_get("report")?,
             format: row.try_get("format")?,
+            language: String::new(),
             recipients: split_addresses(row.try_get("recipients")?),
             recurrence: Recurrence {
                 frequency: frequency.map_err(|why| sqlx::Error::Decode(why.into()))?,

@@ -21,7 +21,7 @@ use crate::db::scoped::{BindScope, in_scope, scoped_reads};
 use crate::db::statements::{by_role, statements};
 use crate::{Scope, ScopedStore, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
-use elpis_monitor::setting::{FieldType, Setting, format_bool, parse_bool, parse_line};
+use elpis_monitor::setting::{FieldType, Setting, format_bool, parse_bool, parse_language, parse_line};
 use sqlx::mysql::MySqlConnection;
 
 /// Maximum length of a page's name.
@@ -30,7 +30,7 @@ const MAX_TITLE_CHARS: usize = 100;
 
 statements! {
     PAGES = concat!("SELECT p.id_page, p.name, p.title, p.description, p.id_group, g.name, p.show_downtimes, p.on_listener, \
-        p.logo_sha256, p.components FROM tstatus_page p LEFT JOIN tgroup g ON g.id_group=p.id_group AND p.id_group<>0 \
+        p.logo_sha256, p.components, p.language FROM tstatus_page p LEFT JOIN tgroup g ON g.id_group=p.id_group AND p.id_group<>0 \
         WHERE (? IS NULL OR p.name=?) AND ", in_scope!("p.id_group"), " ORDER BY p.name");
     LOGO = concat!("SELECT logo_type, logo FROM tstatus_page WHERE id_page=? AND logo IS NOT NULL AND ", in_scope!("id_group"));
     NAMES_IN_GROUP = "SELECT CONCAT('status page ', name) FROM tstatus_page WHERE id_group=? LIMIT 20";
@@ -49,6 +49,8 @@ pub const PAGE_SETTINGS: &[Setting<StatusPage>] = &[
     |page| page.title.clone(), |page, input| page.title = parse_label(input, MAX_TITLE_CHARS)? },
     setting! { "description", "Description", ..=300, "Public text below the title, such as how to reach support",
     |page| page.description },
+    setting! { "language", "Language", FieldType::Language, "The language of the page and its feed; English by default",
+    |page| page.language.clone(), |page, input| page.language = parse_language(input)? },
     setting! { "group", "Group", ..=255, "The group whose users manage the page, and whose agents it can show; empty = all of your groups",
     |page| page.group },
     setting! { "downtimes", "Announce downtimes", FieldType::Boolean,
@@ -70,6 +72,8 @@ pub struct StatusPage {
     pub title: String,
     /// Public text below the heading.
     pub description: String,
+    /// The code of the language that visitors see, such as `es`; empty = English.
+    pub language: String,
     /// The group that it belongs to; 0 = all groups.
     pub group_id: GroupId,
     /// The group's name, or `id:ID` if an older version has deleted the group; empty = all groups.
@@ -125,16 +129,17 @@ async fn read_pages(
     scope: &Scope,
     name: Option<&str>,
 ) -> Result<Vec<StatusPage>, sqlx::Error> {
-    type Row = (u32, String, String, String, u32, Option<String>, u8, u8, String, String);
+    type Row = (u32, String, String, String, u32, Option<String>, u8, u8, String, String, String);
     let query = sqlx::query_as(PAGES).bind(name).bind(name).bind_scope(scope);
     let rows: Vec<Row> = or_default_before_migration(query.fetch_all(&mut *c).await)?;
     let mut pages = Vec::new();
-    for (id, name, title, description, group_id, group, downtimes, listener, logo, stored) in rows {
+    for (id, name, title, description, group_id, group, downtimes, listener, logo, stored, language) in rows {
         pages.push(StatusPage {
             id,
             name,
             title,
             description,
+            language,
             group_id: GroupId(group_id),
             group: group.or_else(|| (group_id != 0).then(|| format!("id:{group_id}"))).unwrap_or_default(),
             shows_downtimes: downtimes != 0,

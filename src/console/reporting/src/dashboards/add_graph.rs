@@ -51,7 +51,7 @@ pub(super) async fn widget_values(store: &ScopedStore, form: &FormState) -> Resu
             "This graph combines different modules of different agents. Save it, and add the saved graph.",
         ));
     }
-    for (key, names) in [(tr("agent"), agents), ("module", modules)] {
+    for (key, names) in [("agent", agents), ("module", modules)] {
         values.insert(key.to_owned(), Vec::from_iter(names).join(", "));
     }
     Ok(values)
@@ -68,8 +68,13 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
     let options = dashboards.iter().map(|one| {
         let is_shared =
             links.iter().any(|link| link.object == SharedObject::Dashboard(one.id) && link.state.is_usable());
-        let remark = if is_shared { tr(", visible without a sign-in") } else { tr("") };
-        (one.id.to_string(), format!("{} ({}{remark})", one.name, group_label(&one.group)))
+        let (name, group) = (&one.name, group_label(&one.group));
+        let label = if is_shared {
+            tr!("{name} ({group}, visible without a sign-in)")
+        } else {
+            format!("{name} ({group})")
+        };
+        (one.id.to_string(), label)
     });
     let fields = html! {
         @if !has_graph { p { "No graph is selected. Open one, and select Add to dashboard." } }
@@ -81,7 +86,7 @@ async fn render(view: &View, app: &App, form: &FormState) -> Result<Response, Er
         div.pad {
             (view.csrf())
             input type="hidden" name=(key) value=(form.get(key));
-            @if let Some((modules, agents)) = values.get("module").zip(values.get(tr("agent"))) { p { strong { (modules) } " on " (agents) } }
+            @if let Some((modules, agents)) = values.get("module").zip(values.get("agent")) { p { strong { (modules) } " on " (agents) } }
             (form.with_summary(&fields))
             div.tools {
                 @if !dashboards.is_empty() { button.button.main disabled[!view.writable] { "Add graph" } }

@@ -4,7 +4,6 @@ use super::service;
 use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::normalize_name;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::setting::compat::current_name;
@@ -40,11 +39,11 @@ fn widget_keys() -> impl Iterator<Item = schema::Key> {
 
 fn section_schema() -> Value {
     let mut widget = schema::object(widget_keys());
-    for key in [tr("min"), tr("max"), tr("target")] {
+    for key in ["min", "max", "target"] {
         widget["properties"][key]["type"] = json!(["number", "string"]);
     }
     let mut widgets = schema::list(widget, &["type"]);
-    widgets["description"] = tr("The widgets, in reading order").into();
+    widgets["description"] = "The widgets, in reading order".into();
     let mut dashboard = schema::object(KEYS);
     dashboard["properties"]["widgets"] = widgets;
     schema::list(dashboard, &["name", "group"])
@@ -65,7 +64,7 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
         match dashboard.widgets.iter().map(export_widget).collect::<Option<Value>>() {
             Some(widgets) => item["widgets"] = widgets,
             None => exporter
-                .omit(&["dashboard", summary.name.as_str()], tr("one of its widgets needs a newer version")),
+                .omit(&["dashboard", summary.name.as_str()], "one of its widgets needs a newer version"),
         }
         items.push(item);
     }
@@ -111,17 +110,17 @@ async fn plan_dashboards(plan: &mut Plan, value: Value) -> Result<(), ApiError> 
         summaries.iter().map(|one| (identity(&one.group, &one.name), one.id)).collect();
     let mut seen = HashSet::new();
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let Some(command) = plan.check(&tr!("dashboards, item {number}"), parse(object)) else {
+        let Some(command) = plan.check(&format!("dashboards, item {number}"), parse(object)) else {
             continue;
         };
         let name = command.name.as_deref().unwrap_or_default();
         let (subject, key) =
-            (tr!("dashboard {name}"), identity(command.group.as_deref().unwrap_or_default(), name));
+            (format!("dashboard {name}"), identity(command.group.as_deref().unwrap_or_default(), name));
         let id = stored.get(&key).copied();
         if seen.insert(key) {
             plan.step(&subject, SaveDashboard { id, ..command });
         } else {
-            plan.errors.push(tr!("{subject}: this name and group appear twice in the file"));
+            plan.errors.push(format!("{subject}: this name and group appear twice in the file"));
         }
     }
     Ok(())

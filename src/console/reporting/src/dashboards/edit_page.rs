@@ -104,7 +104,7 @@ pub(super) async fn save_layout(
     CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
     let id = service::parse_id(&id)?;
-    let layout = parse_layout(input.get("layout").map_or(tr(""), String::as_str));
+    let layout = parse_layout(input.get("layout").map_or("", String::as_str));
     let layout = layout
         .ok_or_else(|| ApiError::bad_request("The layout is invalid. Reload the page and try again."))?;
     let result =

@@ -14,7 +14,7 @@ use elpis_console_core::ui::wall::{stale_after_s, stale_banner};
 use elpis_console_core::ui::{ErrorPage, url_encode};
 use elpis_console_monitoring::graphs::picker;
 use elpis_console_monitoring::graphs::range::{RangeQuery, TimeRange};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::definition::{Definition, Kind, Tiles};
 use elpis_reports::widgets::variables::Variables;
@@ -91,7 +91,7 @@ fn dashboard_list(view: &View) -> List<'_, DashboardSummary> {
             .hide_on_phone(),
         Column::actions(actions),
     ];
-    List::new("dashboard", columns)
+    List::new(countable("dashboard"), columns)
 }
 
 pub(super) async fn list(
@@ -135,7 +135,7 @@ pub(super) struct DashboardQuery {
 fn variable_form(variables: &Variables, range: &TimeRange) -> Markup {
     let Variables { agent, group, agents, groups } = variables;
     let form =
-        FormState::new([(tr("agent").to_owned(), agent.clone()), ("group".to_owned(), group.clone())].into());
+        FormState::new([("agent".to_owned(), agent.clone()), ("group".to_owned(), group.clone())].into());
     // A value that is not among the choices must not appear as the first of them.
     let select = |name: &str, label: &str, mut options: Vec<(String, String)>| {
         if options.iter().all(|(value, _)| value != form.get(name)) {
@@ -150,8 +150,8 @@ fn variable_form(variables: &Variables, range: &TimeRange) -> Markup {
             input type="hidden" name=(name) value=(value);
         }
         @if !groups.is_empty() { (select("group", tr("Group"), group_options)) }
-        @if agents.len() > MAX_LISTED_AGENTS { (form.field(tr("agent"), tr("Agent")).picker(Picker::Agent)) }
-        @else if !agents.is_empty() { (select(tr("agent"), tr("Agent"), agents.clone())) }
+        @if agents.len() > MAX_LISTED_AGENTS { (form.field("agent", tr("Agent")).picker(Picker::Agent)) }
+        @else if !agents.is_empty() { (select("agent", tr("Agent"), agents.clone())) }
         button.button.no-script { "Show" }
     } } }
 }
@@ -167,7 +167,7 @@ async fn render(
     let range = range.resolve(view, summary.range_s.into(), (*RANGES_S.end()).into())?;
     let refresh_s = refresh_s(range.length.and_then(|length| u32::try_from(length).ok()).unwrap_or(u32::MAX));
     let is_full = query.screen == "full";
-    let mut params = vec![(tr("agent"), query.agent.clone()), ("group", query.group.clone())];
+    let mut params = vec![("agent", query.agent.clone()), ("group", query.group.clone())];
     params.retain(|(_, value)| !value.is_empty());
     let url = params.iter().fold(format!("{}?{}", path(summary.id), range.query()), |url, (name, value)| {
         format!("{url}&{name}={}", url_encode(value))

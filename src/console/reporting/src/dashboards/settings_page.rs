@@ -80,8 +80,8 @@ async fn save(
     };
     let store = view.caller.store(app)?;
     match (dashboard, ORIGINS.map(|key| form.get(key))) {
-        (Some(_), _) | (None, [tr(""), tr(""), tr("")]) => {}
-        (None, [tr(""), ..]) => {
+        (Some(_), _) | (None, ["", "", ""]) => {}
+        (None, ["", ..]) => {
             let widget = service::parse_widget(None, &add_graph::widget_values(&store, form).await?)?;
             command.widgets = Some(WidgetChange::Put(widget, None));
         }

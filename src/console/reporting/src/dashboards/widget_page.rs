@@ -18,7 +18,7 @@ use elpis_console_core::ui::error_page::without_driver_text;
 use elpis_console_core::ui::form::{ACTION_FIELD, FormState, advanced, preview_button, preview_region};
 use elpis_console_core::ui::layout::{View, html_response};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::widgets::definition::Definition;
 use elpis_reports::widgets::variables::Variables;
@@ -28,7 +28,7 @@ use serde_json::json;
 use std::sync::Arc;
 
 fn widget_path(dashboard: &Dashboard, widget: Option<&Widget>) -> String {
-    let key = widget.map_or_else(|| tr("new").to_owned(), |widget| widget.id.to_string());
+    let key = widget.map_or_else(|| "new".to_owned(), |widget| widget.id.to_string());
     format!("{}/widgets/{key}", path(dashboard.summary.id))
 }
 
@@ -76,7 +76,7 @@ async fn load_preview(
 /// Renders the widget that a form describes, or what keeps it from being shown.
 async fn preview(view: &View, app: &App, dashboard: &Dashboard, form: &FormState) -> Markup {
     let content = Box::pin(load_preview(view, app, dashboard, form)).await.unwrap_or_else(|error| html! {
-        div.widget-message { strong { "No preview yet" } @for line in without_driver_text(&error.message).lines() { p { (line) } } }
+        div.widget-message { strong { "No preview yet" } @for line in without_driver_text(&error.message).lines() { p { (localize(line)) } } }
     });
     preview_region("widget-preview", &content)
 }
@@ -140,9 +140,7 @@ async fn submit(
     let changed =
         widget.map(version).filter(|current| form.version().is_some_and(|opened| opened != *current));
     if let Some(current) = changed {
-        let text = tr(
-            "Somebody else has changed this widget. Cancel to keep their settings, or save again to replace them.",
-        );
+        let text = "Somebody else has changed this widget. Cancel to keep their settings, or save again to replace them.";
         form.set_version(current);
         let form = form.with_errors(&ApiError::new(StatusCode::CONFLICT, text));
         return Ok((StatusCode::CONFLICT, Box::pin(render(view, app, dashboard, widget, form)).await?)

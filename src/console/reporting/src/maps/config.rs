@@ -6,7 +6,6 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_api::config::ConfigExport;
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::maps::{ICONS, ITEM_KEYS, Image, Item, ItemEdit, ItemKind, MapKey, SaveMap};
@@ -52,7 +51,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
 
 fn section_schema() -> Value {
     let mut items = schema::list(schema::object(ITEM_SCHEMA), &[]);
-    items["description"] = tr("The agents, modules, groups, nested maps, labels and lines").into();
+    items["description"] = "The agents, modules, groups, nested maps, labels and lines".into();
     let mut map = schema::object(KEYS);
     map["properties"]["items"] = items;
     schema::list(map, &["name", "group"])
@@ -79,13 +78,11 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
         let path = ["map", map.name.as_str()];
         let image = images.get(&map.id);
         if image.is_none() && !map.background.is_empty() {
-            exporter.omit(
-                &path,
-                tr("the background image is too large; upload it with `elpis map set-background`"),
-            );
+            exporter
+                .omit(&path, "the background image is too large; upload it with `elpis map set-background`");
         }
         for item in map.items.iter().filter(|item| item.is_missing()) {
-            exporter.omit(&path, &tr!("{} {} was deleted", item.kind.name(), item.object));
+            exporter.omit(&path, &format!("{} {} was deleted", item.kind.name(), item.object));
         }
         let items: Value = map.items.iter().filter(|item| !item.is_missing()).map(export_item).collect();
         let (width, height) = map.size;
@@ -105,7 +102,7 @@ pub fn omit_backgrounds(export: &mut ConfigExport) {
     for map in maps.into_iter().flatten().filter_map(Value::as_object_mut) {
         if map.remove("background").is_some() {
             let name = map.get("name").and_then(Value::as_str).unwrap_or_default();
-            export.omitted.push(tr!(
+            export.omitted.push(format!(
                 "map {name}: the background image does not fit in this file; export it with --section maps"
             ));
         }
@@ -146,18 +143,18 @@ fn parse(mut object: Object) -> Result<(SaveMap, Option<Vec<SettingValues>>), Ap
 fn plan_maps(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let (mut seen, mut nesting) = (HashSet::new(), Vec::new());
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let Some((command, items)) = plan.check(&tr!("maps, item {number}"), parse(object)) else {
+        let Some((command, items)) = plan.check(&format!("maps, item {number}"), parse(object)) else {
             continue;
         };
         let [name, group] =
             ["name", "group"].map(|key| command.settings.get(key).cloned().unwrap_or_default());
-        let subject = tr!("map {name}");
+        let subject = format!("map {name}");
         if !seen.insert((normalize_name(&group), normalize_name(&name))) {
-            plan.errors.push(tr!("{subject}: this name and group appear twice in the file"));
+            plan.errors.push(format!("{subject}: this name and group appear twice in the file"));
             continue;
         }
         for item in items.iter().flatten() {
-            if let Some((agent, module)) = item.get(tr("agent")).zip(item.get("module")) {
+            if let Some((agent, module)) = item.get("agent").zip(item.get("module")) {
                 plan.refer_to(agent, module);
             }
         }

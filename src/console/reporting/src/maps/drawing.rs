@@ -68,9 +68,18 @@ pub(super) fn caption(item: &Item) -> String {
     match item.kind {
         ItemKind::Line => tr!("Line {}", item.id),
         _ if !item.label.is_empty() => item.label.clone(),
-        _ if item.is_missing() => tr!("Deleted {}", item.kind.name()),
+        _ if item.is_missing() => deleted_caption(item.kind).to_owned(),
         ItemKind::Group => group_label(&item.names.group).to_owned(),
         _ => service::object_name(item),
+    }
+}
+
+fn deleted_caption(kind: ItemKind) -> &'static str {
+    match kind {
+        ItemKind::Agent => tr("Deleted agent"),
+        ItemKind::Group => tr("Deleted group"),
+        ItemKind::Map => tr("Deleted map"),
+        _ => tr("Deleted module"),
     }
 }
 
@@ -162,20 +171,19 @@ fn connector() -> Markup {
 fn render_items(map: &Map, statuses: &Statuses, is_editor: bool) -> Markup {
     let (lines, others): (Vec<&Item>, Vec<&Item>) =
         map.items.iter().partition(|item| item.kind == ItemKind::Line);
-    let grip =
-        |line: &Item, end: &str| html! { title { (end) " of line " (line.id) } circle.map-grip r="8" {} };
+    let grip = |title: String| html! { title { (title) } circle.map-grip r="8" {} };
     html! {
         @for line in &lines {
             line class={"map-line " (statuses.of_item(line).map_or("plain", MapStatus::name))} data-line=(line.id) x1=(line.position.0) y1=(line.position.1) x2=(line.end.0) y2=(line.end.1) {}
         }
         @for line in lines.iter().filter(|_| is_editor) {
-            (handle(map, line, tr(""), &grip(line, tr("Start"))))
-            (handle(map, line, "2", &grip(line, tr("End"))))
+            (handle(map, line, "", &grip(tr!("Start of line {}", line.id))))
+            (handle(map, line, "2", &grip(tr!("End of line {}", line.id))))
         }
         @for line in &lines { (line_label(map, line, statuses, is_editor)) }
         @for item in others {
             @let content = item_content(item, statuses);
-            @if is_editor { (handle(map, item, tr(""), &html! { (content) @if item.kind.is_icon() { (connector()) } })) }
+            @if is_editor { (handle(map, item, "", &html! { (content) @if item.kind.is_icon() { (connector()) } })) }
             @else if let Some(url) = object_url(item) { a href=(url) transform=(translate(item.position)) { (content) } }
             @else { g transform=(translate(item.position)) { (content) } }
         }

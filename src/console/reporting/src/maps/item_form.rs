@@ -3,7 +3,7 @@
 use super::{drawing, links, service};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::{FormState, Picker, advanced, shown_when};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::alert::name_list;
 use elpis_monitor::format::natural_cmp;
@@ -27,7 +27,7 @@ const TYPES: [(&str, &str); 7] = [
 /// Returns the fields that apply to an item of this type, other than its object.
 fn fields_of(kind: &str) -> &'static [&'static str] {
     match kind {
-        "link" => &[tr("from")],
+        "link" => &["from"],
         "line" => &["x", "y", "x2", "y2"],
         "label" => &["label", "x", "y"],
         _ => &["label", "icon", "x", "y"],
@@ -44,7 +44,7 @@ fn label_field(form: &FormState) -> Markup {
 
 fn icon_field(form: &FormState) -> Markup {
     form.field("icon", tr("Icon"))
-        .select([(tr(""), tr("Default"))].into_iter().chain(ICONS.map(|icon| (icon, icon))))
+        .select([("", tr("Default"))].into_iter().chain(ICONS.map(|icon| (icon, tr(icon)))))
 }
 
 fn position_fields(form: &FormState) -> Markup {
@@ -67,15 +67,15 @@ pub(super) fn add_fields(form: &FormState, map: &Map, maps: &[Map]) -> Markup {
     let others =
         others.map(|map| (format!("id:{}", map.id), format!("{} ({})", map.name, group_label(&map.group))));
     html! {
-        (form.field("type", tr("Type")).select(TYPES))
-        (shown_when("type", &[tr("agent")], &form.field(tr("agent"), tr("Agents")).selector(Picker::Agent)))
-        (shown_when("type", &["link"], &html! { (form.field(tr("from"), tr("From")).select(icons.clone())) (form.field(tr("to"), tr("To")).select(icons)) }))
+        (form.field("type", tr("Type")).select(TYPES.map(|(name, label)| (name, tr(label)))))
+        (shown_when("type", &["agent"], &form.field("agent", tr("Agents")).selector(Picker::Agent)))
+        (shown_when("type", &["link"], &html! { (form.field("from", tr_in("map link", "From")).select(icons.clone())) (form.field("to", tr_in("map link", "To")).select(icons)) }))
         (shown_when("type", &["module"], &form.field("module", tr("Module")).hint(tr("Search by name, or enter a module ID.")).picker(Picker::Module)))
         (shown_when("type", &["group"], &form.field("group", tr("Group")).picker(Picker::Group)))
         (shown_when("type", &["map"], &form.field("map", tr("Map")).select(others)))
-        (shown_when("type", &[tr("agent"), "module", "group", "map", "label"], &label_field(form)))
-        (shown_when("type", &[tr("agent"), "module", "group", "map"], &icon_field(form)))
-        (shown_when("type", &[tr("agent"), "module", "group", "map", "label", "line"], &advanced(tr("Position"), &html! {
+        (shown_when("type", &["agent", "module", "group", "map", "label"], &label_field(form)))
+        (shown_when("type", &["agent", "module", "group", "map"], &icon_field(form)))
+        (shown_when("type", &["agent", "module", "group", "map", "label", "line"], &advanced(tr("Position"), &html! {
             (position_fields(form)) (shown_when("type", &["line"], &end_fields(form)))
         })))
     }
@@ -120,7 +120,7 @@ pub(super) fn read_changes(form: &FormState, item: &Item) -> SettingValues {
     let mut values = values_of(form, fields_of(item.kind.name()));
     let module = match form.get("shows") {
         shows if shows.is_empty() || shows.parse() == Ok(item.object) => return values,
-        "0" => tr(""),
+        "0" => "",
         "other" => form.get("module"),
         id => id,
     };
@@ -164,7 +164,7 @@ pub(super) async fn read_new_items(
     }
     let required = match kind {
         "line" => "x2",
-        "link" => tr("to"),
+        "link" => "to",
         kind => kind,
     };
     if form.get(required).is_empty() {
@@ -174,7 +174,7 @@ pub(super) async fn read_new_items(
     if kind != "agent" {
         return Ok(vec![values]);
     }
-    let agents = select_agents(form.get(tr("agent")), store.agent_summaries(None, now).await?, map);
+    let agents = select_agents(form.get("agent"), store.agent_summaries(None, now).await?, map);
     let agents = agents.map_err(|why| ApiError::bad_request(format!("agent: {why}")))?;
     if let Some(key) =
         ["label", "x", "y"].into_iter().find(|key| agents.len() > 1 && !form.get(key).is_empty())
@@ -182,6 +182,6 @@ pub(super) async fn read_new_items(
         return Err(ApiError::bad_request(format!("{key}: leave this empty to add several agents")));
     }
     let item =
-        |id: u32| values.clone().into_iter().chain([(tr("agent").to_owned(), format!("id:{id}"))]).collect();
+        |id: u32| values.clone().into_iter().chain([("agent".to_owned(), format!("id:{id}"))]).collect();
     Ok(agents.into_iter().map(item).collect())
 }

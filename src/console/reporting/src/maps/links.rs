@@ -1,6 +1,7 @@
 //! Lines that show a module. If that belongs to an interface, they also show the interface's other modules.
 
 use super::drawing::caption;
+use elpis_i18n::tr;
 use elpis_monitor::format::natural_cmp;
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_store::ModuleRow;
@@ -52,7 +53,7 @@ pub(super) fn choices(map: &Map, line: &Item, names: &ModuleNames) -> Vec<(Strin
         for (id, name) in names.of_agent(AgentId(icon.object)) {
             match interface::of_module(name).and_then(|(name, _)| interfaces.get_key_value(name)) {
                 Some((name, modules)) if modules[0].1 == id => {
-                    choices.push((false, id, format!("{agent}: interface {name}")));
+                    choices.push((false, id, tr!("{agent}: interface {name}")));
                 }
                 Some(_) => {}
                 None => choices.push((true, id, format!("{agent}: {name}"))),

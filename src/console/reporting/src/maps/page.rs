@@ -12,7 +12,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::wall::stale_after_s;
 use elpis_console_core::ui::{ErrorPage, badge, count_of};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_reports::labels::group_label;
 use elpis_store::ScopedStore;
 use elpis_store::maps::Map;
@@ -64,7 +64,7 @@ fn map_list<'a>(view: &View, statuses: &'a Statuses) -> List<'a, Map> {
             .rank(move |map| statuses.of_map(map) as i64),
         Column::new("group", tr("Group"), |map: &Map| group_label(&map.group).to_owned()),
     ];
-    List::new("map", columns).empty(html! {
+    List::new(countable("map"), columns).empty(html! {
         strong { "No custom maps" }
         @if view.may(&super::ADD) { "Add a map to place agents, modules and groups on a floor plan or a diagram." }
         @else { "Maps that belong to your groups appear here." }
@@ -90,7 +90,7 @@ pub(super) async fn list(view: View, State(app): State<Arc<App>>, query: ListQue
             strong { "Network map" } span.muted { "All agents, laid out automatically from their parents" }
         } } } }
         @if is_migrated { section.panel.stacked-list { (list.render(&view, &query, &page)) } }
-        @else { p.note { (service::NOT_MIGRATED) } }
+        @else { p.note { (tr(service::NOT_MIGRATED)) } }
     };
     Ok(view.render(tr("Maps"), &LiveUpdate::Refresh(LIST_REFRESH_S), &body))
 }

@@ -2,6 +2,7 @@
 
 use super::links::Interface;
 use elpis_console_core::ui::format::state_label;
+use elpis_i18n::{mark, tr_in};
 use elpis_monitor::{AgentId, RollupStatus, Status};
 use elpis_store::maps::interface::Measure;
 use elpis_store::maps::{Item, ItemKind, Map};
@@ -27,11 +28,11 @@ impl MapStatus {
     /// Returns the name in the API, which is also the CSS class.
     pub(super) fn name(self) -> &'static str {
         match self {
-            MapStatus::Disabled => "disabled",
+            MapStatus::Disabled => mark("disabled"),
             MapStatus::NotInit => "not_init",
             MapStatus::Normal => "normal",
             MapStatus::Delayed => "delayed",
-            MapStatus::Deleted => "deleted",
+            MapStatus::Deleted => mark("deleted"),
             MapStatus::Unknown => "unknown",
             MapStatus::Warning => "warning",
             MapStatus::Critical => "critical",
@@ -166,8 +167,8 @@ impl Statuses {
             let value = self.values.get(&id).filter(|_| is_current)?;
             match measure {
                 None => Some(value.clone()),
-                Some(Measure::In) => Some(format!("in {value}")),
-                Some(Measure::Out) => Some(format!("out {value}")),
+                Some(Measure::In) => Some(format!("{} {value}", tr_in("traffic", "in"))),
+                Some(Measure::Out) => Some(format!("{} {value}", tr_in("traffic", "out"))),
                 Some(Measure::Status) => None,
             }
         };

@@ -10,7 +10,7 @@ use elpis_store::report_schedules::{FORMATS, ScheduleStatus, portable_report_nam
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-const KEYS: [schema::Key; 11] = [
+const KEYS: [schema::Key; 12] = [
     ("name", FieldType::Text, "Name, which identifies the schedule together with its owner"),
     ("owner", FieldType::Text, "The user with whose permissions the report is generated"),
     ("report", FieldType::Text, "A report's name, GROUP/NAME, monthly-availability or weekly-summary"),
@@ -21,6 +21,7 @@ const KEYS: [schema::Key; 11] = [
     ("time", FieldType::Text, "The local time at which the report is sent"),
     ("timezone", FieldType::Text, "The time zone of that time and of the periods"),
     ("format", FieldType::Choice(&FORMATS), "The attachment's format"),
+    ("language", FieldType::Language, "The language of the email and of a PDF or HTML report"),
     ("enabled", FieldType::Boolean, "Whether the report is sent"),
 ];
 

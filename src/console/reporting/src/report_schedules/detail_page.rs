@@ -12,7 +12,7 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, localize, tr, tr_in};
 use maud::Markup;
 use std::sync::Arc;
 
@@ -32,10 +32,11 @@ fn settings_panel(view: &View, schedule: &ReportSchedule) -> Markup {
             header { h2 { "Settings" } }
             dl.facts.pad {
                 dt { "Report" } dd { (report_link(schedule)) }
-                dt { "When" } dd { (schedule.when) }
+                dt { "Language" } dd translate="no" { (Language::find(&schedule.language).unwrap_or_default().name()) }
+                dt { (tr_in("schedule", "When")) } dd { (schedule.when) }
                 @if let Some(at) = schedule.next_run_at { dt { "Next run" } dd { (view.timestamp(at)) } }
                 dt { "Recipients" } dd { (schedule.recipients.join(", ")) }
-                dt { "Owner" } dd { (owner_label(schedule)) }
+                dt { (tr_in("schedule", "Owner")) } dd { (owner_label(schedule)) }
             }
         }
     }
@@ -53,7 +54,7 @@ fn history_panel(view: &View, runs: &[ReportRun]) -> Markup {
                         td { (status_badge(&run.state)) }
                         td.nowrap { (view.timestamp(run.started_at)) @if run.manual { span.muted { ", manually" } } }
                         td.reason {
-                            (with_code(&run.result))
+                            (with_code(&localize(&run.result)))
                             @if run.possible_repeat { div.muted { "Recipients may receive this email twice." } }
                             @if let Some(at) = run.next_attempt_at.filter(|at| *at > view.now) {
                                 div.muted { "Next attempt: " (view.timestamp(at)) }
@@ -87,10 +88,10 @@ pub(super) async fn show(
                 }
             }
         }
-        @if schedule.status == "paused" { p.note { (with_code(PAUSE_NOTICE)) } }
+        @if schedule.status == "paused" { p.note { (with_code(tr(PAUSE_NOTICE))) } }
         @if schedule.limited {
             form.note.tools method="post" action={(url) "/lift-limit"} {
-                span { (LIMIT_NOTICE) }
+                span { (tr(LIMIT_NOTICE)) }
                 @if view.caller.may(&SET) { (view.csrf()) button.button disabled[!view.writable] { "Lift the limit" } }
             }
         }

@@ -12,7 +12,7 @@ use elpis_console_core::ui::form::{FormState, Picker, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::time::zone_options;
 use elpis_console_core::ui::{ErrorPage, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_store::report_schedules::FORMATS;
 use elpis_store::report_schedules::calendar::WEEKDAYS;
@@ -39,7 +39,7 @@ async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Re
     if !selected.is_empty() && reports.iter().all(|(key, _)| key != selected) {
         reports.push((selected.to_owned(), tr("Deleted or hidden report").to_owned()));
     }
-    let zones = zone_options(form.get("timezone"), tr("")).into_iter().filter(|(name, _)| !name.is_empty());
+    let zones = zone_options(form.get("timezone"), "").into_iter().filter(|(name, _)| !name.is_empty());
     let recipients_hint =
         tr("Up to 50 email addresses, separated by commas. They receive everything in the report that the \
         owner may view.");
@@ -47,16 +47,17 @@ async fn render(view: &View, app: &App, id: Option<u32>, form: &FormState) -> Re
         (form.field("name", tr("Name")).required().text())
         (form.field("report", tr("Report")).select(reports))
         (form.field("format", tr("Format")).select(FORMATS.map(|format| (format, format.to_uppercase()))))
+        (form.field("language", tr("Language")).hint(tr("Applies to the email and to PDF and HTML reports.")).language(tr("Default (English)")))
         (form.field("recipients", tr("Recipients")).hint(recipients_hint).required().text())
-        (form.field("frequency", tr("Frequency")).select(FREQUENCIES))
-        (shown_when("frequency", &["weekly"], &form.field("weekday", tr("Weekday")).hint(tr("For weekly reports.")).select(WEEKDAYS.map(|day| (day, day)))))
+        (form.field("frequency", tr("Frequency")).select(FREQUENCIES.map(|(name, label)| (name, tr(label)))))
+        (shown_when("frequency", &["weekly"], &form.field("weekday", tr("Weekday")).hint(tr("For weekly reports.")).select(WEEKDAYS.map(|day| (day, tr(day))))))
         (shown_when("frequency", &["monthly"], &form.field("day", tr("Day of the month")).default("1").hint(tr("For monthly reports. A shorter month uses its last day.")).number()))
         (form.field("time", tr("Time")).default("08:00").required().typed("time"))
         (form.field("timezone", tr("Time zone")).hint(tr("Applies to the time and to the report's period.")).select(zones))
         @if view.caller.schedule_requester().manages_all() {
-            (form.field("owner", tr("Owner")).hint(tr("The report is generated with this user's permissions.")).picker(Picker::User))
+            (form.field("owner", tr_in("schedule", "Owner")).hint(tr("The report is generated with this user's permissions.")).picker(Picker::User))
         }
-        (form.field(tr("enabled"), tr("Enabled")).default("yes").checkbox())
+        (form.field("enabled", tr("Enabled")).default("yes").checkbox())
     };
     let (title, action, back) = match id {
         Some(id) => (tr("Edit schedule"), format!("{}/edit", page_url(id)), page_url(id)),

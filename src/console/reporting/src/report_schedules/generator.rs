@@ -6,6 +6,7 @@ use elpis_access::Permission;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::{Caller, report_runs};
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::{Language, localize, tr};
 use elpis_store::Store;
 use elpis_store::report_schedules::calendar::format_period;
 use elpis_store::report_schedules::generation::{CLAIM_DURATION_S, ClaimedRun, MAX_FILE_BYTES, ReportEmail};
@@ -43,7 +44,8 @@ async fn generate_next(app: &App, store: &Store, is_in_use: &mut Cached<bool>) -
 }
 
 async fn process(app: &App, run: &ClaimedRun) {
-    let generated = tokio::time::timeout(GENERATION_TIMEOUT, Box::pin(generate_email(app, run))).await;
+    let language = Language::find(&run.schedule.language).unwrap_or_default();
+    let generated = tokio::time::timeout(GENERATION_TIMEOUT, language.scope(generate_email(app, run))).await;
     let queued = match generated
         .unwrap_or_else(|_| Err(ApiError::unavailable("Generating the report took too long.")))
     {
@@ -74,13 +76,21 @@ fn owner(run: &ClaimedRun) -> Result<Caller, ApiError> {
         Some(access) if access.has(Permission::EditAlerts) => {
             return Ok(Caller::for_schedule_owner(name, access.clone()));
         }
-        Some(_) => "no longer has the permission edit-alerts. Grant it again, or choose another owner",
-        None => "was deleted. Choose another owner",
+        Some(_) => format!(
+            "The owner {name} no longer has the permission edit-alerts. Grant it again, or choose another owner."
+        ),
+        None => format!("The owner {name} was deleted. Choose another owner."),
     };
-    Err(ApiError::bad_request(format!("The owner {name} {why}.")))
+    Err(ApiError::bad_request(why))
 }
 
-/// Returns a run's email, and a warning that names the items that failed.
+fn describe_failures(failures: &[(String, String)]) -> String {
+    let describe =
+        |(title, error): &(String, String)| tr!("Item \"{title}\": {error}", error = localize(error));
+    Vec::from_iter(failures.iter().map(describe)).join(" ")
+}
+
+/// Returns a run's email in the current language, and an English warning that names the items that failed.
 async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, String), ApiError> {
     let ClaimedRun { schedule, period, .. } = run;
     if run.attempts > MAX_ATTEMPTS {
@@ -108,12 +118,13 @@ async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, Str
         );
         return Err(ApiError::bad_request(text));
     };
-    let file = generate::generate(app, &caller, &report, *period, &zone, format).await?;
+    let file =
+        format.language().scope(generate::generate(app, &caller, &report, *period, &zone, format)).await?;
     // The last attempt sends the report with the items that did load.
     if file.has_transient_failure && run.attempts < MAX_ATTEMPTS {
         return Err(ApiError::unavailable(format!(
-            "Some items could not be loaded. {}",
-            file.failures.join(" ")
+            "Some items could not be loaded. {failures}",
+            failures = Language::ENGLISH.with(|| describe_failures(&file.failures))
         )));
     }
     if file.bytes.len() > MAX_FILE_BYTES {
@@ -123,18 +134,22 @@ async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, Str
         );
         return Err(ApiError::bad_request(text));
     }
-    let warning = match file.failures.as_slice() {
+    let warning = || match file.failures.as_slice() {
         [] => String::new(),
-        failures => format!("Some items show an error instead of their data. {}", failures.join(" ")),
+        failures => tr!(
+            "Some items show an error instead of their data. {failures}",
+            failures = describe_failures(failures)
+        ),
     };
     let days = format_period(period.0, period.1, &zone);
     let paragraphs = [
-        format!("The report \"{title}\" for {days} ({timezone}) is attached."),
-        warning.clone(),
-        if run.is_limited { LIMIT_NOTE } else { "" }.to_owned(),
-        format!(
+        tr!("The report \"{title}\" for {days} ({timezone}) is attached."),
+        warning(),
+        if run.is_limited { tr(LIMIT_NOTE) } else { "" }.to_owned(),
+        tr!(
             "Elpis sent it for the schedule \"{}\". To stop receiving it, contact {}.\n",
-            schedule.name, schedule.owner
+            schedule.name,
+            schedule.owner
         ),
     ];
     let key = run.period_key.clone().unwrap_or_else(|| format!("manual-{}-{}", run.claim.run, app.now()));
@@ -147,7 +162,7 @@ async fn generate_email(app: &App, run: &ClaimedRun) -> Result<(ReportEmail, Str
         content_type: file.content_type.to_owned(),
         content: file.bytes,
     };
-    Ok((email, warning))
+    Ok((email, Language::ENGLISH.with(warning)))
 }
 
 #[cfg(test)]

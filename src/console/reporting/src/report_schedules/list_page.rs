@@ -9,11 +9,31 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr, tr_in};
 use maud::Markup;
 use std::sync::Arc;
 
 const REFRESH_S: u32 = 15;
+
+fn status_label(status: &str) -> &str {
+    match status {
+        "scheduled" => tr_in("scheduled report", "scheduled"),
+        "disabled" => tr_in("scheduled report", "disabled"),
+        "paused" => tr_in("scheduled report", "paused"),
+        "overdue" => tr_in("scheduled report", "overdue"),
+        "limited" => tr_in("scheduled report", "limited"),
+        "pending" => tr_in("scheduled report", "pending"),
+        "generating" => tr_in("scheduled report", "generating"),
+        "queued" => tr_in("scheduled report", "queued"),
+        "sending" => tr_in("scheduled report", "sending"),
+        "sent" => tr_in("scheduled report", "sent"),
+        "incomplete" => tr_in("scheduled report", "incomplete"),
+        "failed" => tr_in("scheduled report", "failed"),
+        "skipped" => tr_in("scheduled report", "skipped"),
+        "cancelled" => tr_in("scheduled report", "cancelled"),
+        other => other,
+    }
+}
 
 /// Renders the status of a schedule or the state of a run.
 pub(super) fn status_badge(status: &str) -> Markup {
@@ -23,7 +43,7 @@ pub(super) fn status_badge(status: &str) -> Markup {
         "incomplete" | "skipped" | "paused" | "limited" => "warning",
         _ => "not_init",
     };
-    labelled_badge(state, status)
+    labelled_badge(state, status_label(status))
 }
 
 pub(super) fn report_link(schedule: &ReportSchedule) -> Markup {
@@ -46,7 +66,7 @@ pub(super) async fn smtp_warning(view: &View, app: &App) -> Result<Markup, Error
 }
 
 pub(super) fn owner_label(schedule: &ReportSchedule) -> String {
-    format!("{}{}", schedule.owner, if schedule.owner_deleted { " (deleted)" } else { tr("") })
+    if schedule.owner_deleted { tr!("{} (deleted)", schedule.owner) } else { schedule.owner.clone() }
 }
 
 fn list(view: &View) -> List<'_, ReportSchedule> {
@@ -60,21 +80,21 @@ fn list(view: &View) -> List<'_, ReportSchedule> {
             .primary()
             .class("reason")
             .markup(|row| html! { a href=(page_url(row.id)) { (row.name) } }),
-        Column::new("status", tr("Status"), |row: &ReportSchedule| row.status.clone())
+        Column::new("status", tr("Status"), |row: &ReportSchedule| status_label(&row.status).to_owned())
             .markup(|row| html! { (status_badge(&row.status)) @if row.limited { " " (status_badge("limited")) } }),
         Column::new("report", tr("Report"), |row: &ReportSchedule| row.report_name.clone().unwrap_or_default())
             .class("reason")
             .markup(report_link),
-        Column::new("when", tr("When"), |row: &ReportSchedule| row.when.clone()),
+        Column::new("when", tr_in("schedule", "When"), |row: &ReportSchedule| row.when.clone()),
         Column::new("next", tr("Next run"), move |row: &ReportSchedule| view.export_time(next_run(row)))
             .rank(next_run)
-            .markup(|row| html! { @if let Some(at) = row.next_run_at { span.phone-label { "Next" } (view.timestamp(at)) } }),
+            .markup(|row| html! { @if let Some(at) = row.next_run_at { span.phone-label { (tr_in("run", "Next")) } (view.timestamp(at)) } }),
         Column::new("recipients", tr("Recipients"), |row: &ReportSchedule| row.recipients.join(", "))
             .class("reason")
             .hide_when_narrow(),
-        Column::new("owner", tr("Owner"), owner_label).hide_on_phone(),
+        Column::new("owner", tr_in("schedule", "Owner"), owner_label).hide_on_phone(),
     ];
-    List::new("schedule", columns).empty(
+    List::new(countable("schedule"), columns).empty(
         html! { strong { "No schedules" } "A schedule sends a report by email every day, week or month." },
     )
 }

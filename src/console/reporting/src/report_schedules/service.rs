@@ -52,6 +52,7 @@ fn describe(app: &App, status: ScheduleStatus, reports: &[(ScheduledReport, Stri
         owner: schedule.owner,
         report: schedule.report,
         format: schedule.format,
+        language: schedule.language,
         recipients: schedule.recipients,
     }
 }

@@ -4,7 +4,7 @@ use super::load::LoadedReport;
 use elpis_api::reports::{ReportSection, ReportTable, ReportValue};
 use elpis_console_core::ui::ellipsize;
 use elpis_console_monitoring::graphs::export::{line_chart, time_axis};
-use elpis_i18n::tr;
+use elpis_i18n::{localize, tr};
 use elpis_pdf::{Align, Block, Cell, Column, Document, Metric, Table, Timeline, Tone};
 use elpis_reports::labels::format_in_zone;
 
@@ -61,7 +61,8 @@ impl LoadedReport {
 
     pub(super) fn period_line(&self) -> String {
         let report = &self.report;
-        tr!("{} to {} ({})", self.format_time(report.from), self.format_time(report.to), report.timezone)
+        let [from, to] = [report.from, report.to].map(|at| self.format_time(at));
+        tr!("{from} to {to} ({})", report.timezone)
     }
 
     pub(super) fn generation_line(&self) -> String {
@@ -71,7 +72,7 @@ impl LoadedReport {
     /// Returns the blocks that follow a section's heading.
     pub(super) fn blocks(&self, section: &ReportSection) -> Vec<Block> {
         let span = (self.report.from, self.report.to);
-        let mut blocks = Vec::from_iter(section.error.clone().map(Block::Warning));
+        let mut blocks = Vec::from_iter(section.error.as_deref().map(localize).map(Block::Warning));
         blocks.extend((!section.text.is_empty()).then(|| Block::Paragraph(section.text.clone())));
         if !section.metrics.is_empty() {
             let metrics = section.metrics.iter().map(|metric| {
@@ -86,7 +87,7 @@ impl LoadedReport {
             blocks.push(Block::Timeline(Timeline {
                 x: time_axis(span, &self.zone),
                 periods: periods.collect(),
-                legend: TIMELINE_LEGEND.map(|(tone, label)| (tone, label.to_owned())).into(),
+                legend: TIMELINE_LEGEND.map(|(tone, label)| (tone, tr(label).to_owned())).into(),
             }));
         }
         for chart in &section.charts {
@@ -99,7 +100,7 @@ impl LoadedReport {
             });
         }
         // A reader must see the caveats without turning past a long table.
-        blocks.extend(section.notes.iter().cloned().map(Block::Note));
+        blocks.extend(section.notes.iter().map(|note| Block::Note(localize(note))));
         blocks.extend(section.tables.iter().flat_map(table_blocks));
         blocks
     }

@@ -6,7 +6,6 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_console_core::config::{Exporter, Object, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::item_input::to_text;
-use elpis_i18n::tr;
 use elpis_monitor::setting::FieldType;
 use elpis_monitor::{SettingValues, normalize_name};
 use elpis_store::reports::SaveReport;
@@ -32,11 +31,11 @@ pub(super) static SECTIONS: &[Section] = &[Section {
 
 fn section_schema() -> Value {
     let mut item = schema::object(SETTINGS);
-    for key in [tr("min"), tr("max"), tr("target")] {
+    for key in ["min", "max", "target"] {
         item["properties"][key]["type"] = json!(["number", "string"]);
     }
     let mut items = schema::list(item, &["type"]);
-    items["description"] = tr("The items, in order").into();
+    items["description"] = "The items, in order".into();
     let mut report = schema::object(KEYS);
     report["properties"]["items"] = items;
     schema::list(report, &["name", "group"])
@@ -50,8 +49,7 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
         match report.items.iter().map(service::settings).collect::<Option<Value>>() {
             Some(items) => object["items"] = items,
             None => {
-                exporter
-                    .omit(&["report", summary.name.as_str()], tr("one of its items needs a newer version"));
+                exporter.omit(&["report", summary.name.as_str()], "one of its items needs a newer version");
             }
         }
         objects.push(object);
@@ -94,17 +92,17 @@ async fn plan_reports(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
         summaries.iter().map(|one| (identity(&one.group, &one.name), one.id)).collect();
     let (mut seen, now) = (HashSet::new(), plan.app.now());
     for (number, object) in (1..).zip(Plan::items(value)?) {
-        let Some(command) = plan.check(&tr!("reports, item {number}"), parse(object, now)) else {
+        let Some(command) = plan.check(&format!("reports, item {number}"), parse(object, now)) else {
             continue;
         };
         let name = command.name.as_deref().unwrap_or_default();
         let (subject, key) =
-            (tr!("report {name}"), identity(command.group.as_deref().unwrap_or_default(), name));
+            (format!("report {name}"), identity(command.group.as_deref().unwrap_or_default(), name));
         let id = stored.get(&key).copied();
         if seen.insert(key) {
             plan.step(&subject, SaveReport { id, ..command });
         } else {
-            plan.errors.push(tr!("{subject}: this name and group appear twice in the file"));
+            plan.errors.push(format!("{subject}: this name and group appear twice in the file"));
         }
     }
     Ok(())

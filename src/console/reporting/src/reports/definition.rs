@@ -3,6 +3,7 @@
 use elpis_api::availability::AvailabilityQuery;
 use elpis_availability::{Combination, Percent, Statistics};
 use elpis_console_monitoring::availability::request::ReportRequest;
+use elpis_i18n::tr;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::{FieldType, parse_line};
 use elpis_reports::widgets::definition::{
@@ -188,10 +189,24 @@ pub(super) enum Statistic {
 impl Statistic {
     pub(super) fn label(self) -> &'static str {
         match self {
-            Statistic::Average => "Average",
-            Statistic::Min => "Minimum",
-            Statistic::Max => "Maximum",
-            Statistic::Sum => "Sum",
+            Statistic::Average => tr("Average"),
+            Statistic::Min => tr("Minimum"),
+            Statistic::Max => tr("Maximum"),
+            Statistic::Sum => tr("Sum"),
+        }
+    }
+
+    /// Returns the default title of a top list.
+    pub(super) fn heading(self, rank: Rank) -> &'static str {
+        match (rank, self) {
+            (Rank::Highest, Statistic::Average) => tr("Highest average"),
+            (Rank::Highest, Statistic::Min) => tr("Highest minimum"),
+            (Rank::Highest, Statistic::Max) => tr("Highest maximum"),
+            (Rank::Highest, Statistic::Sum) => tr("Highest sum"),
+            (Rank::Lowest, Statistic::Average) => tr("Lowest average"),
+            (Rank::Lowest, Statistic::Min) => tr("Lowest minimum"),
+            (Rank::Lowest, Statistic::Max) => tr("Lowest maximum"),
+            (Rank::Lowest, Statistic::Sum) => tr("Lowest sum"),
         }
     }
 

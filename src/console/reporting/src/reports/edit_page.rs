@@ -16,7 +16,7 @@ use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash};
 use elpis_console_monitoring::availability::form::period_options;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_reports::labels::group_label;
 use elpis_store::reports::{DEFAULT_PERIOD, DeleteReport, Report, ReportSummary, SaveReport};
@@ -74,7 +74,7 @@ pub(super) async fn builder(
         }
         @match &preview {
             Ok(loaded) => (report_html::render(loaded, |section, position| item_tools(&view, &report, section, position))),
-            Err(error) => div.note.bad role="alert" { strong { "No preview. " } (error.message) },
+            Err(error) => div.note.bad role="alert" { strong { "No preview. " } (localize(&error.message)) },
         }
     };
     Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
@@ -140,7 +140,7 @@ async fn to_command(
     form: &FormState,
 ) -> Result<SaveReport, ApiError> {
     let items = match (id, form.get("copy")) {
-        (Some(_), _) | (_, tr("")) => None,
+        (Some(_), _) | (_, "") => None,
         (None, key) => {
             let (entry, saved) = service::open(&view.caller.store(app)?, key).await?;
             let original = service::built_in(entry.reference, Measure::Uptime).unwrap_or(saved);

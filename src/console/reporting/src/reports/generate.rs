@@ -5,6 +5,7 @@ use elpis_api::availability::Measure;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_i18n::Language;
 use jiff::tz::TimeZone;
 use std::fmt;
 use std::str::FromStr;
@@ -104,6 +105,11 @@ impl ReportFormat {
         }
     }
 
+    /// Returns the language to generate a file in. CSV is read by programs, and is always English.
+    pub(crate) fn language(self) -> Language {
+        if self == ReportFormat::Csv { Language::ENGLISH } else { Language::current() }
+    }
+
     pub(crate) fn parse(text: &str) -> Option<ReportFormat> {
         ReportFormat::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(text.trim()))
     }
@@ -114,8 +120,8 @@ pub(crate) struct ReportFile {
     pub(crate) name: String,
     pub(crate) content_type: &'static str,
     pub(crate) bytes: Vec<u8>,
-    /// A line for each item that shows an error instead of its data.
-    pub(crate) failures: Vec<String>,
+    /// The title and the English error of each item that shows an error instead of its data.
+    pub(crate) failures: Vec<(String, String)>,
     /// Whether one of those items may load in a later attempt.
     pub(crate) has_transient_failure: bool,
 }

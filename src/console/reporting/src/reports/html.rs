@@ -7,7 +7,7 @@ use elpis_console_core::ui::{assets, labelled_badge};
 use elpis_console_monitoring::graphs::chart::{Chart, Size};
 use elpis_console_monitoring::graphs::export::swatch;
 use elpis_console_monitoring::graphs::range::TimeRange;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html};
 use elpis_pdf::{Align, Axis, Block, LineChart, Metric, Table, Timeline, Tone};
 use maud::{DOCTYPE, Markup, PreEscaped};
 
@@ -21,7 +21,7 @@ fn style(tone: Tone) -> (&'static str, u8) {
         Tone::Warning => ("warning", 80),
         Tone::Bad => ("critical", 100),
         Tone::Info => ("held", 10),
-        Tone::Muted | Tone::Plain => (tr("unknown"), 30),
+        Tone::Muted | Tone::Plain => ("unknown", 30),
     }
 }
 
@@ -160,7 +160,7 @@ pub(super) fn to_file(loaded: &LoadedReport) -> String {
     let content = |section: &ReportSection| html! { @for one in &loaded.blocks(section) { (block(one)) } };
     let document = html! {
         (DOCTYPE)
-        html lang="en" {
+        html lang=(Language::current().code()) {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";

@@ -16,7 +16,7 @@ use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash};
 use elpis_console_monitoring::availability::form::{combination_field, rule_fields};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_store::dashboards::{Widget, WidgetChange};
 use elpis_store::reports::Report;
@@ -28,7 +28,7 @@ fn item_path(report: &Report, item: Option<&Widget>) -> String {
     format!(
         "{}/items/{}",
         path(report.summary.id),
-        item.map_or_else(|| tr("new").to_owned(), |item| item.id.to_string())
+        item.map_or_else(|| "new".to_owned(), |item| item.id.to_string())
     )
 }
 
@@ -40,21 +40,17 @@ fn for_setting(key: &str, field: &Markup) -> Markup {
 
 fn fields(form: &FormState, source: &Markup) -> Markup {
     let any_or = |names: &[(&'static str, &str)]| {
-        std::iter::once((tr(""), tr("all")))
-            .chain(names.iter().map(|(name, _)| (*name, *name)))
+        std::iter::once(("", tr_in("severities or categories", "all")))
+            .chain(names.iter().map(|(name, _)| (*name, tr(name))))
             .collect::<Vec<_>>()
     };
     let types = TYPES.iter().map(|one| match one.name {
         "uptime" => (one.name, tr("Availability of hosts, URLs and services")),
         "sla" => (one.name, tr("Combined availability of modules")),
-        _ => (one.name, one.label),
+        _ => (one.name, tr(one.label)),
     });
-    let statistics = [
-        ("average", tr("Average")),
-        (tr("max"), tr("Maximum")),
-        (tr("min"), tr("Minimum")),
-        ("sum", tr("Sum")),
-    ];
+    let statistics =
+        [("average", tr("Average")), ("max", tr("Maximum")), ("min", tr("Minimum")), ("sum", tr("Sum"))];
     let limit_hint = tr(
         "Optional, up to 5,000. The default is 10 for a top list, 100 for events and notifications, and otherwise 1,000.",
     );
@@ -65,8 +61,8 @@ fn fields(form: &FormState, source: &Markup) -> Markup {
         (for_setting("status_page", &form.field("status_page", tr("Status page"))
             .hint(tr("Optional: the name in its address. Its components are the rows, instead of agents and modules.")).text()))
         (for_setting("combination", &combination_field(form)))
-        (for_setting(tr("target"), &html! {
-            (form.field(tr("target"), tr("Target in percent")).placeholder("99.9").hint(tr("Optional.")).text())
+        (for_setting("target", &html! {
+            (form.field("target", tr("Target in percent")).placeholder("99.9").hint(tr("Optional.")).text())
             (rule_fields(form))
         }))
         (for_setting("rank", &html! {
@@ -75,7 +71,7 @@ fn fields(form: &FormState, source: &Markup) -> Markup {
         }))
         (for_setting("sum", &form.field("sum", tr("Show a sum for"))
             .hint(tr("Choose all modules if their values are counts per interval, such as orders."))
-            .select([("counters", tr("Counters (incremental modules)")), (tr("all"), tr("All modules"))])))
+            .select([("counters", tr("Counters (incremental modules)")), ("all", tr("All modules"))])))
         (for_setting("severity", &html! {
             (form.field("severity", tr("Severity")).select(any_or(&EVENT_SEVERITIES)))
             (form.field("category", tr("Category")).select(any_or(&EVENT_KINDS)))

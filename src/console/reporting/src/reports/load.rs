@@ -9,12 +9,13 @@ use elpis_api::reports::{GeneratedReport, ReportSection};
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ClusterClock;
-use elpis_console_core::ui::{count_of, ellipsize};
+use elpis_console_core::ui::ellipsize;
 use elpis_console_monitoring::availability::request::ReportRequest;
 use elpis_console_monitoring::availability::{section as sla, statistics};
 use elpis_console_monitoring::graphs::export::charts;
+use elpis_i18n::tr;
 use elpis_monitor::AgentId;
-use elpis_monitor::format::natural_cmp;
+use elpis_monitor::format::{count_of, natural_cmp};
 use elpis_monitor::time::zone_name;
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::data::Content;
@@ -261,7 +262,7 @@ impl Loader<'_> {
                 sections::agents(&agents, &self.store.operating_systems().await?, limit, self.is_monitoring)
             }
         };
-        let text = "As of the time when this report was generated.".to_owned();
+        let text = tr("As of the time when this report was generated.").to_owned();
         Ok(ReportSection { text, tables: vec![table], ..ReportSection::default() })
     }
 
@@ -285,14 +286,14 @@ impl Loader<'_> {
             [only] if !source.agent.is_empty() => Some(ellipsize(&only.agent.alias, 60)),
             _ => selection.name.map(|name| group_label(name).to_owned()),
         };
-        let mut heading = label.to_owned();
+        let mut heading = label;
         let loaded = match kind {
             Kind::Unsupported => {
                 return Err(Failure::permanent("This item needs a newer version of Elpis.".to_owned()));
             }
             Kind::Graph => return Box::pin(self.graph(item)).await,
             Kind::Text { text } => {
-                heading = "Notes".to_owned();
+                heading = tr("Notes");
                 Ok(ReportSection { text: text.clone(), ..ReportSection::default() })
             }
             Kind::Uptime(rules) => {
@@ -322,8 +323,7 @@ impl Loader<'_> {
                 let ranking =
                     if let Kind::Top { rank, statistic } = kind { Some((*rank, *statistic)) } else { None };
                 if let Some((rank, statistic)) = ranking {
-                    let rank = if rank == Rank::Highest { "Highest" } else { "Lowest" };
-                    heading = format!("{rank} {}", statistic.label().to_lowercase());
+                    heading = statistic.heading(rank);
                 }
                 let sums_all = *kind == Kind::Statistics { sum: Some(SumScope::All) };
                 Ok(Box::pin(self.statistics(modules, ranking, sums_all, limit)).await?)
@@ -350,7 +350,7 @@ impl Loader<'_> {
         };
         let mut section = loaded.map_err(Failure::of_read)?;
         section.notes.extend(selection.notes);
-        Ok(ReportSection { title: qualified(&heading, subject), ..section })
+        Ok(ReportSection { title: qualified(heading, subject), ..section })
     }
 
     /// Returns a section for each item, and whether an item failed that may load in a later attempt.
@@ -362,7 +362,7 @@ impl Loader<'_> {
                 false => Definition::default(),
             };
             let (name, label) =
-                definition.item_type().map_or(("unsupported", "Item"), |one| (one.name, one.label));
+                definition.item_type().map_or(("unsupported", tr("Item")), |one| (one.name, tr(one.label)));
             let limit = definition.max_rows().min(rows_left.clamp(MIN_ROWS, MAX_ROWS));
             let load = Box::pin(self.section(item, &definition.kind, label, limit));
             let result =
@@ -463,16 +463,17 @@ pub(super) async fn load_sla(
     let request = ReportRequest::parse(query, &clock, &store.groups().await?)?;
     let period = request.definition.period.clone();
     let name = match &request.status_page {
-        Some(page) => format!("{}: availability report", store.status_page(page).await?.title),
-        None => "Availability report".to_owned(),
+        Some(page) => tr!("{}: availability report", store.status_page(page).await?.title),
+        None => tr("Availability report").to_owned(),
     };
     let section = Box::pin(sla::load(store, request, None, MAX_ROWS, clock.zone.clone(), now)).await?;
-    let conditions = [("Agents", &query.agent), ("Modules", &query.module), ("Group", &query.group)];
+    let conditions =
+        [(tr("Agents"), &query.agent), (tr("Modules"), &query.module), (tr("Group"), &query.group)];
     let conditions = conditions.into_iter().filter_map(|(label, text)| {
         Some(format!("{label}: {}.", text.as_deref().map(str::trim).filter(|text| !text.is_empty())?))
     });
     let section =
-        ReportSection { id: 1, kind: "sla".to_owned(), title: "Availability".to_owned(), ..section };
+        ReportSection { id: 1, kind: "sla".to_owned(), title: tr("Availability").to_owned(), ..section };
     let mut loaded = with_heading(&name, &period, clock.zone, now, vec![section]);
     loaded.report.description = conditions.collect::<Vec<_>>().join(" ");
     Ok(loaded)

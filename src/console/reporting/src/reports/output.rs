@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use elpis_api::reports::FAILED_ITEMS_HEADER;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_monitoring::availability::service::run_blocking;
-use elpis_i18n::tr;
 use elpis_pdf::PdfError;
 use elpis_reports::labels::format_in_zone;
 use tokio::sync::Semaphore;
@@ -50,8 +49,7 @@ fn write(loaded: &LoadedReport, format: ReportFormat) -> Result<ReportFile, ApiE
     let report = &loaded.report;
     let [first, last] = [report.from, report.to - 1].map(|at| format_in_zone(at, &loaded.zone, "%Y-%m-%d"));
     let days = if first == last { first } else { format!("{first}-to-{last}") };
-    let failures =
-        report.sections.iter().filter_map(|one| Some(tr!("Item \"{}\": {}", one.title, one.error.as_ref()?)));
+    let failures = report.sections.iter().filter_map(|one| Some((one.title.clone(), one.error.clone()?)));
     let name = format!("{}-{days}.{}", file_stem(&report.name), format.name());
     Ok(ReportFile {
         name,

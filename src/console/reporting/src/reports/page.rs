@@ -21,7 +21,7 @@ use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_monitoring::availability::form::{
     CUSTOM_PERIOD, encode, measure_field, period_field, period_label, time_fields,
 };
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, countable, html, localize, tr, tr_in};
 use elpis_reports::labels::group_label;
 use elpis_store::ScopedStore;
 use elpis_store::reports::{Report, ReportSummary};
@@ -55,7 +55,7 @@ fn report_list(view: &View) -> List<'_, Entry> {
     let actions = move |entry: &Entry| {
         html! {
             (edit_links(view, entry))
-            a.button href={(path(entry.reference)) "/download/pdf" (if entry.is_built_in() { "?measure=uptime" } else { tr("") })} { "PDF" span.vh { " of " (entry.summary.name) } }
+            a.button href={(path(entry.reference)) "/download/pdf" (if entry.is_built_in() { "?measure=uptime" } else { "" })} { "PDF" span.vh { " of " (entry.summary.name) } }
         }
     };
     let group = |entry: &Entry| match entry.is_built_in() {
@@ -70,7 +70,7 @@ fn report_list(view: &View) -> List<'_, Entry> {
         Column::new("period", tr("Default period"), |entry: &Entry| period_label(&entry.summary.period)).hide_on_phone(),
         Column::actions(actions),
     ];
-    List::new("report", columns)
+    List::new(countable("report"), columns)
 }
 
 pub(super) async fn list(
@@ -102,8 +102,8 @@ fn to_query(form: &FormState) -> ReportQuery {
     let time = |name: &str| value(name).filter(|_| is_custom).map(TimeInput);
     ReportQuery {
         period: value("period").filter(|_| !is_custom),
-        from: time(tr("from")),
-        to: time(tr("to")),
+        from: time("from"),
+        to: time("to"),
         timezone: value("timezone"),
         measure: value("measure"),
     }
@@ -133,11 +133,11 @@ pub(super) async fn show(
 ) -> Result<Response, ErrorPage> {
     let store = view.caller.store(&app)?;
     let (entry, report) = service::open(&store, &key).await?;
-    let names = ["period", tr("from"), tr("to"), "timezone", "measure"]
+    let names = ["period", "from", "to", "timezone", "measure"]
         .into_iter()
         .filter(|name| !input.get(name).is_empty());
     let mut form = FormState::new(names.map(|name| (name.to_owned(), input.get(name).to_owned())).collect());
-    let has_times = !form.get(tr("from")).is_empty() || !form.get(tr("to")).is_empty();
+    let has_times = !form.get("from").is_empty() || !form.get("to").is_empty();
     // A bookmark with a period but no measure has the same result as the API and the download.
     let measure = if form.values().is_empty() { "uptime" } else { "modules" };
     form.set_default("period", if has_times { CUSTOM_PERIOD } else { &report.summary.period });
@@ -163,7 +163,7 @@ pub(super) async fn show(
             form.add_errors(&error);
             (
                 error.status,
-                html! { div.note.bad role="alert" { strong { "No report. " } (with_code(&error.message)) } },
+                html! { div.note.bad role="alert" { strong { "No report. " } (with_code(&localize(&error.message))) } },
             )
         }
     };
@@ -175,7 +175,7 @@ pub(super) async fn show(
             div.tools.end {
                 (edit_links(&view, &entry))
                 @if view.may_open("/reports/schedules/new") {
-                    a.button href={"/reports/schedules/new?report=" (scheduled)} { "Schedule" }
+                    a.button href={"/reports/schedules/new?report=" (scheduled)} { (tr_in("verb", "Schedule")) }
                 }
                 @if status.is_success() { @for format in ReportFormat::ALL {
                     a.button href={(url) "/download/" (format.name()) "?" (encode(&query))} {
@@ -201,7 +201,8 @@ pub(super) async fn download(
     path: Path<(String, String)>,
     query: Query<ReportQuery>,
 ) -> Result<ReportFile, ErrorPage> {
-    Ok(api::download(caller, app, path, query).await?)
+    let language = ReportFormat::parse(&path.0.1).map_or_else(Language::current, ReportFormat::language);
+    Ok(language.scope(api::download(caller, app, path, query)).await?)
 }
 
 pub(super) async fn download_sla(
@@ -210,5 +211,6 @@ pub(super) async fn download_sla(
     format: Path<String>,
     query: Query<AvailabilityQuery>,
 ) -> Result<ReportFile, ErrorPage> {
-    Ok(api::download_sla(caller, app, format, query).await?)
+    let language = ReportFormat::parse(&format.0).map_or_else(Language::current, ReportFormat::language);
+    Ok(language.scope(api::download_sla(caller, app, format, query)).await?)
 }

@@ -4,15 +4,15 @@ use super::definition::Statistic;
 use elpis_api::events::severity_name;
 use elpis_api::reports::{ReportColumn, ReportSection, ReportTable, ReportValue};
 use elpis_availability::Statistics;
+use elpis_console_core::ui::ellipsize;
 use elpis_console_core::ui::format::state_label;
 use elpis_console_core::ui::report_table::{
     column, count, export_only, metric, number, numeric, status, table, text, time,
 };
-use elpis_console_core::ui::{count_of, ellipsize};
 use elpis_console_monitoring::availability::statistics::coverage;
 use elpis_console_monitoring::notifications::page::STATE_FILTERS;
-use elpis_i18n::tr;
-use elpis_monitor::format::{format_number, format_quantity};
+use elpis_i18n::{tr, tr_in};
+use elpis_monitor::format::{count_of, format_number, format_quantity};
 use elpis_monitor::{AgentId, ValueKind};
 use elpis_reports::labels::group_label;
 use elpis_reports::widgets::definition::Rank;
@@ -30,7 +30,7 @@ type ModuleStatistics = (ModuleRow, Statistics);
 
 fn statistic_columns(shown: &[Statistic]) -> Vec<ReportColumn> {
     let mut columns = vec![column(tr("Agent")), column(tr("Module"))];
-    columns.extend(shown.iter().map(|statistic| numeric(statistic.label(), tr(""))));
+    columns.extend(shown.iter().map(|statistic| numeric(statistic.label(), "")));
     columns.extend([numeric(tr("Coverage"), "%"), export_only(column(tr("Unit")))]);
     columns
 }
@@ -69,7 +69,7 @@ pub(super) fn statistics(
     shown.extend(has_sums.then_some(Statistic::Sum));
     let rows =
         modules.iter().map(|module| statistic_cells(module, &shown, is_summed(&module.0), period)).collect();
-    table(statistic_columns(&shown), rows, total as u64, tr("first modules by agent and name"), tr(""))
+    table(statistic_columns(&shown), rows, total as u64, tr("first modules by agent and name"), "")
 }
 
 pub(super) fn top(
@@ -82,11 +82,13 @@ pub(super) fn top(
     let mut ranked: Vec<(f64, &ModuleStatistics)> =
         modules.iter().filter_map(|module| Some((statistic.of(&module.1)?, module))).collect();
     if ranked.len() < modules.len() {
-        let unranked = count_of(modules.len() - ranked.len(), "module");
-        notes.push(tr!("Not ranked: {unranked} without a value for this period."));
+        notes.push(format!(
+            "Not ranked: {} without a value for this period.",
+            count_of(modules.len() - ranked.len(), "module")
+        ));
     }
     if ranked.windows(2).any(|pair| pair[0].1.0.module.unit != pair[1].1.0.module.unit) {
-        notes.push(tr("The modules have different units.").to_owned());
+        notes.push("The modules have different units.".to_owned());
     }
     ranked.sort_by(|a, b| if rank == Rank::Highest { b.0.total_cmp(&a.0) } else { a.0.total_cmp(&b.0) });
     let mut shown = vec![statistic];
@@ -96,7 +98,7 @@ pub(super) fn top(
     let rows = (1..).zip(ranked.iter().take(limit)).map(|(position, (_, module))| {
         [vec![count(Some(position))], statistic_cells(module, &shown, true, period)].concat()
     });
-    let columns = [vec![numeric(tr("Rank"), tr(""))], statistic_columns(&shown)].concat();
+    let columns = [vec![numeric(tr("Rank"), "")], statistic_columns(&shown)].concat();
     let selection = if rank == Rank::Highest { tr("highest values") } else { tr("lowest values") };
     table(
         columns,
@@ -108,7 +110,7 @@ pub(super) fn top(
 }
 
 pub(super) fn describe_event_filter(severity: Option<&str>, category: Option<&str>) -> String {
-    match (severity, category) {
+    match (severity.map(tr), category.map(tr)) {
         (None, None) => String::new(),
         (Some(severity), None) => tr!("Only events with the severity “{severity}”."),
         (None, Some(category)) => tr!("Only events in the category “{category}”."),
@@ -127,8 +129,8 @@ pub(super) fn events(
 ) -> ReportSection {
     let row = |event: &EventRow| {
         let severity = match severity_name(event.severity) {
-            name @ ("critical" | "warning" | "normal") => status(name, name),
-            name => text(name),
+            name @ ("critical" | "warning" | "normal") => status(name, tr(name)),
+            name => text(tr(name)),
         };
         let description = text(ellipsize(&event.text, MAX_TEXT_CHARS));
         vec![
@@ -159,8 +161,10 @@ pub(super) fn events(
 
 pub(super) fn notifications(found: &PeriodNotifications, zone: &TimeZone) -> ReportSection {
     let delivery = |state: &str| {
-        let label =
-            STATE_FILTERS.iter().find(|(name, _)| *name == state).map_or(tr("Sending"), |(_, label)| label);
+        let label = STATE_FILTERS
+            .iter()
+            .find(|(name, _)| *name == state)
+            .map_or(tr("Sending"), |(_, label)| tr(label));
         match state {
             "failed" => status("critical", label),
             "held" => status("warning", label),
@@ -170,7 +174,7 @@ pub(super) fn notifications(found: &PeriodNotifications, zone: &TimeZone) -> Rep
     let rows = found.rows.iter().map(|row| {
         let (payload, state) = (&row.payload, row.payload.status.as_str());
         let state = if row.kind == NotificationKind::Recovered {
-            status("normal", "resolved")
+            status("normal", tr("resolved"))
         } else {
             status(state, state_label(state))
         };
@@ -193,11 +197,11 @@ pub(super) fn notifications(found: &PeriodNotifications, zone: &TimeZone) -> Rep
         (found.counts.values().sum(), |state| found.counts.get(state).copied().unwrap_or(0));
     let counts = [
         (tr("Notifications"), total),
-        (tr("Sent"), in_state("sent")),
+        (tr_in("notifications", "Sent"), in_state("sent")),
         (tr("Failed or need review"), in_state("failed") + in_state("held")),
     ];
     ReportSection {
-        metrics: counts.map(|(label, number)| metric(label, Some(tr("")), count(Some(number)))).into(),
+        metrics: counts.map(|(label, number)| metric(label, Some(""), count(Some(number)))).into(),
         tables: vec![table(
             columns,
             rows.collect(),
@@ -217,10 +221,10 @@ pub(super) fn agents(
     is_monitoring: bool,
 ) -> ReportTable {
     let row = |AgentRow { agent, group, counts, severity, .. }: &AgentRow| {
-        let system = systems.iter().find(|(id, _)| *id == agent.os).map_or(tr(""), |(_, name)| name.as_str());
+        let system = systems.iter().find(|(id, _)| *id == agent.os).map_or("", |(_, name)| name.as_str());
         let state = match severity.as_str() {
             _ if agent.disabled => status("held", tr("disabled")),
-            "normal" if !is_monitoring => status(tr("unknown"), tr("unknown")),
+            "normal" if !is_monitoring => status("unknown", tr("unknown")),
             state => status(state, state_label(state)),
         };
         vec![
@@ -237,7 +241,7 @@ pub(super) fn agents(
     };
     let mut columns =
         Vec::from([tr("Agent"), tr("Address"), tr("Group"), tr("Operating system")].map(column));
-    columns.extend([numeric(tr("Modules"), tr("")), column(tr("Status"))]);
+    columns.extend([numeric(tr("Modules"), ""), column(tr("Status"))]);
     columns.extend([tr("Name"), tr("Agent version"), tr("Custom ID")].map(|name| export_only(column(name))));
     let rows = agents.iter().copied().take(limit).map(row).collect();
     table(columns, rows, agents.len() as u64, tr("first agents by alias"), tr("No agent matches."))
@@ -247,13 +251,15 @@ pub(super) fn inventory_items(found: &InventoryLines, agents: &HashMap<AgentId, 
     let widths = found.lines.iter().map(|(_, line)| line.splitn(INVENTORY_COLUMNS.len(), ';').count());
     let width = widths.max().unwrap_or(1);
     let row = |(agent, line): &(AgentId, String)| {
-        let mut cells = vec![text(agents.get(agent).map_or(tr(""), |row| row.agent.alias.as_str()))];
+        let mut cells = vec![text(agents.get(agent).map_or("", |row| row.agent.alias.as_str()))];
         cells.extend(line.splitn(width, ';').map(|value| text(ellipsize(value, MAX_TEXT_CHARS))));
         cells.resize(width + 1, ReportValue::default());
         cells
     };
-    let columns =
-        std::iter::once(tr("Agent")).chain(INVENTORY_COLUMNS.into_iter().take(width)).map(column).collect();
+    let columns = std::iter::once(tr("Agent"))
+        .chain(INVENTORY_COLUMNS.into_iter().take(width).map(tr))
+        .map(column)
+        .collect();
     let rows = found.lines.iter().map(row).collect();
     table(
         columns,

@@ -11,6 +11,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::item_input::{in_item, parse_whole_number, to_text};
 use elpis_console_core::http::time_input::ClusterClock;
 use elpis_console_monitoring::availability::request::{parse_measure, parse_range};
+use elpis_i18n::tr;
 use elpis_monitor::SettingValues;
 use elpis_reports::widgets::definition::with_source;
 use elpis_store::ScopedStore;
@@ -54,37 +55,39 @@ pub(super) fn built_in(reference: ReportRef, measure: Measure) -> Option<Report>
     let (sla, monthly, weekly) = match measure {
         Measure::Uptime => (
             Kind::Uptime(SlaRules::default()),
-            "The availability of every host, URL and service, and its outages.",
-            "The least available hosts, URLs and services, critical events and alerts.",
+            tr("The availability of every host, URL and service, and its outages."),
+            tr("The least available hosts, URLs and services, critical events and alerts."),
         ),
         Measure::Modules => (
             Kind::Sla(SlaRules { combination: Some("average".to_owned()), ..SlaRules::default() }),
-            "The availability of every module, and its outages.",
-            "The least available modules, critical events and alerts.",
+            tr("The availability of every module, and its outages."),
+            tr("The least available modules, critical events and alerts."),
         ),
     };
     let item = |title: &str, limit, kind| Definition { title: Some(title.to_owned()), limit, kind };
     let (name, description, period, definitions) = match reference {
         ReportRef::Saved(_) => return None,
         ReportRef::MonthlyAvailability => {
-            let text = "Availability is the time up, divided by the time up or down. Coverage is the share of the time that \
-                        was measured. Unknown time counts as neither up nor down. MTTR is the mean time to recovery.";
-            let definitions = item("Definitions", None, Kind::Text { text: text.to_owned() });
+            let text = tr(
+                "Availability is the time up, divided by the time up or down. Coverage is the share of the time that \
+                        was measured. Unknown time counts as neither up nor down. MTTR is the mean time to recovery.",
+            );
+            let definitions = item(tr("Definitions"), None, Kind::Text { text: text.to_owned() });
             (
-                "Monthly availability",
+                tr("Monthly availability"),
                 monthly,
                 "last-month",
-                vec![item("Availability", None, sla), definitions],
+                vec![item(tr("Availability"), None, sla), definitions],
             )
         }
         ReportRef::WeeklySummary => {
             let events = Kind::Events { severity: Some("critical".to_owned()), category: None };
             let items = vec![
-                item("Availability", Some(20), sla),
-                item("Critical events", Some(25), events),
-                item("Alert notifications", Some(25), Kind::Notifications),
+                item(tr("Availability"), Some(20), sla),
+                item(tr("Critical events"), Some(25), events),
+                item(tr("Alert notifications"), Some(25), Kind::Notifications),
             ];
-            ("Weekly summary", weekly, "7d", items)
+            (tr("Weekly summary"), weekly, "7d", items)
         }
     };
     let item = |(id, definition): (u32, Definition)| Widget {

@@ -16,7 +16,7 @@ use elpis_console_core::ui::form::{FormState, Picker, preview_button, preview_re
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::ListQuery;
 use elpis_console_core::ui::{ErrorPage, count_of};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::{GroupId, SettingValues};
 use elpis_reports::labels::group_label;
 use elpis_store::share_links::SharedObject;
@@ -35,6 +35,10 @@ const LIFETIMES: [(&str, &str); 6] = [
 ];
 const DEFAULT_LIFETIME: &str = "30d";
 
+fn is_map(object: SharedObject) -> bool {
+    matches!(object, SharedObject::Map(_))
+}
+
 fn share_path(object: SharedObject) -> String {
     format!("{}/share", service::object_path(object))
 }
@@ -48,15 +52,19 @@ pub(crate) fn share_button(view: &View, object: SharedObject, group: GroupId) ->
 pub(crate) async fn editor_notice(view: &View, app: &App, object: SharedObject) -> Result<Markup, ApiError> {
     let links = service::list(&view.caller, app).await?;
     let count = links.iter().filter(|link| link.object == object && link.state.is_usable()).count();
-    let change = match object {
-        SharedObject::Dashboard(_) => tr("add a widget, or change what one shows or the time range"),
-        SharedObject::Map(_) => tr("add a nested map"),
+    let limit_warning = match object {
+        SharedObject::Dashboard(_) => tr(
+            "If you add a widget, or change what one shows or the time range, its links will show only your groups from then on.",
+        ),
+        SharedObject::Map(_) => {
+            tr("If you add a nested map, its links will show only your groups from then on.")
+        }
     };
     let is_shared = |id: u32| {
         links.iter().any(|link| link.object == SharedObject::Dashboard(id) && link.state.is_usable())
     };
     let mut showing = Vec::new();
-    if matches!(object, SharedObject::Map(_)) && !links.is_empty() {
+    if is_map(object) && !links.is_empty() {
         showing = view.caller.store(app)?.dashboards(None).await?;
         showing.retain(|one| {
             is_shared(one.summary.id)
@@ -70,10 +78,11 @@ pub(crate) async fn editor_notice(view: &View, app: &App, object: SharedObject) 
             a href=(share_path(SharedObject::Dashboard(one.summary.id))) { (one.summary.name) }
         }
     } } @if count > 0 { p.note.info {
-        "This " (object.kind()) " has " a href=(share_path(object)) { (count_of(count, "share link")) }
-        ", so your changes are visible without a sign-in."
+        @let links = html! { a href=(share_path(object)) { (count_of(count, "share link")) } };
+        @if is_map(object) { "This map has " (links) ", so your changes are visible without a sign-in." }
+        @else { "This dashboard has " (links) ", so your changes are visible without a sign-in." }
         @if !view.caller.access().has_everywhere(Permission::View) {
-            " If you " (change) ", its links will show only your groups from then on."
+            " " (limit_warning)
         }
     } } })
 }
@@ -107,10 +116,15 @@ async fn exposure(view: &View, app: &App, object: SharedObject, form: &FormState
     preview_region(
         "public-groups",
         &html! { @match groups {
-            Err(error) => p.note.bad { "The groups cannot be listed: " (without_driver_text(&error.message)) },
-            Ok(groups) if groups.is_empty() => p.note { "This user cannot view the " (object.kind()) ". Choose another." },
+            Err(error) => p.note.bad { "The groups cannot be listed: " (localize(&without_driver_text(&error.message))) },
+            Ok(groups) if groups.is_empty() => p.note {
+                @if is_map(object) { "This user cannot view the map. Choose another." }
+                @else { "This user cannot view the dashboard. Choose another." }
+            },
             Ok(groups) => p.note.info[is_group_only(form)] {
-                strong { "Becomes public: " } "whatever this " (object.kind()) " shows of " (group_list(&groups)) "."
+                strong { "Becomes public: " }
+                @if is_map(object) { "whatever this map shows of " (group_list(&groups)) "." }
+                @else { "whatever this dashboard shows of " (group_list(&groups)) "." }
             },
         } },
     )
@@ -134,7 +148,11 @@ async fn render(
     form.set_default("user", view.caller.name());
     let may_choose_user = service::may_choose_user(&view.caller);
     let exposure = Box::pin(exposure(view, app, object, &form)).await;
-    let own_group = tr!("Only the {}'s group and its subgroups", object.kind());
+    let own_group = if is_map(object) {
+        tr("Only the map's group and its subgroups")
+    } else {
+        tr("Only the dashboard's group and its subgroups")
+    };
     let all_groups = if may_choose_user {
         tr("All groups that the user can view")
     } else {
@@ -145,9 +163,9 @@ async fn render(
         @if may_choose_user {
             (form.field("user", tr("User")).hint(tr("The link shows only this user's groups, and ends when the user is deleted.")).picker(Picker::User))
         }
-        (form.field("groups", tr("Groups")).default("own").radios([("own", own_group.as_str()), (tr("all"), all_groups)]))
+        (form.field("groups", tr("Groups")).default("own").radios([("own", own_group), ("all", all_groups)]))
         (exposure)
-        (form.field("expires", tr("Expires")).default(DEFAULT_LIFETIME).select(LIFETIMES))
+        (form.field("expires", tr("Expires")).default(DEFAULT_LIFETIME).select(LIFETIMES.map(|(value, label)| (value, tr(label)))))
     };
     let body = html! {
         (heading(object, &name))
@@ -157,7 +175,8 @@ async fn render(
                 form.pad method="post" action=(share_path(object)) data-live-preview {
                     (view.csrf())
                     p {
-                        "Anyone who has the link can see this " (object.kind()) ", including later changes, without signing in. "
+                        @if is_map(object) { "Anyone who has the link can see this map, including later changes, without signing in. " }
+                        @else { "Anyone who has the link can see this dashboard, including later changes, without signing in. " }
                         "It gives no access to anything else."
                     }
                     (form.with_summary(&fields))
@@ -187,7 +206,7 @@ async fn submit(
         return Box::pin(render(view, app, object, &query, form)).await;
     }
     form.set_default("expires", DEFAULT_LIFETIME);
-    let is_map = matches!(object, SharedObject::Map(_));
+    let is_map = is_map(object);
     let request = NewShareLink {
         label: form.get("label").to_owned(),
         dashboard: (!is_map).then(|| object.id()),

@@ -11,13 +11,21 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
-use elpis_i18n::{html, tr};
-use elpis_store::share_links::{LinkState, ShareLink, not_found};
+use elpis_i18n::{countable, html, tr, tr_in};
+use elpis_store::share_links::{LinkState, ShareLink, SharedObject, not_found};
 use maud::Markup;
 use std::sync::Arc;
 
 fn state_label(link: &ShareLink) -> String {
-    service::describe_state(link.state).0.replace('_', " ")
+    let label = match link.state {
+        LinkState::Active => tr_in("share link", "active"),
+        LinkState::Limited => tr_in("share link", "limited"),
+        LinkState::Expired => tr_in("share link", "expired"),
+        LinkState::NoAccess => tr_in("share link", "no access"),
+        LinkState::TokenEnded => tr_in("share link", "token ended"),
+        LinkState::Outdated => tr_in("share link", "outdated"),
+    };
+    label.to_owned()
 }
 
 fn state_cell(link: &ShareLink) -> Markup {
@@ -26,16 +34,20 @@ fn state_cell(link: &ShareLink) -> Markup {
         LinkState::Limited => "warning",
         _ => "not_init",
     };
-    let explanation = service::describe_state(link.state).1;
+    let explanation = tr(service::describe_state(link.state).1);
     html! { (labelled_badge(class, &state_label(link))) @if !explanation.is_empty() { span.under-line { (explanation) } } }
 }
 
 /// Returns the list of links. `has_objects` adds the column that names each link's dashboard or map.
 pub(super) fn link_list(view: &View, has_objects: bool) -> List<'_, ShareLink> {
     let object = Column::new("object", tr("Shows"), |link: &ShareLink| link.object_name.clone()).class("text").markup(|link| {
+        let (kind, deleted) = match link.object {
+            SharedObject::Dashboard(_) => (tr("dashboard"), tr("deleted dashboard")),
+            SharedObject::Map(_) => (tr("map"), tr("deleted map")),
+        };
         html! {
-            @if link.object_name.is_empty() { span.muted { "deleted " (link.object.kind()) } }
-            @else { a href=(service::object_path(link.object)) { (link.object_name) } " " span.muted { (link.object.kind()) } }
+            @if link.object_name.is_empty() { span.muted { (deleted) } }
+            @else { a href=(service::object_path(link.object)) { (link.object_name) } " " span.muted { (kind) } }
         }
     });
     let mut columns = vec![
@@ -69,7 +81,7 @@ pub(super) fn link_list(view: &View, has_objects: bool) -> List<'_, ShareLink> {
     if has_objects {
         columns.insert(1, object);
     }
-    List::new("link", columns).empty(
+    List::new(countable("link"), columns).empty(
         html! { strong { "No share links" } "To create one, open a dashboard or a map and select Share." },
     )
 }
@@ -105,10 +117,14 @@ pub(super) async fn confirm_revocation(
     let link = find(&view, &app, id).await?;
     let dialog = DeletionDialog {
         title: &tr!("Revoke the link {}?", link.label),
-        consequence: &tr!(
-            "Screens that use it stop showing the {} at their next update. This cannot be undone.",
-            link.object.kind()
-        ),
+        consequence: match link.object {
+            SharedObject::Dashboard(_) => tr(
+                "Screens that use it stop showing the dashboard at their next update. This cannot be undone.",
+            ),
+            SharedObject::Map(_) => {
+                tr("Screens that use it stop showing the map at their next update. This cannot be undone.")
+            }
+        },
         button: tr("Revoke link"),
         action: &format!("{PAGE}/{id}/revoke"),
         back: PAGE,

@@ -34,6 +34,7 @@ fn describe(app: &App, page: StatusPage) -> api::StatusPage {
         name: page.name,
         title: page.title,
         description: page.description,
+        language: page.language,
         group: page.group,
         downtimes: page.shows_downtimes,
         listener: page.is_on_listener,

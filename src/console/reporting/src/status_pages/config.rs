@@ -7,7 +7,6 @@ use elpis_access::Permission::{EditChecks, View};
 use elpis_api::config::ConfigExport;
 use elpis_console_core::config::{Exporter, Plan, Section, schema};
 use elpis_console_core::http::error::ApiError;
-use elpis_i18n::tr;
 use elpis_store::maps::Image;
 use elpis_store::status_pages::{Component, PAGE_SETTINGS, SaveStatusPage, SetLogo, StatusPage};
 use serde_json::{Value, json};
@@ -30,7 +29,7 @@ pub(super) static SECTIONS: &[Section] = &[Section {
 
 fn section_schema() -> Value {
     let mut list = schema::named_list(schema::keys(PAGE_SETTINGS));
-    let description = tr("Hosts, services and AGENT/MODULE, each optionally after `PUBLIC NAME =`");
+    let description = "Hosts, services and AGENT/MODULE, each optionally after `PUBLIC NAME =`";
     list["items"]["properties"]["components"] =
         json!({ "type": "array", "items": { "type": "string" }, "description": description });
     list["items"]["properties"]["logo"] =
@@ -41,7 +40,7 @@ fn section_schema() -> Value {
 async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let (mut items, mut logo_bytes) = (Vec::new(), 0);
     for page in exporter.store.status_pages().await? {
-        let path = [tr("status page"), page.name.as_str()];
+        let path = ["status page", page.name.as_str()];
         let mut item =
             Value::Object(exporter.settings(&path, PAGE_SETTINGS, &page, &StatusPage::new(&page.name)));
         item["components"] = page.components.iter().map(Component::to_string).collect();
@@ -65,7 +64,7 @@ pub fn omit_logos(export: &mut ConfigExport) {
     for page in pages.into_iter().flatten().filter_map(Value::as_object_mut) {
         if page.remove("logo").is_some() {
             let name = page.get("name").and_then(Value::as_str).unwrap_or_default();
-            export.omitted.push(tr!("status page {name}: {LOGO_OMITTED}"));
+            export.omitted.push(format!("status page {name}: {LOGO_OMITTED}"));
         }
     }
 }
@@ -83,7 +82,7 @@ fn parse_logo(value: &Value) -> Result<Option<Image>, ApiError> {
 /// Announces each agent and module that a component can mean, because the same file may create them.
 fn refer_to(plan: &mut Plan, component: &str) {
     for source in std::iter::once(component).chain(component.split_once('=').map(|(_, source)| source)) {
-        plan.refer_to(source.trim(), tr(""));
+        plan.refer_to(source.trim(), "");
         for (at, _) in source.match_indices('/').take(MAX_SPLITS) {
             plan.refer_to(source[..at].trim(), source[at + 1..].trim());
         }
@@ -93,7 +92,7 @@ fn refer_to(plan: &mut Plan, component: &str) {
 async fn plan_pages(plan: &mut Plan, value: Value) -> Result<(), ApiError> {
     let stored = plan.store.status_pages().await?;
     for (name, mut object) in Plan::named_items(value)? {
-        let subject = tr!("status page {name}");
+        let subject = format!("status page {name}");
         let logo = object.remove("logo").and_then(|logo| plan.check(&subject, parse_logo(&logo)));
         let Some(command) = plan.check(&subject, parse_page(object)) else { continue };
         for component in command.components.iter().flatten() {

@@ -107,7 +107,7 @@ async fn render(
         }
     };
     let fields = html! {
-        (settings(&["title"]))
+        (settings(&["title", "language"]))
         @if stored.is_none() {
             (form.field("name", tr("Name")).hint(tr("The page is published at /status/NAME. By default, the name is derived from the title.")).text())
         }
@@ -133,7 +133,7 @@ fn command(form: &FormState, stored: Option<&StatusPage>, rows: &[Row]) -> Resul
     }
     let name = match (stored, form.get("name")) {
         (Some(page), _) => page.name.clone(),
-        (None, tr("")) => name_from(form.get("title")),
+        (None, "") => name_from(form.get("title")),
         (None, name) => name.to_owned(),
     };
     let mut values = form.values().clone();

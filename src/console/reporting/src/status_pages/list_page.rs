@@ -10,14 +10,14 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::layout::LiveUpdate;
 use elpis_console_core::ui::list::{Column, List, ListQuery};
 use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{countable, html, tr};
 use elpis_store::status_pages::{DeleteStatusPage, StatusPage};
 use maud::Markup;
 use std::sync::Arc;
 
 pub(super) fn banner_badge(app: &App, page: &StatusPage) -> Markup {
     let (level, text) = publisher::banner(app, &page.name);
-    labelled_badge(level.state(), text)
+    labelled_badge(level.state(), tr(text))
 }
 
 fn columns(app: &App) -> Vec<Column<'_, StatusPage>> {
@@ -26,12 +26,12 @@ fn columns(app: &App) -> Vec<Column<'_, StatusPage>> {
             .markup(|page| html! { a href=(console_path(&page.name, "manage")) { (page.title) } })
             .primary(),
         Column::new("status", tr("Status"), |page: &StatusPage| {
-            publisher::banner(app, &page.name).1.to_owned()
+            tr(publisher::banner(app, &page.name).1).to_owned()
         })
         .markup(|page| banner_badge(app, page)),
         Column::new("address", tr("Public address"), |page: &StatusPage| public_path(&page.name))
             .markup(|page| html! { a href=(public_path(&page.name)) { (public_path(&page.name)) } }),
-        Column::new(tr(""), tr("Components"), |page: &StatusPage| page.components.len().to_string())
+        Column::new("", tr("Components"), |page: &StatusPage| page.components.len().to_string())
             .numeric()
             .hide_on_phone(),
     ]
@@ -43,7 +43,7 @@ pub(super) async fn show(
     query: ListQuery,
 ) -> Result<Response, ErrorPage> {
     let pages = view.caller.store(&app)?.status_pages().await?;
-    let list = List::new("page", columns(&app)).empty(html! {
+    let list = List::new(countable("page"), columns(&app)).empty(html! {
         strong { "No status pages" }
         "A status page shows customers the checks, services and hosts that you choose, and nothing else."
     });

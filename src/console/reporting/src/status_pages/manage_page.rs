@@ -1,7 +1,7 @@
 //! The console's page for one status page: its components, incident updates and logo.
 
 use super::list_page::banner_badge;
-use super::public_page::capitalize;
+use super::public_page::incident_state;
 use super::snapshot::{Incident, incidents};
 use super::{PAGE, SET, console_path, public_path, publisher};
 use axum::extract::{Multipart, Path, State};
@@ -15,7 +15,7 @@ use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::layout::{LiveUpdate, error_banner};
 use elpis_console_core::ui::upload::read_file;
 use elpis_console_core::ui::{ErrorPage, View, flash, labelled_badge};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, tr};
 use elpis_monitor::SettingValues;
 use elpis_store::maps::Image;
 use elpis_store::status_pages::{
@@ -58,7 +58,7 @@ fn update_form(view: &View, page: &StatusPage, updates: &[IncidentUpdate], form:
     html! { form.pad method="post" action=(console_path(&page.name, "manage")) {
         (form.with_summary(&html! {
             (form.field("title", tr("Incident")).hint(hint).default(&open.title).required().text())
-            (form.field("state", tr("State")).default(&open.state).select(INCIDENT_STATES.iter().map(|state| (*state, capitalize(state)))))
+            (form.field("state", tr("State")).default(&open.state).select(INCIDENT_STATES.iter().map(|state| (*state, incident_state(state)))))
             (form.field("text", tr("Message")).hint(tr("Everybody who opens the page or its feed can read this.")).multiline())
         }))
         (view.csrf())
@@ -70,7 +70,7 @@ fn update_list(view: &View, page: &StatusPage, updates: &[IncidentUpdate]) -> Ma
     html! { ul.published-list { @for update in updates { li {
         div {
             strong { (update.title) }
-            div.muted.small { (capitalize(&update.state)) " · " (view.timestamp(update.posted_at)) }
+            div.muted.small { (incident_state(&update.state)) " · " (view.timestamp(update.posted_at)) }
             p { (update.text) }
         }
         @if view.may_in(&SET, page.group_id) {
@@ -109,6 +109,7 @@ fn facts(app: &App, page: &StatusPage) -> Markup {
         header { h2 { "Details" } }
         dl.pad.facts {
             dt { "Address" } dd { a href=(path) { (path) } }
+            dt { "Language" } dd translate="no" { (Language::find(&page.language).unwrap_or_default().name()) }
             dt { "Status listener" }
             dd { @if page.is_on_listener { "Port " (app.config.status_address().port()) } @else { "Not used" } }
             dt { "Downtimes" } dd { @if page.shows_downtimes { "Announced" } @else { "Not announced" } }
@@ -156,7 +157,7 @@ fn done(view: &View, name: &str, text: &str) -> Response {
 }
 
 pub(super) async fn show(view: View, State(app): State<Arc<App>>, Path(name): Path<String>) -> PageResult {
-    render(&view, &app, &name, &FormState::default(), tr("")).await
+    render(&view, &app, &name, &FormState::default(), "").await
 }
 
 pub(super) async fn post_update(
@@ -170,7 +171,7 @@ pub(super) async fn post_update(
         Ok(_) => Ok(done(&view, &name, tr("The update is published."))),
         Err(error) => {
             let form = FormState::new(input).with_errors(&error);
-            Ok((error.status, render(&view, &app, &name, &form, tr("")).await?).into_response())
+            Ok((error.status, render(&view, &app, &name, &form, "").await?).into_response())
         }
     }
 }

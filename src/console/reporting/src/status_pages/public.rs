@@ -6,7 +6,7 @@ use super::publisher::edition;
 use super::snapshot::Page;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, REFRESH};
+use axum::http::header::{CACHE_CONTROL, CONTENT_LANGUAGE, CONTENT_TYPE, REFRESH};
 use axum::middleware::map_response;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Router};
@@ -14,6 +14,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::http::routing::get;
 use elpis_console_core::http::serve::CloseIfBusy;
 use elpis_console_core::ui::assets::concatenate;
+use elpis_i18n::tr;
 use std::sync::Arc;
 
 /// Browsers reload a page at this interval, so that one that is left open does not stay green.
@@ -54,7 +55,10 @@ async fn close_if_busy(response: Response) -> Response {
 }
 
 fn not_found() -> Response {
-    (StatusCode::NOT_FOUND, Html(notice("Page not found", "There is no status page at this address.").0))
+    (
+        StatusCode::NOT_FOUND,
+        Html(notice(tr("Page not found"), tr("There is no status page at this address.")).0),
+    )
         .into_response()
 }
 
@@ -85,22 +89,28 @@ async fn serve(
         path => path.split_once('/').unwrap_or((path, "")),
     };
     let Some(edition) = edition(&app) else {
-        let page =
-            notice("Status unavailable", "The status is not known at the moment. Try again in a minute.");
+        let page = notice(
+            tr("Status unavailable"),
+            tr("The status is not known at the moment. Try again in a minute."),
+        );
         return (StatusCode::SERVICE_UNAVAILABLE, [(REFRESH, RELOAD_S)], Html(page.0)).into_response();
     };
     let Some((index, page)) = edition.find(name).filter(|(_, page)| port.serves(page)) else {
         return not_found();
     };
     let query = query.unwrap_or_default();
+    let language = [(CONTENT_LANGUAGE, page.language().code())];
     match (rest, &page.logo) {
         ("", _) => {
             // Without a URL, a browser that has followed a link to `#update-1` only scrolls there again.
             let reload = format!("{RELOAD_S}; url={}", public_path(&page.name));
-            ((query != NO_RELOAD).then_some([(REFRESH, reload)]), Html(edition.html(&app, index)))
+            ((query != NO_RELOAD).then_some([(REFRESH, reload)]), language, Html(edition.html(&app, index)))
                 .into_response()
         }
-        ("feed.atom", _) => file("application/atom+xml; charset=utf-8", UNCACHED, edition.feed(index)),
+        ("feed.atom", _) => {
+            (language, file("application/atom+xml; charset=utf-8", UNCACHED, edition.feed(index)))
+                .into_response()
+        }
         ("logo", Some(logo)) => {
             let caching = if query == logo.sha256 { CACHED } else { UNCACHED };
             file(&logo.media_type, caching, logo.content.clone())

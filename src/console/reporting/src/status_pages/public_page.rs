@@ -3,7 +3,7 @@
 use super::public_path;
 use super::snapshot::{DAYS, Day, Incident, Level, Page, STALE_BANNER, Source, States, incidents};
 use elpis_api::availability::format_percent;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{Language, html, tr, tr_in};
 use elpis_monitor::format::format_span;
 use elpis_monitor::time::zone_name;
 use elpis_reports::labels::format_in_zone;
@@ -20,8 +20,14 @@ pub(super) fn rfc3339(at: i64) -> String {
     format_in_zone(at, &TimeZone::UTC, "%Y-%m-%dT%H:%M:%SZ")
 }
 
-pub(super) fn capitalize(word: &str) -> String {
-    word.chars().take(1).flat_map(char::to_uppercase).chain(word.chars().skip(1)).collect()
+pub(super) fn incident_state(state: &str) -> &str {
+    match state {
+        "investigating" => tr_in("incident update", "Investigating"),
+        "identified" => tr_in("incident update", "Identified"),
+        "monitoring" => tr_in("incident update", "Monitoring"),
+        "resolved" => tr_in("incident update", "Resolved"),
+        other => other,
+    }
 }
 
 fn time(at: i64, zone: &TimeZone) -> Markup {
@@ -31,7 +37,7 @@ fn time(at: i64, zone: &TimeZone) -> Markup {
 fn document(title: &str, head: &Markup, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
-        html.sp lang="en" {
+        html.sp lang=(Language::current().code()) {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
@@ -65,6 +71,7 @@ fn icon(level: Level) -> Markup {
 pub(super) fn render(page: &Page, states: &States, is_stale: bool) -> Markup {
     let (path, zone) = (public_path(&page.name), &TimeZone::get(&states.zone).unwrap_or(TimeZone::UTC));
     let (level, headline) = if is_stale { STALE_BANNER } else { states.banner(page) };
+    let headline = tr(headline);
     let (open, mut past): (Vec<_>, Vec<_>) =
         incidents(&page.updates).into_iter().partition(Incident::is_open);
     past.retain(|one| states.days.first().is_none_or(|first| one.latest.posted_at >= *first));
@@ -83,7 +90,8 @@ pub(super) fn render(page: &Page, states: &States, is_stale: bool) -> Markup {
                 div {
                     h2 { (headline) }
                     @if states.measured_at != 0 {
-                        p { @if is_stale { "This is the last known state, as of " } @else { "Updated " } (time(states.measured_at, zone)) }
+                        @let time = time(states.measured_at, zone);
+                        p { @if is_stale { "This is the last known state, as of " (time) } @else { "Updated " (time) } }
                     }
                 }
             }
@@ -108,9 +116,9 @@ pub(super) fn render(page: &Page, states: &States, is_stale: bool) -> Markup {
 
 fn legend() -> Markup {
     let entries = [
-        (Level::Operational, tr("Up")),
+        (Level::Operational, tr_in("status page", "Up")),
         (Level::Degraded, tr("Briefly down")),
-        (Level::Outage, tr("Down")),
+        (Level::Outage, tr_in("status page", "Down")),
         (Level::Maintenance, tr("Maintenance")),
         (Level::Unknown, tr("Incomplete data")),
     ];
@@ -123,13 +131,14 @@ fn uptime(day: Day) -> Option<String> {
 
 fn describe(day: Day) -> String {
     let totals = day.totals();
-    let times =
-        [(totals.down_s, "down"), (totals.downtime_s, "maintenance"), (totals.unknown_s, tr("without data"))];
-    let times = times
-        .into_iter()
-        .filter(|(seconds, _)| *seconds > 0)
-        .map(|(seconds, what)| format!("{} {what}", format_span(seconds)));
-    let parts: Vec<String> = uptime(day).into_iter().chain(times).collect();
+    let span = |seconds: i64| (seconds > 0).then(|| format_span(seconds));
+    let parts = [
+        uptime(day),
+        span(totals.down_s).map(|span| tr!("{span} down")),
+        span(totals.downtime_s).map(|span| tr!("{span} maintenance")),
+        span(totals.unknown_s).map(|span| tr!("{span} without data")),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { tr("no data").to_owned() } else { parts.join(", ") }
 }
 
@@ -173,7 +182,7 @@ fn incident(incident: &Incident<'_>, zone: &TimeZone) -> Markup {
         h3 { (incident.latest.title) }
         ol.sp-updates { @for update in &incident.updates {
             li id={ "update-" (update.id) } {
-                b { (capitalize(&update.state)) } " " (time(update.posted_at, zone))
+                b { (incident_state(&update.state)) } " " (time(update.posted_at, zone))
                 @if !update.text.is_empty() { p { (update.text) } }
             }
         } }

@@ -42,13 +42,16 @@ impl Edition {
 
     pub(super) fn html(&self, app: &App, index: usize) -> Bytes {
         let (Snapshot { pages, states }, is_stale) = (&self.snapshot, self.is_stale(app));
-        let render = || public_page::render(&pages[index], states, is_stale).0.into();
+        let page = &pages[index];
+        let render = || page.language().with(|| public_page::render(page, states, is_stale)).0.into();
         self.rendered[index][usize::from(is_stale)].get_or_init(render).clone()
     }
 
     pub(super) fn feed(&self, index: usize) -> Bytes {
         let Snapshot { pages, states } = &self.snapshot;
-        self.rendered[index][2].get_or_init(|| feed::render(&pages[index], states).0.into()).clone()
+        let page = &pages[index];
+        let render = || page.language().with(|| feed::render(page, states)).0.into();
+        self.rendered[index][2].get_or_init(render).clone()
     }
 }
 

@@ -81,6 +81,7 @@ async fn public_parts(
             name: page.name.clone(),
             title: page.title.clone(),
             description: page.description.clone(),
+            language: page.language.clone(),
             shows_downtimes: page.shows_downtimes,
             is_on_listener: page.is_on_listener,
             logo,

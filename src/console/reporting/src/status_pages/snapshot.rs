@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use elpis_availability::{State, Totals};
+use elpis_i18n::{Language, tr};
 use elpis_monitor::{Status, normalize_name};
 use elpis_store::status_pages::{IncidentUpdate, RESOLVED};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub(super) struct Page {
     pub(super) name: String,
     pub(super) title: String,
     pub(super) description: String,
+    /// The code of its language; empty = English.
+    pub(super) language: String,
     pub(super) shows_downtimes: bool,
     pub(super) is_on_listener: bool,
     pub(super) logo: Option<Logo>,
@@ -33,6 +36,12 @@ pub(super) struct Page {
     pub(super) components: Vec<(String, Option<String>)>,
     /// Newest first.
     pub(super) updates: Vec<IncidentUpdate>,
+}
+
+impl Page {
+    pub(super) fn language(&self) -> Language {
+        Language::find(&self.language).unwrap_or_default()
+    }
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -116,11 +125,11 @@ impl Level {
 
     pub(super) fn label(self) -> &'static str {
         match self {
-            Level::Operational => "Operational",
-            Level::Maintenance => "Maintenance",
-            Level::Unknown => "Unknown",
-            Level::Degraded => "Degraded",
-            Level::Outage => "Outage",
+            Level::Operational => tr("Operational"),
+            Level::Maintenance => tr("Maintenance"),
+            Level::Unknown => tr("Unknown"),
+            Level::Degraded => tr("Degraded"),
+            Level::Outage => tr("Outage"),
         }
     }
 

@@ -50,7 +50,7 @@ fn for_setting(key: &str, field: &Markup) -> Markup {
 fn options(empty_label: &str, mut objects: Vec<(String, String)>, current: &str) -> Vec<(String, String)> {
     objects.insert(0, (String::new(), empty_label.to_owned()));
     if objects.iter().all(|(key, _)| key != current) {
-        objects.push((current.to_owned(), format!("{current} (missing)")));
+        objects.push((current.to_owned(), tr!("{current} (missing)")));
     }
     objects
 }
@@ -79,9 +79,9 @@ pub(crate) async fn source_fields(
     let graphs = options(tr("None: use the modules above"), graphs, form.get("graph"));
     Ok(html! {
         (for_setting("group", &form.field("group", tr("Group")).hint(tr("Includes its subgroups.")).select(options(tr("All groups"), groups, form.get("group")))))
-        (for_setting(tr("agent"), &form.field(tr("agent"), tr("Agents")).placeholder(tr("All agents")).selector(Picker::Agent)))
+        (for_setting("agent", &form.field("agent", tr("Agents")).placeholder(tr("All agents")).selector(Picker::Agent)))
         (for_setting("module", &form.field("module", tr("Modules")).selector(Picker::ModuleName)))
-        (selector_count(tr("agent"), "module", "group"))
+        (selector_count("agent", "module", "group"))
         @if !saved.is_empty() || !form.get("graph").is_empty() {
             (for_setting("graph", &form.field("graph", tr("Saved graph")).select(graphs)))
         }
@@ -93,26 +93,26 @@ pub(crate) async fn fields(store: &ScopedStore, form: &FormState) -> Result<Mark
     let maps = store.map_headers().await?;
     let maps = references(&maps.iter().map(|one| (one.id, &one.name, &one.group)).collect::<Vec<_>>());
     let variables = [
-        (tr(""), tr("None: show all matches")),
-        (tr("agent"), tr("The viewer chooses an agent")),
+        ("", tr("None: show all matches")),
+        ("agent", tr("The viewer chooses an agent")),
         ("group", tr("The viewer chooses a group")),
     ];
-    let tiles = [(tr("agents"), tr("Agents")), ("groups", tr("Groups")), ("modules", tr("Modules"))];
+    let tiles = [("agents", tr("Agents")), ("groups", tr("Groups")), ("modules", tr("Modules"))];
     let ranks = [("highest", tr("Highest current values")), ("lowest", tr("Lowest current values"))];
     Ok(html! {
         (for_setting("tiles", &form.field("tiles", tr("Tiles")).select(tiles)))
         (source)
         (for_setting("variable", &form.field("variable", tr("Variable")).select(variables)))
         (for_setting("map", &form.field("map", tr("Map")).select(options(tr("Choose a map"), maps, form.get("map")))))
-        (for_setting(tr("min"), &form.field(tr("min"), tr("Start of the scale")).placeholder("0").text()))
-        (for_setting(tr("max"), &form.field(tr("max"), tr("End of the scale")).placeholder("100").text()))
+        (for_setting("min", &form.field("min", tr("Start of the scale")).placeholder("0").text()))
+        (for_setting("max", &form.field("max", tr("End of the scale")).placeholder("100").text()))
         (for_setting("rank", &form.field("rank", tr("Show")).select(ranks)))
         (for_setting("limit", &form.field("limit", tr("Number of rows")).placeholder("10").number()))
-        (for_setting(tr("target"), &form.field(tr("target"), tr("Target in percent")).placeholder("99.9").hint(tr("Optional. Scheduled downtime is excluded.")).text()))
+        (for_setting("target", &form.field("target", tr("Target in percent")).placeholder("99.9").hint(tr("Optional. Scheduled downtime is excluded.")).text()))
         (for_setting("text", &form.field("text", tr("Text")).hint(tr("Shown as plain text.")).multiline()))
         div.editor-row {
             (form.field("title", tr("Title")).placeholder(tr("Automatic")).text())
-            (form.field("type", tr("Type")).select(TYPES.iter().map(|one| (one.name, one.label))))
+            (form.field("type", tr("Type")).select(TYPES.iter().map(|one| (one.name, tr(one.label)))))
         }
     })
 }

@@ -40,7 +40,7 @@ pub(crate) fn render(path: &str) -> Markup {
         @let (description, sketch) = describe(one.name);
         li { a href={(path) "?type=" (one.name)} data-in-place {
             svg viewBox="0 0 48 28" aria-hidden="true" { path d=(sketch) {} }
-            strong { (one.label) } " " small { (description) }
+            strong { (tr(one.label)) } " " small { (description) }
         } }
     } } }
 }

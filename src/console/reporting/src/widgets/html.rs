@@ -6,7 +6,7 @@ use elpis_console_core::ui::format::{emphasized_badge, format_elapsed, state_lab
 use elpis_console_core::ui::{badge, count_of, labelled_badge};
 use elpis_console_monitoring::graphs::chart::{Chart, Size};
 use elpis_console_monitoring::graphs::range::TimeRange;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{decimal, html, localize, tr, tr_in};
 use elpis_monitor::StatusCounts;
 use elpis_monitor::time::format_duration;
 use elpis_reports::availability::summary::AvailabilitySummary;
@@ -34,7 +34,7 @@ pub(crate) struct RenderContext<'a> {
 
 impl RenderContext<'_> {
     fn state(&self, stored: &'static str) -> &'static str {
-        if matches!(stored, "normal" | DELAYED) && !self.is_monitoring { tr("unknown") } else { stored }
+        if matches!(stored, "normal" | DELAYED) && !self.is_monitoring { "unknown" } else { stored }
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn render(
     context: &RenderContext<'_>,
 ) -> Markup {
     let content = match &widget.content {
-        Err(why) => no_data(why),
+        Err(why) => no_data(&localize(why)),
         Ok(Content::Graph { series }) => {
             Chart::of_modules(series.iter().map(|(row, history)| (row, history)), range).render(Size::Fill)
         }
@@ -67,18 +67,18 @@ pub(crate) fn render(
     };
     html! {
         div.widget-body tabindex="0" { (content) }
-        @if !widget.notes.is_empty() { p.widget-notes { (widget.notes.join(" ")) } }
+        @if !widget.notes.is_empty() { p.widget-notes { (Vec::from_iter(widget.notes.iter().map(|note| localize(note))).join(" ")) } }
     }
 }
 
 fn no_data(why: &str) -> Markup {
-    html! { div.widget-message { (labelled_badge(tr("unknown"), tr("No data"))) p { (why) } } }
+    html! { div.widget-message { (labelled_badge("unknown", tr("No data"))) p { (why) } } }
 }
 
 fn services(tiles: &[Tile], context: &RenderContext<'_>) -> Markup {
     html! { ul.widget-services { @for tile in tiles { li {
         (badge(context.state(tile.state)))
-        span { a href=(tile.path) { (tile.label) } small { (tile.detail) } }
+        span { a href=(tile.path) { (tile.label) } small { (localize(&tile.detail)) } }
     } } } }
 }
 
@@ -86,7 +86,10 @@ fn services(tiles: &[Tile], context: &RenderContext<'_>) -> Markup {
 fn reading_status(reading: &Reading, context: &RenderContext<'_>) -> Markup {
     html! { p.widget-status {
         (badge(context.state(reading.state)))
-        @if reading.at > 0 { span { @if !reading.is_current { "last value " } (format_elapsed(context.now, reading.at)) " ago" } }
+        @if reading.at > 0 {
+            @let elapsed = format_elapsed(context.now, reading.at);
+            span { @if reading.is_current { (elapsed) " ago" } @else { "last value " (elapsed) " ago" } }
+        }
     } }
 }
 
@@ -100,14 +103,15 @@ fn value(reading: &Reading, context: &RenderContext<'_>) -> Markup {
 
 fn gauge(reading: &Reading, min: f64, max: f64, context: &RenderContext<'_>) -> Markup {
     let percent = reading.number.map(|number| ((number - min) / (max - min) * 100.0).clamp(0.0, 100.0));
+    let [min, max] = [min, max].map(|bound| decimal(bound.to_string()));
     html! { div class={"widget-metric " (context.state(reading.state))} {
         a.widget-gauge href={"/modules/" (reading.module)} {
-            svg viewBox="0 0 200 120" role="img" aria-label={(reading.text) " on a scale from " (tr!("{min} to {max}"))} {
+            svg viewBox="0 0 200 120" role="img" aria-label={(reading.text) " on a scale from " (min) " to " (max)} {
                 path.track d=(GAUGE_ARC) {}
                 @if let Some(percent) = percent { path.level d=(GAUGE_ARC) pathLength="100" stroke-dasharray={(format!("{percent:.1}")) " 200"} {} }
                 text.reading.long[reading.text.chars().count() > 7].outdated[!reading.is_current] x="100" y="96" { (reading.text) }
-                text x="20" y="117" { (min.to_string()) }
-                text x="180" y="117" { (max.to_string()) }
+                text x="20" y="117" { (min) }
+                text x="180" y="117" { (max) }
             }
         }
         (reading_status(reading, context))
@@ -132,14 +136,14 @@ fn summary(counts: &StatusCounts, context: &RenderContext<'_>) -> Markup {
     let states = [
         ("critical", counts.critical),
         ("warning", counts.warning),
-        (tr("unknown"), counts.unknown + unconfirmed),
+        ("unknown", counts.unknown + unconfirmed),
         ("not_init", counts.not_init),
         ("normal", normal),
     ];
     let share = |count: i64| count.max(0) as f64 / counts.total().max(1) as f64 * 100.0;
     html! { div.widget-summary {
         dl { @for (state, count) in states { @if count > 0 || state != "not_init" {
-            div class=(if count > 0 { state } else { tr("none") }) { dt { (badge(state)) } dd { (count) } }
+            div class=(if count > 0 { state } else { "none" }) { dt { (badge(state)) } dd { (count) } }
         } } }
         svg.share viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" {
             @for (index, (state, count)) in states.into_iter().enumerate() {
@@ -161,7 +165,7 @@ fn problems(rows: &[ProblemRow], context: &RenderContext<'_>) -> Markup {
         } @else if context.is_monitoring {
             div.widget-message { (emphasized_badge("normal", tr("No active problems"))) }
         } @else {
-            div.widget-message { (labelled_badge(tr("unknown"), tr("Current problems are unknown"))) }
+            div.widget-message { (labelled_badge("unknown", tr("Current problems are unknown"))) }
         }
     }
 }
@@ -206,9 +210,9 @@ fn uptime(rows: &[UptimeRow], target: Option<f64>, context: &RenderContext<'_>) 
         (bars(&row.slices))
         span.num { (format_for_target(row.availability, target)) @if row.is_partial { "*" } }
         @if target.is_some() { @match row.is_met {
-            Some(false) => (labelled_badge("critical", "missed")),
-            Some(true) if context.is_monitoring => (labelled_badge("normal", "met")),
-            _ => (badge(tr("unknown"))),
+            Some(false) => (labelled_badge("critical", tr_in("target", "missed"))),
+            Some(true) if context.is_monitoring => (labelled_badge("normal", tr_in("target", "met"))),
+            _ => (badge("unknown")),
         } }
     } } } }
 }
@@ -220,16 +224,20 @@ fn sla(
     context: &RenderContext<'_>,
 ) -> Markup {
     let (state, verdict) = match (summary.availability, target) {
-        (None, _) => (tr("unknown"), tr("no data").to_owned()),
-        (Some(percent), Some(target)) if percent < target => ("critical", tr!("below the {target}% target")),
-        _ if summary.is_low_coverage || target.is_some_and(|target| summary.is_inconclusive(target)) => {
-            (tr("unknown"), tr("too little data").to_owned())
+        (None, _) => ("unknown", tr("no data").to_owned()),
+        (Some(percent), Some(target)) if percent < target => {
+            ("critical", tr!("below the {target}% target", target = decimal(target.to_string())))
         }
-        _ if !context.is_monitoring => (tr("unknown"), tr("may be out of date").to_owned()),
-        (_, Some(target)) => ("normal", tr!("meets the {target}% target")),
-        (_, None) => (tr(""), String::new()),
+        _ if summary.is_low_coverage || target.is_some_and(|target| summary.is_inconclusive(target)) => {
+            ("unknown", tr("too little data").to_owned())
+        }
+        _ if !context.is_monitoring => ("unknown", tr("may be out of date").to_owned()),
+        (_, Some(target)) => {
+            ("normal", tr!("meets the {target}% target", target = decimal(target.to_string())))
+        }
+        (_, None) => ("", String::new()),
     };
-    let range = format_duration(u32::try_from(range_s).unwrap_or(u32::MAX));
+    let range = localize(&format_duration(u32::try_from(range_s).unwrap_or(u32::MAX)));
     html! { div class={"widget-metric widget-sla " (state)} {
         span.widget-number { (format_for_target(summary.availability, target)) }
         @if !state.is_empty() { (labelled_badge(state, &verdict)) }

@@ -48,10 +48,10 @@ async fn read_if<T: Default, E: Into<ApiError>>(
 }
 
 /// The beginning of a widget's error if a read failed, as opposed to a problem with the widget's settings.
-pub(crate) const READ_FAILURE_PREFIX: &str = "Cannot load the data: ";
+pub(crate) const READ_FAILURE_PREFIX: &str = "Cannot load the data";
 
 pub(crate) fn describe_failure(error: &ApiError) -> String {
-    format!("{READ_FAILURE_PREFIX}{}.", error.message.trim_end_matches('.'))
+    format!("{READ_FAILURE_PREFIX}: {}.", error.message.trim_end_matches('.'))
 }
 
 async fn read_inventory(

@@ -2,6 +2,7 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_console_monitoring::availability::service::run_blocking;
+use elpis_i18n::mark;
 use elpis_monitor::format::count_of;
 use elpis_monitor::{AgentId, ModuleId};
 use elpis_reports::availability::components::{self, Component};
@@ -39,7 +40,7 @@ pub(super) async fn load(
     now: i64,
 ) -> Result<HashMap<usize, Uptime>, ApiError> {
     let ids: HashSet<AgentId> = requests.iter().flat_map(|one| &one.agents).copied().collect();
-    check_count(ids.len(), MAX_AGENTS, "agents")?;
+    check_count(ids.len(), MAX_AGENTS, mark("agents"))?;
     let ids = Vec::from_iter(ids);
     let agents = store.agent_settings_by_id(&ids, now).await?;
     let outlines = store.availability_outlines(&ids).await?;
@@ -50,7 +51,7 @@ pub(super) async fn load(
     by_agent.retain(|_, components| !components.is_empty());
     let members: BTreeSet<ModuleId> =
         by_agent.values().flatten().flat_map(|one| &one.members).map(|(id, _)| *id).collect();
-    check_count(members.len(), MAX_MODULES, "modules")?;
+    check_count(members.len(), MAX_MODULES, mark("modules"))?;
     let modules = store.modules_by_id(&Vec::from_iter(members)).await?;
     let data = store.availability_data(&modules, &period, MAX_STATUS_CHANGES).await?;
     let input =

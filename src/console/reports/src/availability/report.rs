@@ -6,6 +6,7 @@ use elpis_api::availability::{
     AvailabilityMetrics, AvailabilityReport, Measure, ModuleAvailability, OutageEntry, format_percent,
 };
 use elpis_availability::{Availability, Definition, Outage, Percent, Totals, mean_time_to_recovery};
+use elpis_i18n::tr;
 use elpis_monitor::downsample::can_downsample;
 use elpis_monitor::format::{count_of, ellipsize};
 use elpis_monitor::time::zone_name;
@@ -38,9 +39,9 @@ pub fn describe_subject(report: &AvailabilityReport) -> String {
         [only] => ellipsize(&only.name, 200),
         _ if report.measure == Measure::Uptime => report.describe_rows(),
         all => match report.combination.as_str() {
-            "all" => format!("{} modules that must all be up", all.len()),
-            "any" => format!("{} modules of which one must be up", all.len()),
-            _ => format!("Average of {} modules", all.len()),
+            "all" => tr!("{} modules that must all be up", all.len()),
+            "any" => tr!("{} modules of which one must be up", all.len()),
+            _ => tr!("Average of {} modules", all.len()),
         },
     }
 }
@@ -168,12 +169,13 @@ pub fn build(
 
 /// Returns a module's row without metrics.
 pub(super) fn describe_module(row: &ModuleRow) -> ModuleAvailability {
+    let (module, agent) = (&row.module.name, &row.agent_alias);
     ModuleAvailability {
         id: row.module.id.0,
-        name: format!("{} on {}", row.module.name, row.agent_alias),
+        name: tr!("{module} on {agent}"),
         agent_id: row.module.agent.0,
-        agent: row.agent_alias.clone(),
-        module: row.module.name.clone(),
+        agent: agent.clone(),
+        module: module.clone(),
         ..ModuleAvailability::default()
     }
 }
@@ -238,7 +240,7 @@ pub(super) fn assemble(
 /// Formats a coverage with one decimal, rounded down.
 pub fn format_coverage(percent: Option<f64>) -> String {
     match percent {
-        Some(percent) if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
+        Some(percent) if percent > 0.0 && percent < 0.1 => format!("<{}", format_percent(Some(0.1))),
         _ => format_percent(percent.map(|percent| (percent * 10.0 + 1e-6).floor() / 10.0)),
     }
 }

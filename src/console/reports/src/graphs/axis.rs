@@ -1,6 +1,7 @@
 //! PURE: The value axes and the time axis of a chart.
 
 use crate::labels::format_in_zone;
+use elpis_i18n::{decimal, tr, tr_in};
 use elpis_monitor::format::{ellipsize, format_number, scale_unit};
 use elpis_monitor::time::offset_at;
 use elpis_monitor::{Module, ValueKind};
@@ -34,8 +35,8 @@ impl AxisUnit {
     /// Names the unit within a sentence.
     pub fn describe(&self) -> String {
         match self {
-            AxisUnit::Boolean => "up/down".to_owned(),
-            AxisUnit::Number(unit) if unit.is_empty() => "no unit".to_owned(),
+            AxisUnit::Boolean => tr("up/down").to_owned(),
+            AxisUnit::Number(unit) if unit.is_empty() => tr("no unit").to_owned(),
             AxisUnit::Number(unit) => ellipsize(unit, 20),
         }
     }
@@ -56,7 +57,7 @@ impl Scale {
             return Scale {
                 low: -0.1,
                 high: 1.1,
-                ticks: vec![(0.0, "down".to_owned()), (1.0, "up".to_owned())],
+                ticks: vec![(0.0, tr_in("value", "down").to_owned()), (1.0, tr_in("value", "up").to_owned())],
             };
         };
         let (min, max) = values
@@ -88,7 +89,7 @@ fn tick_label(value: f64, step: f64) -> String {
     let (size, prefix) =
         prefixes.into_iter().find(|(size, _)| value.abs() >= f64::max(*size, 1e4)).unwrap_or((1.0, ""));
     // Adding zero removes the sign of a negative zero.
-    format!("{}{prefix}", (value / size * 1e7).round() / 1e7 + 0.0)
+    decimal(format!("{}{prefix}", (value / size * 1e7).round() / 1e7 + 0.0))
 }
 
 /// Returns round bounds around `min` and `max`, and the step between ticks.

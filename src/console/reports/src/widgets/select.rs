@@ -82,11 +82,6 @@ pub fn needs_module_tags(source: &WidgetSource) -> bool {
     name_list::has_tags(&source.module)
 }
 
-/// Returns a note for each entry that matches nothing.
-fn unmatched_notes(noun: &str, entries: &[&str]) -> Vec<String> {
-    entries.iter().map(|entry| format!("No {noun} matches “{entry}”.")).collect()
-}
-
 impl Inventory {
     /// Returns an inventory from which agents and modules can be selected.
     pub fn of_agents(
@@ -230,7 +225,8 @@ impl Inventory {
             let has_match = |entry: &Entry<'_>| {
                 selection.agents.iter().any(|row| entry.selects_agent(&row.agent, &row.agent.alias))
             };
-            selection.notes = unmatched_notes("agent", &name_list::unmatched(&source.agent, has_match));
+            let unmatched = name_list::unmatched(&source.agent, has_match);
+            selection.notes = unmatched.iter().map(|entry| format!("No agent matches “{entry}”.")).collect();
         }
         Ok(selection)
     }
@@ -260,12 +256,15 @@ impl Inventory {
     fn select_saved_graph(&self, id: u32) -> Result<Selection<'_>, String> {
         let graph = self.saved_graphs.as_ref()?.iter().find(|graph| graph.id == id);
         let graph = graph.ok_or("The saved graph was deleted, or is in a group that you cannot view.")?;
-        let omitted = [(graph.missing_count(), "missing"), (graph.hidden_count(), "in other groups")];
-        let note = |(count, why)| format!("Not shown: {} ({why}).", count_of(count, "module"));
+        let (missing, hidden) = (graph.missing_count(), graph.hidden_count());
+        let notes = [
+            (missing > 0).then(|| format!("Not shown: {} (missing).", count_of(missing, "module"))),
+            (hidden > 0).then(|| format!("Not shown: {} (in other groups).", count_of(hidden, "module"))),
+        ];
         Ok(Selection {
             name: Some(&graph.name),
             modules: graph.sources.iter().map(|source| source.id).collect(),
-            notes: omitted.into_iter().filter(|(count, _)| *count > 0).map(note).collect(),
+            notes: notes.into_iter().flatten().collect(),
             ..Selection::default()
         })
     }
@@ -313,7 +312,7 @@ impl Inventory {
                 names.of_agent(agent.id).filter(|(id, name)| matcher.matches(agent, tagged.get(*id, name)));
             ids.extend(selected.map(|(id, _)| id));
         }
-        Ok((ids, unmatched_notes("module", &matcher.unmatched())))
+        Ok((ids, matcher.unmatched().iter().map(|entry| format!("No module matches “{entry}”.")).collect()))
     }
 
     fn select_problems<'a>(&'a self, selection: &mut Selection<'a>, limit: usize) -> Result<(), String> {

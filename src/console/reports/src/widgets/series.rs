@@ -63,6 +63,10 @@ pub(super) fn keep_peaks(series: &mut Vec<(ModuleRow, ModuleHistory)>, matched: 
     keep_highest(series, MAX_SERIES, |(row, history)| {
         rank(row, history.graph.points().iter().flat_map(|point| [point.min, point.max]))
     });
-    let among = if compared < matched { format!(" among the {compared} highest now") } else { String::new() };
-    Some(format!("Showing {MAX_SERIES} of {matched} modules: problems, then the highest peaks{among}."))
+    Some(match compared < matched {
+        true => format!(
+            "Showing {MAX_SERIES} of {matched} modules: problems, then the highest peaks among the {compared} highest now."
+        ),
+        false => format!("Showing {MAX_SERIES} of {matched} modules: problems, then the highest peaks."),
+    })
 }

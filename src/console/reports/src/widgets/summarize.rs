@@ -7,6 +7,7 @@ use super::series::keep_peaks;
 use super::uptime::Uptime;
 use crate::availability::summary::AvailabilitySummary;
 use crate::labels::{group_label, module_label};
+use elpis_i18n::tr;
 use elpis_monitor::format::{count_of, ellipsize, natural_cmp};
 use elpis_monitor::{AgentId, GroupId, ModuleId, RollupStatus, Status, StatusCounts};
 use elpis_store::{AgentSummary, Group, ModuleHistory, ModuleRow};
@@ -155,7 +156,7 @@ pub fn common_subject(rows: &[&ModuleRow]) -> Option<String> {
 fn agent_tile(row: &AgentSummary) -> Tile {
     Tile {
         label: row.agent.alias.clone(),
-        detail: if row.downtime_until.is_some() { "in downtime".to_owned() } else { String::new() },
+        detail: if row.downtime_until.is_some() { tr("in downtime").to_owned() } else { String::new() },
         state: if row.agent.disabled { DISABLED } else { row.severity.as_str() },
         path: format!("/agents/id:{}", row.agent.id),
     }
@@ -183,7 +184,7 @@ impl Details<'_> {
         definition: &Definition,
         selection: Result<Selection<'_>, String>,
     ) -> LoadedWidget {
-        let label = definition.widget_type().map_or("Widget", |one| one.label);
+        let label = tr(definition.widget_type().map_or("Widget", |one| one.label));
         let mut selection = match selection {
             Ok(selection) => selection,
             Err(why) => {
@@ -205,12 +206,14 @@ impl Details<'_> {
             Kind::Graph | Kind::Value | Kind::Gauge { .. } | Kind::StatusGrid { tiles: Tiles::Modules } => {
                 modules.subject().or(name).unwrap_or_else(|| label.to_owned())
             }
-            Kind::StatusGrid { tiles: Tiles::Agents } => qualified("Agents", name),
-            Kind::StatusGrid { tiles: Tiles::Groups } => qualified("Groups", name),
-            Kind::StatusSummary => qualified("Modules", name),
-            Kind::Top { rank: Rank::Highest, .. } => qualified("Highest", modules.subject()),
-            Kind::Top { rank: Rank::Lowest, .. } => qualified("Lowest", modules.subject()),
-            Kind::Sla { .. } | Kind::Uptime { .. } => qualified("Availability", modules.subject().or(name)),
+            Kind::StatusGrid { tiles: Tiles::Agents } => qualified(tr("Agents"), name),
+            Kind::StatusGrid { tiles: Tiles::Groups } => qualified(tr("Groups"), name),
+            Kind::StatusSummary => qualified(tr("Modules"), name),
+            Kind::Top { rank: Rank::Highest, .. } => qualified(tr("Highest"), modules.subject()),
+            Kind::Top { rank: Rank::Lowest, .. } => qualified(tr("Lowest"), modules.subject()),
+            Kind::Sla { .. } | Kind::Uptime { .. } => {
+                qualified(tr("Availability"), modules.subject().or(name))
+            }
             Kind::Problems { .. } | Kind::Text { .. } | Kind::Services | Kind::Map | Kind::Unsupported => {
                 qualified(label, name)
             }
@@ -315,9 +318,8 @@ impl Details<'_> {
         let tile = |(id, (status, count)): (GroupId, (RollupStatus, usize))| {
             let group = self.groups.iter().find(|group| group.id == id);
             Tile {
-                label: group
-                    .map_or_else(|| format!("Group {id}"), |group| group_label(&group.name).to_owned()),
-                detail: count_of(count, "agent"),
+                label: group.map_or_else(|| tr!("Group {id}"), |group| group_label(&group.name).to_owned()),
+                detail: elpis_i18n::count_of(count, "agent"),
                 state: status.as_str(),
                 path: format!("/agents?group={id}"),
             }
@@ -335,10 +337,7 @@ impl Details<'_> {
             let row =
                 self.rows.get(&problem.id()).filter(|_| problem.status != Status::Unknown && !is_service);
             let (label, path) = match problem.module.as_str() {
-                "" => (
-                    format!("No data from {}", ellipsize(alias, 60)),
-                    format!("/agents/id:{}", problem.agent),
-                ),
+                "" => (tr!("No data from {}", ellipsize(alias, 60)), format!("/agents/id:{}", problem.agent)),
                 module if is_service => (module.to_owned(), format!("/services/{}", problem.id())),
                 module => (module_label(module, alias), format!("/modules/{}", problem.id())),
             };

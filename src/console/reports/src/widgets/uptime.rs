@@ -67,7 +67,9 @@ pub fn summarize(
     });
     let (met, total) = (rows.iter().filter(|row| row.is_met == Some(true)).count(), rows.len());
     let notes = [
-        target.map(|target| format!("{met} of {total} met the {target}% target.")),
+        target.map(|target| {
+            format!("{met} of {total} met the {}% target.", elpis_i18n::decimal(target.to_string()))
+        }),
         rows.iter()
             .take(MAX_ROWS)
             .any(|row| row.is_partial)

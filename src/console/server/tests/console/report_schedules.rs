@@ -2,9 +2,9 @@
 
 #[allow(dead_code)] // the transports' tests use more of these modules
 #[path = "../../../../integrations/notify/tests/notify/support"]
-mod mail {
-    pub(super) mod smtp;
-    pub(super) mod tls;
+pub(crate) mod mail {
+    pub(crate) mod smtp;
+    pub(crate) mod tls;
 }
 
 use crate::api_tokens::{create_token, with_token};
@@ -52,7 +52,7 @@ pub(crate) fn start_jobs(world: &World, names: &[&str]) -> DropGuard {
     guard
 }
 
-async fn set_smtp_server(world: &World, port: u16) {
+pub(crate) async fn set_smtp_server(world: &World, port: u16) {
     let delivery = json!({ "version": 1, "delivery": { "smtp_server": format!("smtp://127.0.0.1:{port}") } });
     ok(world, "POST", "config", delivery).await;
 }

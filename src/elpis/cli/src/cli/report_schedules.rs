@@ -63,6 +63,9 @@ pub(crate) struct ReportScheduleOptions {
     /// pdf, csv or html. A new schedule defaults to pdf
     #[arg(long)]
     pub(crate) format: Option<String>,
+    /// The language of the email and of a PDF or HTML report, such as es. A new schedule defaults to English
+    #[arg(long, value_name = "CODE")]
+    pub(crate) language: Option<String>,
     /// The console user with whose permissions the report is generated. Required for a new schedule, unless you use an API token
     #[arg(long, value_name = "USER")]
     pub(crate) owner: Option<String>,

@@ -24,6 +24,7 @@ fn request(name: Option<String>, options: ReportScheduleOptions) -> SaveReportSc
         time,
         timezone,
         format,
+        language,
         owner,
         enabled,
     } = options;
@@ -37,6 +38,7 @@ fn request(name: Option<String>, options: ReportScheduleOptions) -> SaveReportSc
         time,
         timezone,
         format,
+        language,
         owner,
         enabled,
         lift_limit: None,
@@ -53,6 +55,7 @@ fn print_detail(ReportScheduleDetail { schedule, runs }: &ReportScheduleDetail) 
         ("name", schedule.name.clone()),
         ("status", schedule.status.clone()),
         ("report", format!("{report} ({})", schedule.format)),
+        ("language", if schedule.language.is_empty() { "en" } else { &schedule.language }.to_owned()),
         ("when", schedule.when.clone()),
         ("next run", schedule.next_run_at.map_or_else(|| "none".to_owned(), format_utc)),
         ("recipients", schedule.recipients.join(", ")),

@@ -8,6 +8,7 @@ use crate::shape::{Pen, Point, Rect, Shape};
 use crate::text::{Line, Typesetter};
 use crate::theme::{ACCENT, BLOCK_GAP, CONTENT_WIDTH, Colour, EDGE, LINE, SUBTITLE, TICK, WHITE};
 use crate::{LineChart, PdfError, Series};
+use elpis_i18n::tr;
 use std::f32::consts::TAU;
 
 const PLOT_HEIGHT: f32 = 150.0;
@@ -78,7 +79,7 @@ pub(crate) fn lay_out(
     }
     shapes.append(&mut markers);
     if !has_data {
-        let label = typesetter.label("No data", SUBTITLE, plot.width);
+        let label = typesetter.label(tr("No data"), SUBTITLE, plot.width);
         let (x, y) = (plot.x + (plot.width - label.width) / 2.0, plot.y + plot.height / 2.0 - 6.0);
         shapes.push(Shape::Rect(Rect::new(x - 6.0, y - 2.0, label.width + 12.0, 17.0), WHITE));
         shapes.push(Shape::Text((x, y), label));

@@ -2,6 +2,7 @@
 
 use crate::PdfError;
 use crate::theme::Weight;
+use elpis_i18n::tr;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::ErrorKind;
@@ -154,11 +155,10 @@ impl FontSelector {
             match self.fallbacks.entry(path).or_insert_with(|| load(path)) {
                 Ok(font) if font.covers(character) => return Some(font),
                 Err(LoadError::NotInstalled) if remedy.is_none() => {
-                    remedy = Some(format!("install the package {package}"));
+                    remedy = Some(tr!("install the package {package}"));
                 }
                 Err(LoadError::Unusable(reason)) if remedy.is_none() => {
-                    remedy =
-                        Some(format!("reinstall the package {package} ({FONT_DIRECTORY}/{path}: {reason})"));
+                    remedy = Some(tr!("reinstall the package {package} ({FONT_DIRECTORY}/{path}: {reason})"));
                 }
                 _ => {}
             }
@@ -176,13 +176,15 @@ impl FontSelector {
         let mut codes: Vec<String> =
             listed.map(|&character| format!("U+{:04X}", u32::from(character))).collect();
         if self.missing.len() > codes.len() {
-            codes.push(format!("and {} more", self.missing.len() - codes.len()));
+            codes.push(tr!("and {} more", self.missing.len() - codes.len()));
         }
-        let advice = match Vec::from_iter(self.remedies.iter().map(String::as_str)).join(" and ") {
-            none if none.is_empty() => "No supported font package has them; use another format.".to_owned(),
-            remedies => format!("To display them, {remedies} on every node, or use another format."),
+        let advice = match Vec::from_iter(self.remedies.iter().map(String::as_str)).join(tr(" and ")) {
+            none if none.is_empty() => {
+                tr("No supported font package has them; use another format.").to_owned()
+            }
+            remedies => tr!("To display them, {remedies} on every node, or use another format."),
         };
-        Some(format!(
+        Some(tr!(
             "Some characters appear as \u{fffd} because no installed font contains them ({}). {advice}",
             codes.join(", ")
         ))

@@ -12,6 +12,7 @@ use crate::reporting::widgets::SourceResolver;
 use crate::reporting::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};
 use crate::{Applied, AuditAction, Command, StoreError};
 use async_trait::async_trait;
+use elpis_i18n::mark;
 use elpis_monitor::GroupId;
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use serde_json::json;
@@ -21,8 +22,8 @@ const MAX_DASHBOARDS: i64 = 500;
 const MAX_NAME_CHARS: usize = 100;
 
 const DASHBOARD: Container = Container {
-    name: "dashboard",
-    item: "widget",
+    name: mark("dashboard"),
+    item: mark("widget"),
     rearrange: "move and resize",
     not_found: widget_not_found,
 };

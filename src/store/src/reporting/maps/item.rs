@@ -3,13 +3,24 @@
 use super::MAX_COORDINATE;
 use crate::StoreError;
 use crate::db::named_object::invalid;
+use elpis_i18n::mark;
 use elpis_monitor::SettingValues;
 use elpis_monitor::setting::parse_line;
 use std::ops::RangeInclusive;
 
 /// The icons that an item can have.
-pub const ICONS: [&str; 10] =
-    ["server", "database", "switch", "router", "firewall", "cloud", "building", "gauge", "group", "map"];
+pub const ICONS: [&str; 10] = [
+    mark("server"),
+    mark("database"),
+    mark("switch"),
+    mark("router"),
+    mark("firewall"),
+    mark("cloud"),
+    mark("building"),
+    mark("gauge"),
+    mark("group"),
+    mark("map"),
+];
 /// The settings of an item. The first four select its object.
 pub const ITEM_KEYS: [&str; 13] =
     ["agent", "module", "group", "map", "label", "icon", "x", "y", "x2", "y2", "interface", "from", "to"];

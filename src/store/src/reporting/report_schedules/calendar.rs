@@ -3,6 +3,7 @@
 //! Periods are calendar days, weeks (Monday to Sunday) or months, and are identified by dates. A change of the clocks, the
 //! time of day or the time zone therefore neither repeats nor omits one.
 
+use elpis_i18n::{date_format, tr, weekday_name};
 use elpis_monitor::time::format_time_of_day;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
@@ -154,13 +155,16 @@ impl Recurrence {
 
 impl fmt::Display for Recurrence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.weekday(), self.day_of_month()) {
-            (Some(weekday), _) => write!(f, "Every {weekday}")?,
-            (_, Some(31)) => f.write_str("Monthly on the last day")?,
-            (_, Some(day)) => write!(f, "Monthly on day {day}")?,
-            _ => f.write_str("Daily")?,
-        }
-        write!(f, " at {}, {}", format_time_of_day(self.time_of_day), self.timezone)
+        let (time, zone) = (format_time_of_day(self.time_of_day), &self.timezone);
+        f.write_str(&match (self.frequency, self.day) {
+            (Frequency::Daily, _) => tr!("Daily at {time}, {zone}"),
+            (Frequency::Weekly, day) => {
+                let [weekday, _] = weekday_name(day);
+                tr!("Every {weekday} at {time}, {zone}")
+            }
+            (Frequency::Monthly, 31) => tr!("Monthly on the last day at {time}, {zone}"),
+            (Frequency::Monthly, day) => tr!("Monthly on day {day} at {time}, {zone}"),
+        })
     }
 }
 
@@ -169,12 +173,16 @@ pub fn format_period(start: i64, end: i64, zone: &TimeZone) -> String {
     // The middle of a day has the same date if the schedule's time zone has been changed since.
     let date = |at: i64| zone.to_datetime(Timestamp::from_second(at).unwrap_or_default()).date();
     let (first, last) = (date(start + 43_200), date(end - 43_200));
+    let text = |date: Date, format: &str| {
+        date.strftime(&date_format(format, date.month(), date.weekday().to_monday_one_offset())).to_string()
+    };
     if first == first.first_of_month() && last == first.last_of_month() {
-        first.strftime("%B %Y").to_string()
+        text(first, "%B %Y")
     } else if first >= last {
-        last.strftime("%-d %b %Y").to_string()
+        text(last, "%-d %b %Y")
     } else {
-        format!("{} to {}", first.strftime("%-d %b %Y"), last.strftime("%-d %b %Y"))
+        let [first_day, last_day] = [first, last].map(|date| text(date, "%-d %b %Y"));
+        tr!("{first_day} to {last_day}")
     }
 }
 

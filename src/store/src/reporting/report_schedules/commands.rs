@@ -2,7 +2,7 @@
 
 use super::read::{Requester, find_user, not_found};
 use super::report_name::find_report;
-use super::{Schedule, limit, select_schedules, unfinished};
+use super::{Schedule, language, limit, select_schedules, unfinished};
 use crate::admin::access::user_access;
 use crate::db::command::denied;
 use crate::db::named_object::{Audited, explain_duplicate, invalid, require_table};
@@ -34,7 +34,7 @@ statements! {
     /// An attempt that is in progress may still be delivered.
     CANCEL_RUNS = concat!(
         "UPDATE treport_run SET repeated=IF(state='sending', 1, repeated), state='cancelled', due=?, \
-         result='The schedule was disabled.' WHERE id_schedule=? AND state IN ",
+         result=? WHERE id_schedule=? AND state IN ",
         unfinished!()
     );
     /// A run that some recipients may have received is not generated again. Its delivery omits removed recipients.
@@ -63,7 +63,7 @@ async fn lock(c: &mut MySqlConnection, requester: &Requester, id: u32) -> Result
     {
         return Err(not_found(&id.to_string()).into());
     }
-    Ok(schedule)
+    Ok(Schedule { language: language::read(c, id).await?, ..schedule })
 }
 
 /// Adds or changes a schedule.
@@ -190,6 +190,9 @@ impl Command for SaveSchedule {
             check_count(c, &after).await?;
         }
         after.id = write(c, &after).await?;
+        if after.language != before.language {
+            language::write(c, after.id, &after.language).await?;
+        }
         if self.id.is_none() {
             return Ok(Applied::single(after.id, after.audit(AuditAction::Added)));
         }
@@ -203,12 +206,18 @@ impl Command for SaveSchedule {
                 one.owner_registered,
                 one.report.clone(),
                 one.format.clone(),
+                one.language.clone(),
                 one.recipients.clone(),
             )
         };
         // A schedule that is already disabled can have a run that was requested manually.
         if !after.is_enabled && self.values.contains_key("enabled") {
-            sqlx::query(CANCEL_RUNS).bind(now).bind(after.id).execute(&mut *c).await?;
+            sqlx::query(CANCEL_RUNS)
+                .bind(now)
+                .bind("The schedule was disabled.")
+                .bind(after.id)
+                .execute(&mut *c)
+                .await?;
         } else if is_lifted || content(&before) != content(&after) {
             sqlx::query(REGENERATE_RUNS).bind(now).bind(after.id).execute(&mut *c).await?;
         }

@@ -1,12 +1,13 @@
 //! The queue of generated reports, which the worker sends.
 
 use super::generation::ReportEmail;
-use super::{fit_column, split_addresses};
+use super::{fit_column, language, split_addresses};
 use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
 use crate::db::statements::statements;
 use crate::db::transaction::fenced;
 use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_i18n::Language;
 use sqlx::Row;
 use sqlx::mysql::MySqlRow;
 
@@ -15,9 +16,8 @@ const YIELD_TO_ALERTS_S: i64 = 300;
 
 statements! {
     INTERRUPTED = "SELECT 1 FROM treport_run WHERE state='sending' AND cluster=? LIMIT 1";
-    REQUEUE = "UPDATE treport_run SET state='queued', repeated=1, result='The last attempt was interrupted.' \
-        WHERE state='sending' AND cluster=?";
-    NEXT_EMAIL = "SELECT id_run, id_email, attempts, repeated, pending_recipients, warning, \
+    REQUEUE = "UPDATE treport_run SET state='queued', repeated=1, result=? WHERE state='sending' AND cluster=?";
+    NEXT_EMAIL = "SELECT id_run, id_schedule, id_email, attempts, repeated, pending_recipients, warning, \
         (SELECT s.recipients FROM treport_schedule s WHERE s.id_schedule=r.id_schedule) AS current_recipients FROM treport_run r \
         WHERE state='queued' AND cluster=? AND due<=? \
         AND (due<=? OR NOT EXISTS (SELECT 1 FROM tmessage WHERE state='handing')) ORDER BY due, id_run LIMIT 1";
@@ -50,6 +50,8 @@ pub struct QueuedReport {
     pub progress: Progress,
     /// The email. It has no recipients if all who still lack it were removed from the schedule.
     pub email: ReportEmail,
+    /// The schedule's language.
+    pub language: Language,
 }
 
 impl QueuedReport {
@@ -91,11 +93,12 @@ pub struct Attempt {
     pub progress: Progress,
 }
 
-fn queued_report(run: &MySqlRow, email: &MySqlRow) -> Result<QueuedReport, sqlx::Error> {
+fn queued_report(run: &MySqlRow, email: &MySqlRow, language: Language) -> Result<QueuedReport, sqlx::Error> {
     Ok(QueuedReport {
         run: run.try_get("id_run")?,
         email_id: run.try_get("id_email")?,
         attempts: run.try_get("attempts")?,
+        language,
         progress: Progress {
             is_repeat: run.try_get("repeated")?,
             pending: split_addresses(
@@ -122,7 +125,11 @@ impl Store {
         Ok(fenced!(self, w, "requeueing interrupted reports", |c| {
             let interrupted = sqlx::query(INTERRUPTED).bind(cluster).fetch_optional(&mut *c).await;
             if or_default_before_migration(interrupted)?.is_some() {
-                sqlx::query(REQUEUE).bind(cluster).execute(c).await?;
+                sqlx::query(REQUEUE)
+                    .bind("The last attempt was interrupted.")
+                    .bind(cluster)
+                    .execute(c)
+                    .await?;
             }
             Ok(())
         })?)
@@ -140,8 +147,9 @@ impl Store {
             let Some(run) = or_default_before_migration(next.fetch_optional(&mut *c).await)? else {
                 return Ok(None);
             };
+            let code = language::read(c, run.try_get("id_schedule")?).await?;
             let email = sqlx::query(EMAIL).bind(run.try_get::<u64, _>("id_email")?).fetch_one(c).await?;
-            let mut report = queued_report(&run, &email)?;
+            let mut report = queued_report(&run, &email, Language::find(&code).unwrap_or_default())?;
             let current: Option<&str> = run.try_get("current_recipients")?;
             report.omit_removed_recipients(&split_addresses(current.unwrap_or_default()));
             Ok(Some(report))

@@ -2,7 +2,7 @@
 
 use super::limit::Limits;
 use super::read::find_user;
-use super::{Schedule, fit_column, select_schedules};
+use super::{Schedule, fit_column, language, select_schedules};
 use crate::admin::access::user_access;
 use crate::db::pool::read;
 use crate::db::schema_state::or_default_before_migration;
@@ -118,7 +118,8 @@ impl Store {
                 return Ok(None);
             }
             let row = sqlx::query(CLAIMED).bind(previous.run).fetch_one(&mut *c).await?;
-            let schedule = Schedule::from_row(&row)?;
+            let mut schedule = Schedule::from_row(&row)?;
+            schedule.language = language::read(c, schedule.id).await?;
             let limits = Box::pin(Limits::read(c)).await?;
             let access = match find_user(c, &schedule.owner).await? {
                 Some((name, added)) if added == schedule.owner_registered => {

@@ -1,7 +1,7 @@
 //! Reads schedules and their runs, and decides who may access them.
 
 use super::limit::Limits;
-use super::{Schedule, select_schedules};
+use super::{Schedule, language, select_schedules};
 use crate::admin::access::user_access;
 use crate::db::command::denied;
 use crate::db::pool::read;
@@ -110,9 +110,11 @@ pub(super) async fn find_user(
 async fn list(c: &mut MySqlConnection, requester: &Requester) -> Result<Vec<ScheduleStatus>, StoreError> {
     let owner = requester.only_owner(c).await?;
     let limits = Box::pin(Limits::read(c)).await?;
+    let languages = language::read_all(c).await?;
     let rows = or_default_before_migration(sqlx::query(LIST).bind(owner).bind(owner).fetch_all(c).await)?;
     let status = |row| {
-        let schedule = Schedule::from_row(row)?;
+        let mut schedule = Schedule::from_row(row)?;
+        schedule.language = languages.get(&schedule.id).cloned().unwrap_or_default();
         Ok(ScheduleStatus {
             is_limited: limits.is_limited(schedule.id),
             schedule,

@@ -6,7 +6,7 @@ use crate::StoreError;
 use crate::db::named_object::{Audited, parse_name};
 use elpis_monitor::SettingValues;
 use elpis_monitor::channel::Mailbox;
-use elpis_monitor::setting::{format_bool, parse_bool, parse_u32};
+use elpis_monitor::setting::{format_bool, parse_bool, parse_language, parse_u32};
 use elpis_monitor::time::{format_time_of_day, parse_time_of_day, parse_weekday};
 use jiff::civil::Date;
 
@@ -75,6 +75,7 @@ impl Schedule {
             owner_registered: 0,
             report: String::new(),
             format: "pdf".to_owned(),
+            language: String::new(),
             recipients: Vec::new(),
             recurrence: Recurrence { frequency: Frequency::Monthly, day: 1, time_of_day, timezone },
             is_enabled: true,
@@ -97,6 +98,7 @@ impl Schedule {
         parser.errors.extend(missing.map(|name| format!("{name}: a new schedule needs this setting")));
         parser.update("recipients", &mut after.recipients, parse_recipients);
         parser.update("format", &mut after.format, parse_format);
+        parser.update("language", &mut after.language, parse_language);
         parser.update("enabled", &mut after.is_enabled, parse_bool);
         let recurrence = &mut after.recurrence;
         parser.update("frequency", &mut recurrence.frequency, Frequency::parse);
@@ -128,6 +130,7 @@ impl Schedule {
             ("owner", self.owner.clone()),
             ("report", self.report.clone()),
             ("format", self.format.clone()),
+            ("language", self.language.clone()),
             ("recipients", self.recipients.join(", ")),
             ("frequency", recurrence.frequency.name().to_owned()),
             ("weekday", recurrence.weekday().unwrap_or_default().to_owned()),

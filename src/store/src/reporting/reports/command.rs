@@ -13,6 +13,7 @@ use crate::reporting::widgets::SourceResolver;
 use crate::reporting::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};
 use crate::{Applied, AuditAction, Command, StoreError};
 use async_trait::async_trait;
+use elpis_i18n::mark;
 use elpis_monitor::setting::parse_line;
 use sqlx::mysql::MySqlConnection;
 
@@ -21,8 +22,12 @@ const MAX_NAME_CHARS: usize = 100;
 const MAX_DESCRIPTION_CHARS: usize = 500;
 const MAX_PERIOD_CHARS: usize = 40;
 
-const REPORT: Container =
-    Container { name: "report", item: "item", rearrange: "move", not_found: item_not_found };
+const REPORT: Container = Container {
+    name: mark("report"),
+    item: mark("item"),
+    rearrange: mark("move"),
+    not_found: item_not_found,
+};
 
 statements! {
     COUNT = "SELECT COUNT(*) FROM treport";

@@ -23,9 +23,10 @@ pub const MAX_LOGO_BYTES: usize = 256 << 10;
 statements! {
     COUNT = "SELECT COUNT(*) FROM tstatus_page";
     LOCK = "SELECT id_page FROM tstatus_page WHERE name=? FOR UPDATE";
-    INSERT = "INSERT INTO tstatus_page (title, description, id_group, show_downtimes, on_listener, components, name) \
-        VALUES (?,?,?,?,?,?,?)";
-    UPDATE = "UPDATE tstatus_page SET title=?, description=?, id_group=?, show_downtimes=?, on_listener=?, components=? WHERE name=?";
+    INSERT = "INSERT INTO tstatus_page (title, description, id_group, show_downtimes, on_listener, components, language, name) \
+        VALUES (?,?,?,?,?,?,?,?)";
+    UPDATE = "UPDATE tstatus_page SET title=?, description=?, id_group=?, show_downtimes=?, on_listener=?, components=?, \
+        language=? WHERE name=?";
     SET_LOGO = "UPDATE tstatus_page SET logo_sha256=?, logo_type=?, logo=? WHERE id_page=?";
     DELETE = "DELETE FROM tstatus_page WHERE id_page=?";
 }
@@ -119,6 +120,7 @@ impl Command for SaveStatusPage {
         let query =
             query.bind(page.group_id.0).bind(page.shows_downtimes).bind(page.is_on_listener).bind(stored);
         query
+            .bind(&page.language)
             .bind(&page.name)
             .execute(&mut *c)
             .await

@@ -11,6 +11,7 @@ use crate::monitoring::alerts::{GROUP_TREE, with_descendants};
 use crate::monitoring::derived::names::Candidates;
 use crate::{Store, StoreError, boxed};
 use elpis_derived::{Input, Kind};
+use elpis_i18n::tr;
 use elpis_monitor::{AgentId, GroupId, ModuleId, ModuleType, ValueKind, normalize_name};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -66,12 +67,16 @@ pub struct Component {
 
 impl Component {
     fn of_host((agent, group, source, alias): HostColumns) -> Component {
-        let (name, label) = (default_name(&alias), format!("{alias} (host)"));
+        let (name, label) = (default_name(&alias), tr!("{alias} (host)"));
         Component { name, agent: AgentId(agent), source, label, group, ..Component::default() }
     }
 
     fn of_module((agent, group, agent_name, alias, id, name): ModuleColumns) -> Component {
-        let label = if name.contains(&alias) { name.clone() } else { format!("{name} on {alias}") };
+        let label = if name.contains(&alias) {
+            name.clone()
+        } else {
+            tr!("{module} on {agent}", module = name, agent = alias)
+        };
         let host = Component::of_host((agent, group, format!("{agent_name}/{name}"), alias));
         Component { name: default_name(&name), module: Some(ModuleId(id)), label, ..host }
     }
@@ -133,7 +138,7 @@ pub(super) async fn read_sources(
                 None => Component {
                     is_missing: true,
                     source: MISSING.to_owned(),
-                    label: MISSING.to_owned(),
+                    label: tr("(missing)").to_owned(),
                     ..component.clone()
                 },
             };
