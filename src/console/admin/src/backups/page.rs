@@ -148,7 +148,7 @@ fn summary(view: &View, overview: &BackupOverview) -> Markup {
     let total_bytes: u64 = overview.backups.iter().map(|backup| backup.bytes).sum();
     // The backups share most of their archived data.
     let history_bytes = overview.backups.iter().map(|backup| backup.history_bytes).max().unwrap_or(0);
-    html! { dl.tell {
+    html! { dl.tell.wraps {
         div { dt { "Status" } dd { (labelled_badge(state, label)) } }
         div { dt { "Last verified backup" } dd { @match overview.last_verified_at() {
             Some(at) => { (view.relative_time(at)) " ago" small { (view.timestamp(at)) } }

@@ -71,7 +71,7 @@ fn tables_panel(title: &str, tables: &[TableSize]) -> Markup {
         div.scroll tabindex="0" role="region" aria-label=(title) { table {
             thead { tr { th { "Table" } th.num { "Size" } th.num { (tr_in("proportion", "Share")) } th.num { "Rows (approx.)" } } }
             tbody { @for table in tables.iter().take(MAX_LISTED_TABLES) { tr {
-                td.name.mono.nowrap { (table.name) }
+                td.name.mono.nowrap translate="no" { (table.name) }
                 td.num.nowrap { (format_size(table_bytes(table) as f64)) }
                 td.num.nowrap { (format!("{:.0} %", table_bytes(table) as f64 / total_bytes.max(1) as f64 * 100.0)) }
                 td.num { (table.rows) }
@@ -83,7 +83,7 @@ fn tables_panel(title: &str, tables: &[TableSize]) -> Markup {
 fn summary(view: &View, storage: &Storage, backups: &BackupOverview, total_bytes: i64) -> Markup {
     let (samples, now) = (&storage.samples, view.now);
     let (backup_state, backup_label) = backups.health(now);
-    html! { dl.tell {
+    html! { dl.tell.wraps {
         div { dt { "Database" } dd { (format_size(total_bytes as f64)) small { "server: " (storage.info.server) } } }
         @if let Some((url, history)) = &storage.history {
             div { dt { a href="/settings/history" { "History database" } } dd { @if history.problem.is_empty() {

@@ -1,12 +1,11 @@
 //! The node daemon and the jobs compose their texts from several messages, all of which must be translated.
 
-use crate::support::node::World;
 use elpis_i18n::{Language, localize};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn translates_composed_warnings_and_keeps_node_names() {
-    // Starting a console installs the catalogues.
-    let _world = World::start().await;
+#[test]
+fn translates_composed_warnings_and_keeps_node_names() {
+    elpis_console_assets::install_from("../../..".as_ref()).unwrap();
+    elpis_i18n::install(elpis_console_assets::files());
     let spanish = Language::find("es").unwrap();
     let cases = [
         (
