@@ -61,6 +61,8 @@ export const openTerminal = async (parent) => {
     disableStdin: true,
     fontFamily: style.fontFamily,
     fontSize: parseFloat(style.fontSize),
+    // Rows clip their content, and the underscore of DejaVu Sans Mono lies below the font's rounded height.
+    lineHeight: 1.1,
     linkHandler: { activate: (_, url) => openLink(url), allowNonHttpProtocols: false },
     // Binary output would otherwise log an error for each invalid sequence.
     logLevel: "off",

@@ -98,6 +98,13 @@ async fn telnet_shows_colours_wide_characters_and_full_screen_programs() {
     let (_telnetd, driver) = (viewer.open_shell().await, &viewer.driver);
     driver.wait_in("#unencrypted", "including passwords").await;
     viewer.assert_shell_responds(41).await;
+    let clipped_pixels = "const row = document.querySelector('.xterm-rows > div'), text = new Range(); \
+        text.selectNode(row.firstChild.firstChild); \
+        const { fontSize, fontFamily } = getComputedStyle(row), canvas = new OffscreenCanvas(1, 1).getContext('2d'); \
+        canvas.font = `${fontSize} ${fontFamily}`; \
+        const glyph = canvas.measureText('_'), baseline = text.getBoundingClientRect().top + glyph.fontBoundingBoxAscent; \
+        return Math.max(0, baseline + glyph.actualBoundingBoxDescent - row.getBoundingClientRect().bottom)";
+    assert_eq!(driver.run(clipped_pixels).await, 0, "the rows cut off underscores");
 
     viewer.enter(r"printf '\033[38;2;250;200;1;48;2;3;20;90mtrue\033[0m \033[32mgreen\033[0m\n'").await;
     let style = |text: &str| format!("getComputedStyle({} ?? document.body)", cell(text));
