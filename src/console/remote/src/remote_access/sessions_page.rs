@@ -63,7 +63,7 @@ fn columns(view: &View) -> Vec<Column<'_, RemoteSession>> {
         Column::display_only(tr("Session"), |one: &RemoteSession| {
             html! {
                 a href=(elpis_console_monitoring::problems::connect::connect_tab(one.agent)) { (ellipsize(&one.agent_name, 80)) }
-                small { (one.protocol.label()) " to " (one.destination) @if !one.gateway_node.is_empty() { ", from " (one.gateway_node) } }
+                small { (one.protocol.label()) " to " (localize(&one.destination)) @if !one.gateway_node.is_empty() { ", from " (one.gateway_node) } }
             }
         })
         .primary(),

@@ -17,7 +17,7 @@ use elpis_console_core::ui::deletion_dialog::DeletionDialog;
 use elpis_console_core::ui::form::{FormState, shown_when};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, agent_tabs, flash};
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_remote_protocol::Protocol;
 use elpis_store::AgentRow;
@@ -277,7 +277,7 @@ pub(super) async fn confirm_deletion(
         title: &tr!("Delete the {} target of {}?", target.protocol.label(), subject.row.agent.alias),
         consequence: &tr!(
             "Open sessions to {} will end{key}. Past sessions and their recordings will remain.",
-            target.describe_destination()
+            localize(&target.describe_destination())
         ),
         button: tr("Delete target"),
         action: &format!("{}/delete", subject.path()),
@@ -317,7 +317,7 @@ pub(super) async fn confirm_reset(
                 (view.csrf())
                 dl.facts { dt { "Pinned key" } dd.mono { (key.algorithm) " " (key.fingerprint) } }
                 p {
-                    "The next session will trust whichever server answers at " span.mono { (target.describe_destination()) }
+                    "The next session will trust whichever server answers at " span.mono { (localize(&target.describe_destination())) }
                     @if !target.credential.is_empty() { ", and log in with the credential " (target.credential) } ". "
                     "Reset the key only if you know why it has changed, for example because the device was reinstalled."
                 }

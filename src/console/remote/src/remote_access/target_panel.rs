@@ -3,7 +3,7 @@
 use super::connect_page::ConnectTab;
 use super::{links, test_result};
 use elpis_console_core::ui::ellipsize;
-use elpis_i18n::{html, tr};
+use elpis_i18n::{html, localize, tr};
 use elpis_remote_protocol::Protocol;
 use elpis_store::remote::RemoteTarget;
 use maud::Markup;
@@ -80,7 +80,7 @@ fn card(tab: &ConnectTab, target: &RemoteTarget) -> Markup {
     html! {
         div.pad.remote-target {
             div.remote-target-head {
-                h3 { span.remote-protocol { (target.protocol.label()) } " " span.mono { (target.describe_destination()) } }
+                h3 { span.remote-protocol { (target.protocol.label()) } " " span.mono { (localize(&target.describe_destination())) } }
                 (actions(tab, target))
             }
             dl.facts {

@@ -8,7 +8,7 @@ use elpis_console_core::app::App;
 use elpis_console_core::ui::ErrorPage;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_i18n::{countable, html, tr};
+use elpis_i18n::{countable, html, localize, tr};
 use elpis_store::remote::RemoteTarget;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ fn columns(view: &View, is_enabled: bool) -> Vec<Column<'_, RemoteTarget>> {
         Column::new("protocol", tr("Protocol"), |one: &RemoteTarget| one.protocol.label().to_owned()),
         Column::new("destination", tr("Destination"), RemoteTarget::describe_destination)
             .class("reason")
-            .markup(|one| html! { span.mono { (one.describe_destination()) } }),
+            .markup(|one| html! { span.mono { (localize(&one.describe_destination())) } }),
         Column::new("user", tr("User name"), |one: &RemoteTarget| one.user.clone()).hide_when_narrow(),
         Column::new("credential", tr("Credential"), |one: &RemoteTarget| one.credential.clone())
             .hide_when_narrow(),

@@ -32,10 +32,10 @@ pub(super) fn render(result: &RemoteTestResult) -> Markup {
                 (labelled_badge(if attempt.is_success { "normal" } else { "critical" }, &tr!("Node {}", attempt.node)))
                 div {
                     @if attempt.is_success {
-                        "Reached " span.mono { (attempt.address) } " in " (attempt.elapsed_ms) " ms"
+                        "Reached " span.mono { (localize(&attempt.address)) } " in " (attempt.elapsed_ms) " ms"
                         @if !attempt.greeting.is_empty() { samp.mono { (ellipsize(&attempt.greeting, MAX_GREETING_LEN)) } }
                     } @else {
-                        @if !attempt.message.contains(&attempt.address) { "Tried " span.mono { (attempt.address) } ": " }
+                        @if !attempt.message.contains(&attempt.address) { "Tried " span.mono { (localize(&attempt.address)) } ": " }
                         (localize(&attempt.message))
                         @if is_new_advice(index, &attempt.advice) { span.under-line { (with_code(&localize(&attempt.advice))) } }
                     }

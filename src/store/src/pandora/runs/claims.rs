@@ -111,8 +111,10 @@ impl Store {
                     .execute(&mut *c)
                     .await?;
                 if matches!(ending, Ending::Failed(_)) {
-                    let subject = if dry_run { "preview of the import" } else { "import" };
-                    let text = format!("The {subject} from Pandora FMS failed: {error}");
+                    let text = match dry_run {
+                        true => format!("The preview of the import from Pandora FMS failed: {error}"),
+                        false => format!("The import from Pandora FMS failed: {error}"),
+                    };
                     events::insert(c, &[events::warning(GroupId(0), text, now)]).await?;
                 }
             }
