@@ -137,7 +137,8 @@ pub(super) async fn compounds(
             name_link(one.is_within(&edit_scope), &one.name, &url("/settings/compound", &one.name))
         }),
         Column::new("agent", tr("Agent"), |one: &CompoundAlert| one.agent.clone()),
-        Column::new("condition", tr("Critical while"), |one: &CompoundAlert| one.when.clone()),
+        Column::new("condition", tr("Critical while"), |one: &CompoundAlert| one.when.clone())
+            .markup(|one| html! { span translate="no" { (one.when) } }),
     ];
     let list = List::new(countable("compound alert"), columns).empty(html! {
         strong { "No compound alerts yet" }

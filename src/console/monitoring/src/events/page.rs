@@ -15,7 +15,7 @@ use elpis_console_core::ui::form::{FormState, Picker};
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{BulkAction, Column, List, ListPage, ListQuery};
 use elpis_console_core::ui::{ErrorPage, ellipsize, flash, labelled_badge};
-use elpis_i18n::{countable, html, localize, tr, trn};
+use elpis_i18n::{Language, countable, html, localize, tr, trn};
 use elpis_monitor::{Agent, SettingValues};
 use elpis_store::{
     EVENT_KINDS, EVENT_SEVERITIES, EventFilter, EventList, EventRow, EventStatus, ScopedStore, UpdateEvents,
@@ -179,11 +179,13 @@ async fn newest_id(store: &ScopedStore) -> Result<u64, ApiError> {
 /// Describes the list. Bulk actions on all matching events stop at the event `newest`, so that they do not affect events
 /// that arrive after the page was rendered.
 fn event_list<'a>(view: &'a View, query: &ListQuery, form: &FormState, newest: u64) -> List<'a, EventRow> {
+    // The original text exists only in English, which is also the language of exports.
+    let is_original = Language::current() == Language::ENGLISH;
     let columns = vec![
         Column::new("", tr("Time"), |row: &EventRow| view.export_time(row.utimestamp))
             .markup(|row| view.exact_time(row.utimestamp)),
         Column::new("", tr("Severity"), |row: &EventRow| severity_name(row.severity).to_owned()).markup(severity),
-        Column::new("", tr("Event"), |row: &EventRow| row.text.clone()).primary().class("text").markup(|row| {
+        Column::new("", tr("Event"), move |row: &EventRow| if is_original { &row.text } else { &row.summary }.clone()).primary().class("text").markup(|row| {
             html! { span title=(ellipsize(&localize(&row.text), 400)) { (ellipsize(&row.summary, 400)) } @for note in &row.notes { small { (note.user) ": " (note.note) } } }
         }),
         Column::new("", tr("Agent"), |row: &EventRow| row.agent_alias.clone()).class("name").markup(|row| {

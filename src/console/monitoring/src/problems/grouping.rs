@@ -67,7 +67,7 @@ mod tests {
             label: String::new(),
             group: 1,
             status: Status::Critical,
-            condition: "",
+            condition: elpis_derived::Condition::Critical,
             is_cause: true,
         };
         let causes = [(ModuleId(90), vec![member(77), member(20)]), (ModuleId(91), vec![member(90)])].into();
