@@ -1,8 +1,8 @@
 //! Tests that permissions apply as declared, and that users see and change nothing outside their groups.
 
 mod alerting;
-mod fixture;
+pub(crate) mod fixture;
 mod markers;
 mod matrix;
 mod monitoring;
-mod routes;
+pub(crate) mod routes;

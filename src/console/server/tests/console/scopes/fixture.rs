@@ -122,7 +122,7 @@ pub(super) async fn admin_api(world: &World, method: &str, path: &str, body: &st
     serde_json::from_str(&text).unwrap()
 }
 
-pub(super) async fn start() -> World {
+pub(crate) async fn start() -> World {
     let world = World::start().await;
     fixtures::fill(&world, 2).await;
     fixtures::add_alerts(&world).await;
@@ -205,7 +205,7 @@ impl User {
 }
 
 /// Returns the status and the start of the content, for the message of a failed test.
-pub(super) fn summary(response: &Response) -> String {
+pub(crate) fn summary(response: &Response) -> String {
     let text = response.text.split_once("error-text\">").map_or(response.text.as_str(), |(_, text)| text);
     format!("{} {text:.200}", response.status)
 }

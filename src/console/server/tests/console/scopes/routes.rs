@@ -5,7 +5,7 @@ use elpis_console::operations::{OPERATIONS, Operation};
 
 /// Where the object of a request is, relative to the group Databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(crate) enum Place {
     Inside,
     Outside,
     Missing,
@@ -95,27 +95,27 @@ const OTHER_PARAMETERS: &[(&str, &str)] = &[
 ];
 
 /// An API operation, a page, or an action of a form.
-pub(super) struct Route {
-    pub(super) method: &'static str,
-    pub(super) path: &'static str,
+pub(crate) struct Route {
+    pub(crate) method: &'static str,
+    pub(crate) path: &'static str,
     /// The value of the form's `order` field; may be empty.
-    pub(super) action: &'static str,
-    pub(super) operation: &'static Operation,
+    pub(crate) action: &'static str,
+    pub(crate) operation: &'static Operation,
 }
 
 impl Route {
-    pub(super) fn all() -> Vec<Route> {
+    pub(crate) fn all() -> Vec<Route> {
         let api = OPERATIONS.iter().filter(|one| !one.local).map(|one| (one.method, one.path, "", *one));
         let route = |(method, path, action, operation)| Route { method, path, action, operation };
         api.chain(elpis_console::routes()).map(route).collect()
     }
 
-    pub(super) fn is_api(&self) -> bool {
+    pub(crate) fn is_api(&self) -> bool {
         self.path.starts_with("/api/")
     }
 
     /// Returns the path for an object in `place`, and that object's key unless the path selects no group.
-    pub(super) fn url(&self, place: Place) -> (String, Option<&'static str>) {
+    pub(crate) fn url(&self, place: Place) -> (String, Option<&'static str>) {
         let (mut url, mut key) = (String::new(), None);
         for segment in self.path.split('/').skip(1) {
             let mut value = segment;
