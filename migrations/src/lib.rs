@@ -89,6 +89,8 @@ mod tests {
         (65, "23eb4991029a0717ff115ce1"),
         (66, "03e175b2a95a3305427e2a30"),
         (67, "56e7a5987a55a5486462ca14"),
+        (68, "efa944f5aaae111c7d87c0d5"),
+        (69, "688dd206898fdf312bd637a0"),
     ];
 
     /// Like `RELEASED`, for the history database.

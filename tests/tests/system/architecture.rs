@@ -49,9 +49,9 @@ const LIMITED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-agent-protocol", &[]),
     ("elpis-cluster-core", &["elpis-node-api"]),
     ("elpis-metrics", &["elpis-regex"]),
-    ("elpis-monitor", &["elpis-metrics", "elpis-regex", "elpis-text"]),
+    ("elpis-monitor", &["elpis-i18n", "elpis-metrics", "elpis-regex", "elpis-text"]),
     ("elpis-panics", &[]),
-    ("elpis-reports", &["elpis-api", "elpis-availability", "elpis-monitor", "elpis-store"]),
+    ("elpis-reports", &["elpis-api", "elpis-availability", "elpis-i18n", "elpis-monitor", "elpis-store"]),
     ("elpis-text", &[]),
 ];
 

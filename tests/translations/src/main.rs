@@ -7,6 +7,7 @@ mod phrase;
 mod rust;
 mod script;
 mod template;
+mod yaml;
 
 fn main() -> anyhow::Result<()> {
     print!("{}", template::Template::extract(".".as_ref())?);

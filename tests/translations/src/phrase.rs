@@ -3,6 +3,7 @@
 /// What only SQL, markup, protocols and command lines contain.
 const CODE: &[&str] = &[
     "SELECT ",
+    "CONCAT(",
     "INSERT ",
     "UPDATE ",
     "DELETE ",
@@ -35,7 +36,7 @@ const CODE_PREFIXES: &[&str] = &["elpis ", "elpis-", "sudo ", "#", "-", "<", "/"
 /// Returns whether a literal is a phrase, a capitalised word or a date format with names.
 pub(crate) fn is_phrase(literal: &str) -> bool {
     if literal.starts_with('%') {
-        return ["%a", "%A", "%b", "%B"].iter().any(|name| literal.contains(name));
+        return literal.len() > 2 && ["%a", "%A", "%b", "%B"].iter().any(|name| literal.contains(name));
     }
     let text: String =
         literal.split('{').map(|part| part.split_once('}').map_or(part, |(_, after)| after)).collect();

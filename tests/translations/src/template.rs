@@ -59,6 +59,7 @@ impl Template {
         let extract = match path.rsplit('.').next() {
             Some("rs") => crate::rust::messages,
             Some("js") => crate::script::messages,
+            Some("yaml") => crate::yaml::messages,
             _ => return Ok(()),
         };
         for message in extract(&fs::read_to_string(&full).with_context(failure)?).with_context(failure)? {
@@ -96,8 +97,9 @@ impl fmt::Display for Template {
         for Message { context, id, plural, is_pattern, files } in &self.messages {
             writeln!(f, "{}", if *is_pattern { "\n#. pattern" } else { "" })?;
             // One use in each kind of file is enough to find the context, and keeps the catalogues small.
-            for file in
-                [".rs", ".js"].iter().filter_map(|kind| files.iter().find(|file| file.ends_with(kind)))
+            for file in [".rs", ".js", ".yaml"]
+                .iter()
+                .filter_map(|kind| files.iter().find(|file| file.ends_with(kind)))
             {
                 writeln!(f, "#: {file}")?;
             }

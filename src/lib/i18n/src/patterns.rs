@@ -81,14 +81,21 @@ impl Patterns {
 
 impl Pattern {
     /// Returns the value of each placeholder.
-    fn capture<'a>(&'a self, text: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
+    fn capture<'a>(&'a self, text: &'a str, translation: &str) -> Option<Vec<(&'a str, &'a str)>> {
         let (mut rest, mut values) = (text.strip_prefix(&self.prefix)?, Vec::new());
         for (index, (name, after)) in self.rest.iter().enumerate() {
             let value;
             (value, rest) = match index + 1 == self.rest.len() {
                 true => (rest.strip_suffix(after)?, ""),
+                // In `{node}{remark}`, the name ends where the remark's first word or punctuation starts.
+                false if after.is_empty() && !is_english(translation, name) => {
+                    rest.split_at(rest.find([' ', ',', ';']).unwrap_or(rest.len()))
+                }
                 false => rest.split_once(after)?,
             };
+            if values.iter().any(|(earlier, other)| earlier == name && *other != value) {
+                return None;
+            }
             values.push((name.as_str(), value));
         }
         rest.is_empty().then_some(values)
@@ -98,6 +105,14 @@ impl Pattern {
     fn accepts(&self, name: &str, value: &str) -> bool {
         if self.text_bytes < 2 * DISTINCT_BYTES && name == "count" {
             return value.starts_with(|c: char| c.is_ascii_digit()) && !value.contains(' ');
+        }
+        // In `cannot read {path}`, a colon starts the cause.
+        if self.text_bytes < 2 * DISTINCT_BYTES
+            && self.rest.len() == 1
+            && value.contains(": ")
+            && !value.ends_with('"')
+        {
+            return false;
         }
         let is_quoted = value.starts_with('"') && value.ends_with('"');
         let has_any = |separators: &[&str]| separators.iter().any(|separator| value.contains(separator));
@@ -182,23 +197,30 @@ impl Matcher<'_> {
         }
         let patterns = self.catalog.patterns.candidates(text).into_iter();
         let mut patterns = patterns.take_while(|pattern| pattern.text_bytes > min_bytes);
-        patterns.find_map(|pattern| Some((pattern.text_bytes, self.apply(pattern, text, depth)?)))
+        patterns.find_map(|pattern| Some((pattern.text_bytes, self.apply(pattern, text, depth)?))).or_else(
+            || {
+                let (subject, rest) = split_subject(text)?;
+                let (bytes, translated) = self.message(rest, min_bytes, depth)?;
+                Some((bytes, format!("{subject}{translated}")))
+            },
+        )
     }
 
     fn apply(&mut self, pattern: &Pattern, text: &str, depth: u8) -> Option<String> {
-        let values = pattern.capture(text)?;
+        let values = pattern.capture(text, self.catalog.get(&pattern.key, 0)?)?;
         let value = |name: &str| values.iter().find(|(one, _)| *one == name).map(|(_, value)| *value);
         let template =
             self.catalog.get(&pattern.key, value("count").map_or(0, |count| self.catalog.form(count)))?;
         let mut filled = Vec::new();
         for &(name, value) in &values {
-            let is_english = template.contains(&format!("{{+{name}}}"));
+            let is_english = is_english(template, name);
             let is_accepted = match (is_english, template.contains(&format!("{{{name}}}"))) {
                 (true, _) => {
                     pattern.text_bytes >= DISTINCT_BYTES
                         || !SEPARATORS[..STRONG_SEPARATORS].iter().any(|one| value.contains(one))
                 }
-                (_, true) => pattern.accepts(name, value),
+                // A final full stop belongs to the sentence.
+                (_, true) => pattern.accepts(name, value) && !(value.ends_with('.') && text.ends_with(value)),
                 // A translation may drop English grammar, such as "s" or "are", but no information.
                 _ => value.len() < DISTINCT_BYTES,
             };
@@ -213,6 +235,19 @@ impl Matcher<'_> {
         }
         Some(crate::fill(template, &filled))
     }
+}
+
+/// Splits off the quoted input or the `HOST:PORT` before a message such as `is not a time`.
+fn split_subject(text: &str) -> Option<(&str, &str)> {
+    if text.starts_with('"') {
+        return Some(text.split_at(text.find("\" ")? + 2));
+    }
+    let (address, _) = text.split_once(' ')?;
+    address.rsplit_once(':')?.1.parse::<u16>().is_ok().then(|| text.split_at(address.len() + 1))
+}
+
+fn is_english(translation: &str, placeholder: &str) -> bool {
+    translation.contains(&format!("{{+{placeholder}}}"))
 }
 
 fn with_initial(text: &str, convert: fn(&str) -> String) -> String {

@@ -1,7 +1,9 @@
 //! The languages of pages, notifications and reports.
 
 mod choice;
+mod cluster;
 mod formats;
 mod notifications;
+mod pseudo_locale;
 mod reporting;
 mod scripts;

@@ -11,6 +11,7 @@ mod agent_overview;
 mod agents;
 mod alert_forms;
 mod alerts;
+mod all_pages;
 mod api;
 mod api_tokens;
 mod audit_integrity;
