@@ -3,7 +3,6 @@
 pub(crate) mod api;
 pub(crate) mod database;
 mod failovers;
-pub(crate) mod labels;
 pub(crate) mod nodes;
 pub(crate) mod page;
 pub(crate) mod sse;

@@ -23,6 +23,7 @@ mod lookup;
 mod machine;
 mod menu_links;
 pub mod news;
+mod node_labels;
 mod password_policy;
 pub mod pinning;
 mod plugins;

@@ -5,7 +5,6 @@ mod check_fields;
 mod check_page;
 mod host;
 mod host_page;
-pub(crate) mod placement;
 mod probe;
 mod recipients;
 mod series_picker;

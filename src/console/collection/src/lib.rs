@@ -14,6 +14,7 @@ mod export;
 mod fields;
 mod held_secrets;
 pub mod mibs;
+mod placement;
 pub mod policies;
 pub mod push;
 mod recent;

@@ -96,7 +96,7 @@ async fn installs_and_repairs_the_views_once_the_admin_account_may() {
     let plan = db.rows(&explain).await.unwrap();
     assert!(plan.len() == 1 && plan[0].contains("|range|"), "{plan:?}");
 
-    assert_eq!(views().filter(|view| !view.description.starts_with("Supporting")).count(), 53);
+    assert_eq!(views().filter(|view| !view.description.starts_with("Supporting")).count(), 54);
     let reference = render_reference(&db, &schema).await;
     if std::env::var_os("ELPIS_UPDATE_DOCS").is_some() {
         std::fs::write(DOC_PATH, &reference).unwrap();

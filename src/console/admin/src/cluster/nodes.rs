@@ -1,9 +1,9 @@
 //! The node cards on the Cluster page.
 
 use super::database;
-use super::labels::node_state_label;
 use crate::cluster_actions::page::{confirmation_url, hidden_fields};
 use crate::cluster_actions::service::ClusterAction;
+use crate::node_labels::node_state_label;
 use elpis_console_core::node_status::{Node, Status};
 use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::{View, labelled_badge, url_encode};

@@ -44,7 +44,7 @@ fn columns(view: &View) -> Vec<Column<'_, IdentityProvider>> {
         Column::new("users", tr("Users"), |one: &IdentityProvider| one.users.to_string())
             .rank(|one| one.users)
             .hide_when_narrow(),
-        Column::new("state", tr("Status"), |one: &IdentityProvider| one.state.clone())
+        Column::new("state", tr("Status"), |one: &IdentityProvider| tr(&one.state).to_owned())
             .class("reason")
             .markup(move |one| state(view, one)),
         Column::actions(|one: &IdentityProvider| {

@@ -1,6 +1,6 @@
 //! Shows a pin on the pages of agents, modules and groups.
 
-use crate::cluster::labels::node_state_label;
+use crate::node_labels::node_state_label;
 use elpis_console_core::ui::layout::View;
 use elpis_i18n::{html, tr};
 use elpis_reports::labels::group_label;

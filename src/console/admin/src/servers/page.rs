@@ -1,7 +1,7 @@
 //! The data, network and trap servers of all nodes, with their queues.
 
 use super::service::{server_status, server_type};
-use crate::cluster::labels::node_state_label;
+use crate::node_labels::node_state_label;
 use axum::extract::State;
 use axum::response::Response;
 use elpis_console_core::app::App;

@@ -1,12 +1,13 @@
 //! The form for one check, with a test run.
 
-use super::{PAGE, check_fields, placement, recipients, series_picker};
+use super::{PAGE, check_fields, recipients, series_picker};
 use crate::checks::agent::AgentIndex;
 use crate::checks::line::{Kind, URL};
 use crate::checks::service::{ParsedChecks, add_parsed, parse_request, parse_requests};
 use crate::checks::{TEST, test_run};
 use crate::held_secrets;
 use crate::mibs::names::OidResolver;
+use crate::placement;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};

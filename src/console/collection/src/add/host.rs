@@ -1,8 +1,8 @@
 //! Proposes how to monitor a probed host, and adds it.
 
-use super::placement::{self, is_same_host};
 use super::probe::{ProbedHost, ProbedTemplate};
 use crate::checks::community::store_community;
+use crate::placement::{self, is_same_host};
 use crate::policies::membership::{Grant, Policies};
 use elpis_console_admin::credentials;
 use elpis_console_core::app::App;

@@ -2,7 +2,8 @@
 
 use super::host::{self, Choice};
 use super::probe::ProbedHost;
-use super::{PAGE, placement, recipients, start_page};
+use super::{PAGE, recipients, start_page};
+use crate::placement;
 use crate::recent::Recent;
 use axum::extract::State;
 use axum::http::StatusCode;

@@ -2,8 +2,8 @@
 
 use super::task_page::breadcrumbs;
 use super::{NEW_PAGE, PAGE, page_url, service};
-use crate::add::placement::UNGROUPED;
 use crate::held_secrets;
+use crate::placement::UNGROUPED;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use elpis_console_admin::credentials;

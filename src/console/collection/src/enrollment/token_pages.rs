@@ -54,7 +54,7 @@ fn revoke_button(view: &View, enrollable: &[String], token: &EnrollmentToken) ->
 
 fn columns<'a>(view: &'a View, enrollable: &'a [String]) -> Vec<Column<'a, EnrollmentToken>> {
     let mut columns = vec![
-        Column::new("state", tr("Status"), |token: &EnrollmentToken| token.state.clone()).markup(state_badge),
+        Column::new("state", tr("Status"), |token: &EnrollmentToken| tr(&token.state).to_owned()).markup(state_badge),
         Column::new("id", tr("Token"), |token: &EnrollmentToken| format!("{} {}", token.id, token.description)).primary().markup(|token| {
             html! { a href={"/agents/tokens/" (token.id)} { "Token " (token.id) } span.under-line { (token.description) } }
         }),

@@ -3,8 +3,8 @@
 use super::offer_list;
 use super::offers::Category;
 use super::service::{self, Device};
-use crate::add::placement;
 use crate::checks::line::{Kind, endpoint};
+use crate::placement;
 use crate::recent::Recent;
 use axum::extract::State;
 use axum::http::StatusCode;

@@ -1,7 +1,7 @@
 //! Writes a template with an agent's checks, and with the thresholds of the modules that it reports.
 
-use crate::add::placement::is_same_host;
 use crate::checks::line::Kind;
+use crate::placement::is_same_host;
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::snmp::V3_PARAMETERS;
 use elpis_monitor::check::{definition, http};

@@ -137,7 +137,7 @@ fn list<'a>(sparklines: Option<&'a Sparklines>) -> List<'a, Port<'a>> {
         html! { @if let Some((lines, row)) = sparklines.zip(port.metrics.get(&Metric::In)) { (lines.render(row)) } }
     };
     let columns = vec![
-        Column::new("state", tr("State"), |port: &Port<'a>| port.state().to_owned())
+        Column::new("state", tr("State"), |port: &Port<'a>| tr(port.state()).to_owned())
             .rank(|port| severity_rank(port.status()).into())
             .markup(|port| labelled_badge(port.status().as_str(), port.state())),
         Column::new("name", tr("Port"), |port: &Port<'a>| port.name.clone()).primary().markup(Port::link),

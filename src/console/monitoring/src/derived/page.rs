@@ -68,7 +68,7 @@ fn module_list(view: &View, kind: Kind) -> List<'_, Entry> {
         }
     };
     let mut columns = vec![
-        Column::new("status", tr("Status"), |entry: &Entry| entry.status().to_owned())
+        Column::new("status", tr("Status"), |entry: &Entry| tr(entry.status()).to_owned())
             .markup(status_badge)
             .rank(severity),
         Column::new("name", tr("Name"), |entry: &Entry| entry.derived.module.name.clone())

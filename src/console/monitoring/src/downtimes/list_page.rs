@@ -29,7 +29,6 @@ struct Row {
     /// The active or next occurrence.
     period: Range<i64>,
     scope: String,
-    recurrence: String,
 }
 
 pub(super) async fn show(
@@ -41,11 +40,10 @@ pub(super) async fn show(
     let (alerting, groups, zone) = tokio::try_join!(store.alerting(None), store.groups(), store.time_zone())?;
     let downtimes = alerting.unwrap_or_default().downtimes;
     let aliases = aliases(&store, &downtimes).await?;
+    let scope = |downtime: &Downtime| describe_scope(downtime, &groups, &aliases);
     let row = |downtime: Downtime| {
         let (status, period) = schedule::status(&downtime, view.now, &zone);
-        let (scope, recurrence) =
-            (describe_scope(&downtime, &groups, &aliases), schedule::describe_recurrence(&downtime, &zone));
-        Row { downtime, status, period, scope, recurrence }
+        Row { scope: scope(&downtime), downtime, status, period }
     };
     let mut rows: Vec<Row> = downtimes.into_iter().map(row).collect();
     let count = |status: Status| rows.iter().filter(|row| row.status == status).count();
@@ -63,7 +61,7 @@ pub(super) async fn show(
     });
 
     let statuses = Status::ALL.map(|status| (status.name(), status.label()));
-    let list = List::new(countable("downtime"), columns(&view)).filters(query.select("status", tr("Status"), tr("Any status"), statuses)).empty(html! {
+    let list = List::new(countable("downtime"), columns(&view, &scope, &zone)).filters(query.select("status", tr("Status"), tr("Any status"), statuses)).empty(html! {
         strong { "No downtimes scheduled" } "A downtime suppresses notifications during maintenance. Samples are still recorded."
     });
     let page = list.paginate(&query, rows);
@@ -81,7 +79,12 @@ pub(super) async fn show(
     Ok(view.render(tr("Downtimes"), &LiveUpdate::Refresh(10), &body))
 }
 
-fn columns(view: &View) -> Vec<Column<'_, Row>> {
+/// The columns compute their texts, because a CSV export searches them in the viewer's language and writes them in English.
+fn columns<'a>(
+    view: &'a View,
+    scope: &'a (dyn Fn(&Downtime) -> String + Sync),
+    zone: &'a jiff::tz::TimeZone,
+) -> Vec<Column<'a, Row>> {
     let time = |key: &'static str, label: &'static str, at: fn(&Row) -> i64| {
         Column::new(key, label, move |row: &Row| view.format_time(at(row), "%Y-%m-%d %H:%M %Z"))
             .rank(at)
@@ -100,10 +103,12 @@ fn columns(view: &View) -> Vec<Column<'_, Row>> {
                     row.status.label(),
                 )
             }),
-        Column::new("scope", tr("Applies to"), |row: &Row| row.scope.clone()).primary(),
+        Column::new("scope", tr("Applies to"), move |row: &Row| scope(&row.downtime)).primary(),
         time("start", tr("Start"), |row| row.period.start),
         time("end", tr("End"), |row| row.period.end),
-        Column::new("repeats", tr("Repeats"), |row: &Row| row.recurrence.clone()),
+        Column::new("repeats", tr("Repeats"), move |row: &Row| {
+            schedule::describe_recurrence(&row.downtime, zone)
+        }),
         Column::new("reason", tr("Reason"), |row: &Row| row.downtime.name.clone()).class("reason"),
         Column::new("user", tr("Scheduled by"), |row: &Row| row.downtime.user.clone()).hide_when_narrow(),
     ];

@@ -87,7 +87,7 @@ fn module_list() -> List<'static, ModuleRow> {
         countable("module"),
         vec![
             Column::new("name", tr("Module"), |row: &ModuleRow| row.module.name.clone()),
-            Column::new("status", tr("Status"), |row: &ModuleRow| row.state.status.as_str().to_owned()),
+            Column::new("status", tr("Status"), |row: &ModuleRow| tr(row.state.status.as_str()).to_owned()),
             Column::new("value", tr("Last value"), |row: &ModuleRow| {
                 row.module.format_value(&row.state.data)
             }),

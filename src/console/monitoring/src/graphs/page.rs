@@ -243,7 +243,7 @@ impl ModuleGraph {
                 thead { tr { th { "Time" } th { "Event" } } }
                 tbody { @for mark in &self.chart.marks { tr {
                     td.nowrap { (self.format_time(mark.at, TABLE_TIME_FORMAT)) }
-                    td.text { @if mark.is_alert && !mark.text.starts_with(tr("Alert")) { "Alert: " } (mark.text) }
+                    td.text { @if mark.is_alert && !mark.text.to_lowercase().contains(&tr("Alert").to_lowercase()) { "Alert: " } (mark.text) }
                 } } }
             } }
         } }

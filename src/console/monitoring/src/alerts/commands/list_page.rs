@@ -61,7 +61,7 @@ fn actions(view: &View, command: &AlertCommand) -> Markup {
 
 fn columns(view: &View) -> Vec<Column<'_, AlertCommand>> {
     vec![
-        Column::new("status", tr("Status"), |one: &AlertCommand| one.status.clone()).markup(status_badge),
+        Column::new("status", tr("Status"), |one: &AlertCommand| tr(&one.status).to_owned()).markup(status_badge),
         Column::new("name", tr("Command"), |one: &AlertCommand| one.name.clone()).primary().markup(|one| html! {
             (one.name)
             @for text in [&one.description, &localize(&one.error)] { @if !text.is_empty() { span.under-line { (text) } } }
