@@ -155,7 +155,7 @@ impl Extractor {
         match (name, &literals[..]) {
             ("mark" | "tr", [Some(text)]) => self.0.push(Message::new(text)),
             ("tr_in", [context @ Some(_), Some(text)]) => {
-                self.0.push(Message { context: context.clone(), ..Message::new(text) })
+                self.0.push(Message { context: context.clone(), ..Message::new(text) });
             }
             ("count_of", [_, Some(noun)]) | ("countable", [Some(noun)]) => {
                 let plural = Some(format!("{{count}} {noun}s").replace("cys", "cies"));

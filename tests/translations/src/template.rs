@@ -109,7 +109,7 @@ impl fmt::Display for Template {
             writeln!(f, "msgid {}", quoted(id))?;
             match plural {
                 Some(plural) => {
-                    writeln!(f, "msgid_plural {}\nmsgstr[0] \"\"\nmsgstr[1] \"\"", quoted(plural))?
+                    writeln!(f, "msgid_plural {}\nmsgstr[0] \"\"\nmsgstr[1] \"\"", quoted(plural))?;
                 }
                 None => writeln!(f, "msgstr \"\"")?,
             }
