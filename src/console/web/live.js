@@ -196,19 +196,54 @@
     history.replaceState(null, "", pageUrl);
   }
 
+  /** Fetches a dialog's page. Its update interval is 0 if it has none. @param {string} url @param {RequestInit} [options] */
+  const fetchSheet = async (url, options) => {
+    const page = new DOMParser().parseFromString(await (await fetch(url, options)).text(), "text/html");
+    const sheet = query(".sheet", page);
+    if (!sheet) throw new Error("the page contains no dialog");
+    return { sheet, intervalMs: Number(query("#live", page)?.dataset.refresh ?? 0) * 1000 };
+  };
+  /** @param {HTMLElement} shown @param {HTMLElement} fresh */
+  const replaceSheet = (shown, fresh) => {
+    const focused = query(":focus", shown);
+    shown.replaceWith(fresh);
+    if (!focused) return;
+    const same = queryAll(focused.tagName, fresh).find((element) => element.textContent === focused.textContent);
+    (same ?? query("[data-close]", fresh))?.focus({ preventScroll: true });
+  };
+  /** Updates an open dialog as its own page would be. The page behind it is not updated meanwhile.
+   * @param {HTMLDialogElement} dialog @param {string} url @param {number} intervalMs */
+  const keepDialogCurrent = (dialog, url, intervalMs) => {
+    const failure = Object.assign(document.createElement("p"), { className: "note bad", role: "status", textContent: tr("Updates failed; retrying") });
+    /** @param {HTMLElement} sheet */
+    const isReplaceable = (sheet) => sheet.isConnected && !sheet.ariaBusy && !isInUse(sheet);
+    const update = async () => {
+      const shown = query(".sheet", dialog);
+      if (!shown || document.hidden || !isReplaceable(shown)) return;
+      try {
+        const fresh = await fetchSheet(url, { headers: { "x-live": "1" }, redirect: "error", signal: AbortSignal.timeout(intervalMs) });
+        if (!isReplaceable(shown)) return;
+        replaceSheet(shown, fresh.sheet);
+        if (!fresh.intervalMs) stop();
+      } catch { shown.prepend(failure); }
+    };
+    const timer = setInterval(update, intervalMs);
+    const stop = () => { clearInterval(timer); removeEventListener("elpis-reconnected", update); };
+    addEventListener("elpis-reconnected", update);
+    dialog.addEventListener("close", stop);
+  };
   // Every dialog is a page with its own URL. This opens it as a modal over the current page.
   /** @param {string} url */
   const openDialog = async (url) => {
     try {
-      const page = new DOMParser().parseFromString(await (await fetch(url)).text(), "text/html");
-      const sheet = query(".sheet", page);
-      if (!sheet) throw new Error("the page contains no dialog");
+      const { sheet, intervalMs } = await fetchSheet(url);
       const dialog = document.createElement("dialog");
       dialog.append(sheet);
       dialog.setAttribute("aria-labelledby", query("h1", dialog)?.id ?? "");
       dialog.addEventListener("close", () => dialog.remove());
       document.body.append(dialog);
       dialog.showModal();
+      if (intervalMs) keepDialogCurrent(dialog, url, intervalMs);
     } catch { location.href = url; }
   };
   // Selecting text also causes a click on the dialog's backdrop if the button is released there.

@@ -323,6 +323,21 @@ async fn the_list_is_compact_and_yesterdays_outage_is_two_clicks_away() {
     driver.click("dialog [data-close]").await;
     driver.wait_in("main .problem-owner", "Acknowledged by admin").await;
     driver.screenshot("module").await;
+
+    // A reconnection updates the panel without the wait for its interval.
+    let update = "dispatchEvent(new Event('elpis-reconnected'))";
+    driver.click(".head a[data-dialog]").await;
+    driver.wait_in("dialog .steps", "was sent").await;
+    let offline = format!("const real = fetch; fetch = () => Promise.reject(); {update}; fetch = real");
+    driver.run(&offline).await;
+    driver.wait_in("dialog", "Updates failed").await;
+    let resolve = format!("UPDATE tproblem_record SET ended={now}, closed_at={now} WHERE opened_at={now}");
+    world.db.execute(&resolve).await.unwrap();
+    driver.run(update).await;
+    driver.wait_in("dialog .problem-meta", "Owner: admin").await;
+    let state = "return [document.activeElement.textContent, document.querySelector('dialog .note.bad')]";
+    assert_eq!(driver.run(state).await, json!(["Close", null]));
+
     driver.goto(&format!("https://{}/problems/55-{began}", world.listen)).await;
     driver.wait_in("main .steps", "Moved the backup").await;
     inspect(&driver, "page").await;
